@@ -171,20 +171,24 @@ fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
     })
 }
 
-/// Tells the machines of a new peer that the whole world can dial, for it can help others.
-async fn tell_if_open(input: Option<&Input>, handle: &NodeHandle) {
-    if let Some(Input::Connected { peer }) = input
-        && handle.met(peer).is_some_and(|met| met.is_open())
-    {
-        // A node that ends helps nobody.
-        let _ = handle.inputs.send(Input::Open { peer: *peer }).await;
+/// Tells the machines where a new peer was met, and whether the whole world can dial it, for then it can help others.
+async fn tell_where(input: Option<&Input>, handle: &NodeHandle) {
+    let Some(&Input::Connected { peer }) = input else {
+        return;
+    };
+    let Some(met) = handle.met(&peer) else { return };
+    let multiaddr = met.addr.to_string();
+    let open = met.is_open().then_some(Input::Open { peer });
+    for input in open.into_iter().chain([Input::Met { peer, multiaddr }]) {
+        // A node that ends needs to know nothing.
+        let _ = handle.inputs.send(input).await;
     }
 }
 
 /// Hands one event to the machines before the pump runs.
 pub(crate) async fn early(event: NetEvent, handle: &NodeHandle) {
     if let Some(input) = input(event, &handle.counters) {
-        tell_if_open(Some(&input), handle).await;
+        tell_where(Some(&input), handle).await;
         // The machines' queue is read as soon as their thread starts.
         let _ = handle.inputs.send(input).await;
     }
@@ -299,7 +303,7 @@ impl Pump {
                             changed = Some(Instant::now());
                         }
                         let input = input(event, &self.handle.counters);
-                        tell_if_open(input.as_ref(), &self.handle).await;
+                        tell_where(input.as_ref(), &self.handle).await;
                         input
                     }
                     None => return,

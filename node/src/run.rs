@@ -408,6 +408,7 @@ fn connections(most: u32) -> Connections {
     );
     Connections {
         wanted: usual.wanted.min(most / 2),
+        enough: usual.enough,
         full: (most.saturating_mul(8) / 11).max(1),
     }
 }

@@ -2,8 +2,8 @@
 //! anything. All hold the same 1,000 logs beside their own. First a node with 20 peers, then each of 120 nodes.
 //!
 //! `cargo xtask bench network [--seconds N]` prints lines of {name, value, unit, baseline, baseline_name, ratio}: the
-//! megabytes a day beside their limit, then what of them was received and sent. Of the 120 the median counts, and the
-//! node through which the others joined has a line of its own. Everything on the interface counts, with the headers of
+//! megabytes a day beside their limit, then what of them was received and sent. Of the 120 there are the median, the
+//! busiest, and the node through which the others joined. Everything on the interface counts, with the headers of
 //! Ethernet, IP and UDP or TCP. The default of ten minutes has in it what is said every few minutes.
 
 #![expect(
@@ -69,7 +69,14 @@ fn measure(length: Duration, as_json: bool) -> Result<()> {
     many.sort_by(|one, other| one.total().total_cmp(&other.total()));
     let median = many.get(MANY / 2).context("there are hosts")?;
     print(as_json, "network/idle-of-120", median.total(), Some(MANY_MB));
-    print(as_json, "network/idle-of-120-joined-through", hub, None);
+    let busiest = many.last().context("there are hosts")?;
+    print(
+        as_json,
+        "network/idle-of-120-busiest",
+        busiest.total(),
+        Some(MANY_MB),
+    );
+    print(as_json, "network/idle-of-120-joined-through", hub, Some(MANY_MB));
     Ok(())
 }
 

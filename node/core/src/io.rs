@@ -56,6 +56,13 @@ pub enum Input {
         /// Its node key.
         peer: PublicKey,
     },
+    /// Where a connected peer was dialled, or came from.
+    Met {
+        /// Its node key.
+        peer: PublicKey,
+        /// As libp2p writes it.
+        multiaddr: String,
+    },
     /// A connected peer was reached at an address that the whole world can dial.
     Open {
         /// Its node key.

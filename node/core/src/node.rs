@@ -206,6 +206,10 @@ impl Machines {
                 self.peers.connected(ctx, peer);
                 self.sync.connected(ctx, peer)
             }
+            Input::Met { peer, multiaddr } => {
+                self.peers.met_at(peer, multiaddr);
+                Ok(())
+            }
             Input::Open { peer } => {
                 ctx.shared.open.insert(peer);
                 Ok(())

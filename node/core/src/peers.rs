@@ -6,7 +6,8 @@
 //!
 //! A node with more connections than it can use for itself passes newcomers on: they stay until they have learned of
 //! others, and the last that came leaves first. Whoever is needed stays, and so does a peer that cannot be told of
-//! others by digests: it knows nobody else.
+//! others by digests: it knows nobody else. Peers that can be dialled are passed on much sooner than the rest, for they have
+//! each other; a node behind a router may have no other public node.
 //!
 //! `Column::Meta` keeps when each of the last [`MET_MAX`] known nodes was connected: `connected/` ‖ node key → time in
 //! milliseconds, 8 bytes big endian, right to an hour.
@@ -18,6 +19,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 
+use crate::addresses;
 use crate::context::Context;
 
 /// Time between two looks at the connections, in milliseconds.
@@ -53,15 +55,23 @@ const MET: &[u8] = b"connected/";
 /// How many connections a node keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Connections {
-    /// Known nodes are dialled while there are fewer. Default 24; each costs some kilobytes a minute.
+    /// Known nodes are dialled while there are fewer. Default 12, the most that gossip uses. Nodes that come later open as
+    /// many, so the average node has twice that; each costs about 2 MB a day.
     pub wanted: usize,
-    /// Newcomers are passed on while there are more. Default 80, below what the network shell takes.
+    /// Newcomers that can be dialled are passed on while there are more, unless few such peers are left. Default 30: more than
+    /// twice `wanted`, so that everybody finds room.
+    pub enough: usize,
+    /// All newcomers are passed on while there are more. Default 80, below what the network shell takes.
     pub full: usize,
 }
 
 impl Default for Connections {
     fn default() -> Self {
-        Self { wanted: 24, full: 80 }
+        Self {
+            wanted: 12,
+            enough: 30,
+            full: 80,
+        }
     }
 }
 
@@ -153,6 +163,8 @@ pub(crate) struct Peers {
     looked_at: u64,
     /// Since when each peer is connected.
     since: BTreeMap<PublicKey, u64>,
+    /// Where each peer was dialled, or came from.
+    at: BTreeMap<PublicKey, String>,
     /// When known nodes were connected, as the store has it.
     met: BTreeMap<PublicKey, u64>,
     /// Peers that were told to leave.
@@ -176,7 +188,12 @@ impl Peers {
         self.leaving.remove(&peer);
     }
 
+    pub(crate) fn met_at(&mut self, peer: PublicKey, multiaddr: String) {
+        self.at.insert(peer, multiaddr);
+    }
+
     pub(crate) fn disconnected(&mut self, ctx: &mut Context<'_>, peer: &PublicKey) {
+        self.at.remove(peer);
         let since = self.since.remove(peer).unwrap_or(ctx.now);
         let sent_away = self.leaving.remove(peer);
         if !sent_away {
@@ -202,18 +219,36 @@ impl Peers {
     ) -> Result<(), StoreError> {
         self.looked_at = ctx.now;
         let connected = ctx.shared.connected.len().saturating_sub(self.leaving.len());
-        let Connections { wanted, full } = ctx.shared.connections;
+        let Connections { wanted, enough, full } = ctx.shared.connections;
         let open = ctx.shared.calls.open(ctx.now, &ctx.shared.connected);
         let missing = wanted.saturating_sub(connected).saturating_sub(open);
         if missing > 0 {
             self.call_known(ctx, missing.min(CALLS_AT_ONCE))?;
         }
-        let too_many = connected.saturating_sub(full);
-        if too_many > 0 {
+        if connected > full {
             let needed = needed(ctx)?;
-            self.pass_on(ctx, too_many, &needed);
+            self.pass_on(ctx, connected - full, |peer| !needed.contains(peer));
+        } else if connected > enough {
+            let (needed, dialable) = (needed(ctx)?, self.dialable(ctx)?);
+            let count = (connected - enough).min(dialable.len().saturating_sub(wanted));
+            self.pass_on(ctx, count, |peer| {
+                dialable.contains(peer) && !needed.contains(peer)
+            });
         }
         self.note(ctx)
+    }
+
+    /// Peers that stay, and that others can dial: no router changed the address at which they were met, and they need no relay.
+    fn dialable(&self, ctx: &Context<'_>) -> Result<BTreeSet<PublicKey>, StoreError> {
+        let mut dialable = BTreeSet::new();
+        for (peer, at) in self.at.iter().filter(|(peer, _)| !self.leaving.contains(peer)) {
+            let told = addresses::of(&ctx.view, peer)?.map_or_else(Vec::new, |address| address.multiaddrs);
+            let is_where_told = told.iter().any(|told| place(told) == place(at));
+            if is_where_told && !told.iter().any(|told| addresses::is_relayed(told)) {
+                dialable.insert(*peer);
+            }
+        }
+        Ok(dialable)
     }
 
     /// Dials known nodes: one half those that were connected last, the other drawn from all.
@@ -246,11 +281,11 @@ impl Peers {
         Ok(())
     }
 
-    /// Lets those leave who came last and are not needed, as soon as they know others and nothing is under way with them.
-    fn pass_on(&mut self, ctx: &mut Context<'_>, count: usize, needed: &BTreeSet<PublicKey>) {
+    /// Lets those leave who came last and can be spared, as soon as they know others and nothing is under way with them.
+    fn pass_on(&mut self, ctx: &mut Context<'_>, count: usize, is_spare: impl Fn(&PublicKey) -> bool) {
         let may_leave = |peer: &PublicKey| {
             let finds_others = ctx.shared.digests.get(peer) != Some(&false);
-            finds_others && !self.leaving.contains(peer) && !needed.contains(peer)
+            finds_others && !self.leaving.contains(peer) && is_spare(peer)
         };
         let mut newest: Vec<(PublicKey, u64)> = self.since.iter().map(|(peer, at)| (*peer, *at)).collect();
         newest.retain(|(peer, _)| may_leave(peer));
@@ -295,6 +330,13 @@ impl Peers {
         ctx.persist(writes);
         Ok(())
     }
+}
+
+/// An address without the node that answers there.
+fn place(multiaddr: &str) -> &str {
+    multiaddr
+        .split_once("/p2p/")
+        .map_or(multiaddr, |(place, _)| place)
 }
 
 fn key(node: &PublicKey) -> Vec<u8> {

@@ -135,7 +135,7 @@ fn known_nodes_are_dialled_until_there_are_enough_connections() {
         looks += 1;
     }
     assert!(looks <= 12, "{looks} looks");
-    assert_eq!((node.dials(), node.shared.connected.len()), (Vec::new(), 24));
+    assert_eq!((node.dials(), node.shared.connected.len()), (Vec::new(), 12));
 }
 
 #[test]
@@ -224,6 +224,37 @@ fn a_full_node_passes_on_the_newest_with_whom_nothing_is_under_way() {
         .for_each(|number| node.disconnect(peer(number)));
     node.shared.requests.clear();
     assert_eq!(left(node.look()), [peer(103)].into());
+}
+
+#[test]
+fn peers_that_can_be_dialled_are_passed_on_long_before_those_behind_routers() {
+    let Connections { wanted, enough, .. } = Connections::default();
+    let mut node = Node::knowing(1);
+    // Each tells an address; a router changed those of the first, and the second have places at relays.
+    let mut come = |numbers: std::ops::Range<u64>, at: &str, further: Option<&str>| {
+        for number in numbers {
+            let told = std::iter::once(format!("/memory/{number}/p2p/id")).chain(further.map(String::from));
+            let address = NodeAddress::sign(&key(number), told.collect(), None, 5);
+            let mut batch = Batch::new();
+            let bytes = address.to_wire().encode_to_vec();
+            batch.put(Column::Addresses, peer(number).to_vec(), bytes);
+            node.store.commit(&batch).unwrap();
+            node.now += 1;
+            node.connect(peer(number));
+            node.peers.met_at(peer(number), format!("{at}/{number}"));
+        }
+    };
+    come(1..enough as u64 + 1, "/memory", None);
+    come(100..120, "/router", None);
+    come(200..220, "/memory", Some("/memory/1/p2p-circuit"));
+    node.now += STAY_MS;
+    let left = node.look().into_iter().map(|output| match output {
+        Output::Disconnect { peer } => peer,
+        other => panic!("{other:?}"),
+    });
+    let newest = (wanted as u64 + 1..=enough as u64).map(peer);
+    assert_eq!(left.collect::<BTreeSet<_>>(), newest.collect());
+    assert!(node.look().is_empty(), "as many as it wants stay");
 }
 
 #[test]

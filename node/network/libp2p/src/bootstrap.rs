@@ -6,7 +6,7 @@
 //!
 //! A full node closes the connections of newcomers after it has told them of others. The pause therefore starts anew
 //! only after a connection that lasted for [`LASTING`], and who has other peers asks a node that closed twice in a row
-//! no sooner than after [`BACKOFF_TURNED_AWAY`].
+//! again after [`BACKOFF_TURNED_AWAY`]: all who joined through it do that.
 
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,7 @@ use crate::reach::peer_of;
 pub(crate) const BACKOFF_MIN: Duration = Duration::from_secs(1);
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(600);
 pub(crate) const BACKOFF_ALONE_MAX: Duration = Duration::from_secs(30);
-pub(crate) const BACKOFF_TURNED_AWAY: Duration = Duration::from_secs(120);
+pub(crate) const BACKOFF_TURNED_AWAY: Duration = Duration::from_secs(6 * 3600);
 /// Shortest life of a connection that was not just an exchange of addresses.
 pub(crate) const LASTING: Duration = Duration::from_secs(60);
 
@@ -112,7 +112,7 @@ impl Bootstrap {
         target.is_some_and(|target| {
             // Whoever answered at an address that names nobody may have been set up anew since, with another key.
             target.peer = target.addrs.iter().find_map(peer_of);
-            target.back_off(now, alone, BACKOFF_MIN);
+            target.back_off(now, alone);
             !std::mem::replace(&mut target.told, true)
         })
     }
@@ -153,17 +153,16 @@ impl Target {
         } else {
             self.turned_away = self.turned_away.saturating_add(1);
         }
-        let is_full = self.turned_away > 1 && !alone;
-        self.back_off(
-            now,
-            alone,
-            if is_full { BACKOFF_TURNED_AWAY } else { BACKOFF_MIN },
-        );
+        if self.turned_away > 1 && !alone {
+            self.state = State::Waiting(now + BACKOFF_TURNED_AWAY);
+        } else {
+            self.back_off(now, alone);
+        }
     }
 
-    fn back_off(&mut self, now: Instant, alone: bool, shortest: Duration) {
+    fn back_off(&mut self, now: Instant, alone: bool) {
         let longest = if alone { BACKOFF_ALONE_MAX } else { BACKOFF_MAX };
-        let pause = self.pause.clamp(shortest, longest);
+        let pause = self.pause.min(longest);
         self.state = State::Waiting(now + pause);
         self.pause = (pause * 2).min(longest);
     }
@@ -181,7 +180,7 @@ mod tests {
 
     /// Lets time pass until the target is due; returns how long that took.
     fn wait(bootstrap: &mut Bootstrap, now: &mut Instant) -> u64 {
-        let seconds = (0..10_000).find(|_| {
+        let seconds = (0..100_000).find(|_| {
             let is_due = bootstrap.due(*now).is_some();
             if !is_due {
                 *now += SECOND;
@@ -266,10 +265,10 @@ mod tests {
     }
 
     #[test]
-    fn a_full_node_that_closes_every_connection_is_asked_less_and_less() {
+    fn a_full_node_that_closes_every_connection_is_seldom_asked() {
         for (alone, expected) in [
             (true, [1, 2, 4, 8, 16, 30, 30]),
-            (false, [1, 120, 240, 480, 600, 600, 600]),
+            (false, [1, 21_600, 21_600, 21_600, 21_600, 21_600, 21_600]),
         ] {
             let mut now = Instant::now();
             let mut bootstrap = one_target(now);

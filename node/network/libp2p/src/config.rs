@@ -19,7 +19,7 @@ pub const ANNOUNCE_MAX: usize = 16;
 /// [`Command::Disconnect`](crate::Command::Disconnect). After 20 s the newest of them are closed.
 pub const RESERVE: u32 = 8;
 /// Connections up to which those that lookups made are kept. They would become ever more, for gossip uses them all.
-pub(crate) const LOOKUPS_KEPT: u32 = 24;
+pub(crate) const LOOKUPS_KEPT: u32 = 12;
 /// Longest name of a network, in bytes.
 const NETWORK_NAME_MAX: usize = 32;
 /// Largest value of [`Limits::rpc_bytes_max`]: the length prefix and the memory of a small node.
