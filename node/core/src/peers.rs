@@ -14,12 +14,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_ledger::tasks;
+use fieldmark_ledger::{addresses, tasks};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 
-use crate::addresses;
+use crate::addresses::is_relayed;
 use crate::context::Context;
 
 /// Time between two looks at the connections, in milliseconds.
@@ -244,7 +244,7 @@ impl Peers {
         for (peer, at) in self.at.iter().filter(|(peer, _)| !self.leaving.contains(peer)) {
             let told = addresses::of(&ctx.view, peer)?.map_or_else(Vec::new, |address| address.multiaddrs);
             let is_where_told = told.iter().any(|told| place(told) == place(at));
-            if is_where_told && !told.iter().any(|told| addresses::is_relayed(told)) {
+            if is_where_told && !told.iter().any(|told| is_relayed(told)) {
                 dialable.insert(*peer);
             }
         }
