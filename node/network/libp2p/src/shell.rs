@@ -185,13 +185,13 @@ impl Shell {
 
     /// Closes connections above the limit that nobody else closed in time, and those that nobody needs any more.
     fn close_overdue(&mut self) {
+        let knows_many = self.knows_many();
         let (admission, now) = (self.admission(), Instant::now());
-        let closing = [
-            admission.overdue(now),
-            admission.relayed_in_vain(now),
-            admission.left_by_lookups(now),
-        ];
-        for connection in closing.into_iter().flatten() {
+        let mut closing = [admission.overdue(now), admission.relayed_in_vain(now)].concat();
+        if knows_many {
+            closing.extend(admission.left_by_lookups(now));
+        }
+        for connection in closing {
             self.swarm.close_connection(connection);
         }
     }

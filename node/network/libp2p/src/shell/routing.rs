@@ -91,6 +91,13 @@ impl Shell {
         }
     }
 
+    /// Whether the routing table has more than one bucket's worth. Until then Kademlia answers each new entry with lookups,
+    /// which would open again whatever connections were closed.
+    pub(super) fn knows_many(&mut self) -> bool {
+        let buckets = self.swarm.behaviour_mut().kad.kbuckets();
+        buckets.map(|bucket| bucket.num_entries()).sum::<usize>() > kad::K_VALUE.get()
+    }
+
     /// Looks a peer up and dials it.
     pub(super) fn find(&mut self, peer: PeerId) {
         if self.is_self_or_connected(&peer) {
