@@ -72,6 +72,26 @@ pub(crate) fn remove(home: &Path, release: &Release) -> io::Result<()> {
     gone(fs::remove_file(lock_of(&served)))
 }
 
+/// Removes the folders of links that nobody uses: they would keep the bytes of a blob on the disk after the store has let it
+/// go, and are made again in no time. Their locks stay, for somebody may be waiting for one.
+pub(crate) fn remove_unclaimed(home: &Path) -> io::Result<()> {
+    let entries = match fs::read_dir(home.join("serving")) {
+        Ok(entries) => entries,
+        Err(error) => return gone(Err(error)),
+    };
+    for folder in entries
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| path.is_dir())
+    {
+        let lock = File::create(lock_of(&folder))?;
+        if lock.try_lock().is_ok() {
+            gone(fs::remove_dir_all(&folder))?;
+        }
+    }
+    Ok(())
+}
+
 /// What was not there is gone, too.
 fn gone(removed: io::Result<()>) -> io::Result<()> {
     match removed {
@@ -103,9 +123,13 @@ mod tests {
         let folder = serving(home.path(), files(&release));
         let claimed = claim(&folder).unwrap();
         fs::create_dir_all(folder.join("inside")).unwrap();
-        assert!(is_claimed(home.path(), &release));
+        remove_unclaimed(home.path()).unwrap();
+        assert!(is_claimed(home.path(), &release) && folder.exists());
         drop(claimed);
         assert!(!is_claimed(home.path(), &release));
+        remove_unclaimed(home.path()).unwrap();
+        assert!(!folder.exists());
+        fs::create_dir_all(folder.join("inside")).unwrap();
         remove(home.path(), &release).unwrap();
         assert_eq!(fs::read_dir(home.path().join("serving")).unwrap().count(), 0);
         // A second time there is nothing to do.

@@ -16,7 +16,7 @@
 //! orphan that the next start removes.
 //!
 //! Methods block on the disk. The index in memory takes about 70 bytes per blob. Nothing is removed by itself:
-//! [`BlobStore::make_room`] does it where the caller says what has to stay. Copies in other stores and the network
+//! [`BlobStore::make_room_for`] does it where the caller says what has to stay. Copies in other stores and the network
 //! are not its business.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,7 @@
 //! The room that releases take: blobs that nothing needs go at the start, once a day, and when something does not fit in.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -16,6 +17,7 @@ use crate::handle::NodeHandle;
 use crate::http::blocking;
 use crate::http::failure::Failure;
 use crate::http::models::{held_bytes, unexpected};
+use crate::runners::laid_out;
 
 /// Code of a failure for want of room, in the quota or on the disk.
 pub(in crate::http) const FULL: &str = "full";
@@ -59,7 +61,9 @@ async fn kept(handle: &NodeHandle, at_once: bool) -> Result<BTreeSet<BlobHash>, 
 /// As [`collect`], for who holds the lock already.
 pub(in crate::http) async fn sweep(handle: &NodeHandle, at_once: bool) -> Result<Collected, Failure> {
     let (kept, blobs) = (kept(handle, at_once).await?, handle.blobs.clone());
+    let home = handle.home.path().to_owned();
     blocking(move || {
+        unlink(&home);
         let collected = blobs.collect_garbage(&kept);
         collected.map_err(|error| Failure::internal(error.to_string()))
     })
@@ -87,8 +91,8 @@ pub(in crate::http) async fn prepare(handle: &NodeHandle, view: &ReleaseView) ->
         handle.command(Command::Lost { release: view.id }).await?;
     }
     let _files = handle.runners.tidying().await;
-    if make_room(handle, view, missing, false).await?.is_err() {
-        let made = make_room(handle, view, missing, true).await?;
+    if make_room(handle, view, false).await?.is_err() {
+        let made = make_room(handle, view, true).await?;
         made.map_err(|error| full(&error))?;
     }
     Ok(())
@@ -97,23 +101,22 @@ pub(in crate::http) async fn prepare(handle: &NodeHandle, view: &ReleaseView) ->
 async fn make_room(
     handle: &NodeHandle,
     view: &ReleaseView,
-    missing: u64,
     at_once: bool,
 ) -> Result<Result<(), BlobError>, Failure> {
-    let (mut kept, blobs) = (kept(handle, at_once).await?, handle.blobs.clone());
+    let (kept, blobs) = (kept(handle, at_once).await?, handle.blobs.clone());
     let files = view.release.artifacts.iter();
-    let files: Vec<_> = files.map(|a| (BlobHash(*a.blake3.as_bytes()), a.size)).collect();
-    kept.extend(files.iter().map(|(hash, _)| *hash));
+    let files = files.map(|a| (BlobHash(*a.blake3.as_bytes()), a.size)).collect();
+    let home = handle.home.path().to_owned();
     blocking(move || {
-        Ok(match blobs.make_room(missing, &kept) {
-            // The quota counts what was begun as a whole, so that there may be room for the rest.
-            Err(BlobError::QuotaExceeded { .. }) if blobs.usage().partials > 0 => files
-                .iter()
-                .try_for_each(|(hash, size)| blobs.make_room_for(hash, *size, &kept).map(drop)),
-            made => made.map(drop),
-        })
+        unlink(&home);
+        Ok(blobs.make_room_for(&files, &kept).map(drop))
     })
     .await
+}
+
+/// Sees to it that a blob that goes frees its room.
+fn unlink(home: &Path) {
+    tell(laid_out::remove_unclaimed(home).map_err(|error| Failure::internal(error.to_string())));
 }
 
 /// Removes what nothing needs, now and every day, and makes room where downloads fail for want of it, until the task is

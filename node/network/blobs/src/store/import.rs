@@ -2,9 +2,12 @@
 //!
 //! The copy goes to `tmp` and gets its name, the hash, by a rename after everything was synced. Until then
 //! nothing refers to it, so that a failure at any point leaves the store as it was.
+//!
+//! Where the file system can (Btrfs, XFS), the copy is a reflink and takes no room. It is never a hard link: whoever wrote to
+//! the source later would change the blob.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 
 use bao_tree::io::outboard::PreOrderOutboard;
@@ -29,7 +32,7 @@ pub struct Imported {
 }
 
 impl BlobStore {
-    /// Copies a file into the store.
+    /// Copies a file into the store, unless the store has it.
     ///
     /// # Errors
     /// [`BlobError::QuotaExceeded`] and [`BlobError::DiskFull`]; [`BlobError::SourceChanged`] when the file
@@ -37,7 +40,31 @@ impl BlobStore {
     pub fn import_path(&self, path: &Path) -> Result<Imported, BlobError> {
         let source = File::open(path).map_err(BlobError::io("open", path))?;
         let size = source.metadata().map_err(BlobError::io("read", path))?.len();
-        self.import(source, size, path)
+        if let Some(stored) = self.stored(&source, size).map_err(BlobError::io("read", path))? {
+            return Ok(stored);
+        }
+        self.import(&source, Some(&source), size, path)
+    }
+
+    /// The blob that a file is, if there is one: weights that are published again need no room for a second copy.
+    fn stored(&self, mut source: &File, size: u64) -> io::Result<Option<Imported>> {
+        if !self.holds_size(size) {
+            return Ok(None);
+        }
+        let mut tee = Tee::new(source, None);
+        let hash = BlobHash(
+            *blake3::Hasher::new()
+                .update_reader(&mut tee)?
+                .finalize()
+                .as_bytes(),
+        );
+        source.rewind()?;
+        Ok(self.size(&hash).map(|size| Imported {
+            hash,
+            sha256: tee.sha256.finalize().into(),
+            size,
+            already_stored: true,
+        }))
     }
 
     /// Copies bytes into the store.
@@ -45,18 +72,25 @@ impl BlobStore {
     /// # Errors
     /// As [`Self::import_path`].
     pub fn import_bytes(&self, bytes: &[u8]) -> Result<Imported, BlobError> {
-        self.import(bytes, super::count(bytes.len()), Path::new("bytes in memory"))
+        self.import(
+            bytes,
+            None,
+            super::count(bytes.len()),
+            Path::new("bytes in memory"),
+        )
     }
 
+    /// `file` is the source again, if that is a file.
     pub(super) fn import(
         &self,
         source: impl Read,
+        file: Option<&File>,
         size: u64,
         source_path: &Path,
     ) -> Result<Imported, BlobError> {
         check_size(size)?;
         let mut room = Room::take(self, size)?;
-        let (hash, sha256) = room.copy(source, source_path)?;
+        let (hash, sha256) = room.copy(source, file, source_path)?;
         let already_stored = room.commit(&hash)?;
         Ok(Imported {
             hash,
@@ -94,15 +128,30 @@ impl<'a> Room<'a> {
     }
 
     /// Copies the source and returns its two hashes.
-    fn copy(&mut self, source: impl Read, source_path: &Path) -> Result<(BlobHash, [u8; 32]), BlobError> {
+    fn copy(
+        &mut self,
+        source: impl Read,
+        file: Option<&File>,
+        source_path: &Path,
+    ) -> Result<(BlobHash, [u8; 32]), BlobError> {
         let data = File::create_new(&self.data).map_err(BlobError::io("create", &self.data))?;
+        layout::open_to_all(&data);
+        let hashes = match file.map(|file| rustix::fs::ioctl_ficlone(&data, file)) {
+            // The clone is what is hashed: the source may change meanwhile.
+            Some(Ok(())) => self.hash(Tee::new(&data, None), source_path),
+            _ => self.hash(Tee::new(source, Some(&data)), source_path),
+        }?;
+        data.sync_all().map_err(BlobError::io("sync", &self.data))?;
+        Ok(hashes)
+    }
+
+    /// Reads all bytes, and writes the tree nodes.
+    fn hash(
+        &self,
+        mut tee: Tee<'_, impl Read>,
+        source_path: &Path,
+    ) -> Result<(BlobHash, [u8; 32]), BlobError> {
         let nodes = File::create_new(&self.outboard).map_err(BlobError::io("create", &self.outboard))?;
-        let mut tee = Tee {
-            source,
-            copy: data,
-            sha256: Sha256::new(),
-            fault: None,
-        };
         let tree = tree(self.size);
         let mut outboard = PreOrderOutboard {
             root: blake3::Hash::from_bytes([0; 32]),
@@ -121,7 +170,6 @@ impl<'a> Room<'a> {
                 path: source_path.to_path_buf(),
             });
         }
-        tee.copy.sync_all().map_err(BlobError::io("sync", &self.data))?;
         outboard
             .data
             .sync_all()
@@ -192,24 +240,36 @@ enum Fault {
     Copy,
 }
 
-/// Reads from a source, writes what was read to a copy and hashes it.
-struct Tee<R> {
+/// Reads from a source, hashes what was read, and writes it to a copy if there is one.
+struct Tee<'f, R> {
     source: R,
-    copy: File,
+    copy: Option<&'f File>,
     sha256: Sha256,
     fault: Option<Fault>,
 }
 
-impl<R: Read> Read for Tee<R> {
+impl<'f, R> Tee<'f, R> {
+    fn new(source: R, copy: Option<&'f File>) -> Self {
+        Self {
+            source,
+            copy,
+            sha256: Sha256::new(),
+            fault: None,
+        }
+    }
+}
+
+impl<R: Read> Read for Tee<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self
             .source
             .read(buffer)
             .inspect_err(|_| self.fault = Some(Fault::Source))?;
         let bytes = buffer.get(..read).unwrap_or_default();
-        self.copy
-            .write_all(bytes)
-            .inspect_err(|_| self.fault = Some(Fault::Copy))?;
+        if let Some(mut copy) = self.copy {
+            copy.write_all(bytes)
+                .inspect_err(|_| self.fault = Some(Fault::Copy))?;
+        }
         self.sha256.update(bytes);
         Ok(read)
     }

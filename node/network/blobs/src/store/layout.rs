@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::space::StoredBlob;
@@ -167,6 +168,12 @@ fn entries(dir: &Path) -> Result<Vec<PathBuf>, BlobError> {
     listing
         .map(|entry| Ok(entry.map_err(BlobError::io("list", dir))?.path()))
         .collect()
+}
+
+/// Makes the file of a blob readable for all, whatever the umask: a runner that root starts is another user by the time it maps
+/// weights. The folder above keeps others out. File systems without modes refuse this, and need it not.
+pub(super) fn open_to_all(file: &File) {
+    drop(file.set_permissions(fs::Permissions::from_mode(0o644)));
 }
 
 /// Removes a file; a missing one is no error.

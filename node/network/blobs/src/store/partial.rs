@@ -165,6 +165,7 @@ impl Partial {
         layout.create_shelf(&claim.hash)?;
         let (part, mark) = (layout.part(&claim.hash), layout.mark(&claim.hash));
         let data = open_file(&part)?;
+        layout::open_to_all(&data);
         data.set_len(size).map_err(BlobError::io("extend", &part))?;
         let again = || data.try_clone().map_err(BlobError::io("open", &part));
         let nodes_path = layout.outboard(&claim.hash);

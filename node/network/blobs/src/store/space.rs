@@ -3,11 +3,11 @@
 //! Last uses are kept in memory. At a start they are what the file system remembers of reads and writes, which
 //! costs no write of our own.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::{BlobStore, Collected, Index};
@@ -38,6 +38,15 @@ struct Needed {
     disk: u64,
 }
 
+impl Needed {
+    const fn whole(bytes: u64) -> Self {
+        Self {
+            quota: bytes,
+            disk: bytes,
+        }
+    }
+}
+
 impl StoredBlob {
     /// A blob that is used now.
     pub(super) fn now(size: u64) -> Self {
@@ -57,63 +66,72 @@ impl StoredBlob {
 }
 
 impl BlobStore {
-    /// Makes room for so many bytes: removes the blobs that were not used for the longest time, as many as it
-    /// takes, and none where that would not be enough. Pinned ones, those in `keep` and those being downloaded
-    /// stay.
+    /// Makes room for what is still missing of these blobs, each with its size: removes the blobs that were not used for the
+    /// longest time, as many as it takes, and none where that would not be enough. Pinned ones, those in `keep` and those being
+    /// downloaded stay.
     ///
     /// # Errors
     /// [`BlobError::QuotaExceeded`] and [`BlobError::DiskLow`] say what is in the way; [`BlobError::Io`].
-    pub fn make_room(&self, bytes: u64, keep: &BTreeSet<BlobHash>) -> Result<Collected, BlobError> {
-        let needed = Needed {
-            quota: bytes,
-            disk: bytes,
-        };
-        self.room(&mut self.index(), needed, |hash| keep.contains(hash))
-    }
-
-    /// [`Self::make_room`] for what is still missing of a blob.
-    ///
-    /// # Errors
-    /// As [`Self::make_room`].
     pub fn make_room_for(
         &self,
-        hash: &BlobHash,
-        size: u64,
+        blobs: &BTreeMap<BlobHash, u64>,
         keep: &BTreeSet<BlobHash>,
     ) -> Result<Collected, BlobError> {
-        self.room_for(hash, size, |other| keep.contains(other))
+        let mut index = self.index();
+        let each = blobs.iter().map(|(hash, size)| self.needed(&index, hash, *size));
+        let needed = each.fold(Needed::whole(0), |all, one| Needed {
+            quota: all.quota.saturating_add(one.quota),
+            disk: all.disk.saturating_add(one.disk),
+        });
+        self.room(&mut index, needed, |hash| {
+            blobs.contains_key(hash) || keep.contains(hash)
+        })
+    }
+
+    /// Whether files fit in together, before the first is copied. One of the size of a stored blob may be that blob, and is not
+    /// counted.
+    ///
+    /// # Errors
+    /// As [`Self::make_room_for`].
+    pub fn has_room_to_import(&self, files: &[PathBuf]) -> Result<(), BlobError> {
+        let mut bytes = 0_u64;
+        for path in files {
+            let size = path.metadata().map_err(BlobError::io("read", path))?.len();
+            bytes = bytes.saturating_add(if self.holds_size(size) { 0 } else { size });
+        }
+        self.room(&mut self.index(), Needed::whole(bytes), |_| true)
+            .map(drop)
     }
 
     /// Whether what is missing of a blob fits in without anything giving way.
     ///
     /// # Errors
-    /// As [`Self::make_room`].
+    /// As [`Self::make_room_for`].
     pub(crate) fn has_room_for(&self, hash: &BlobHash, size: u64) -> Result<(), BlobError> {
-        self.room_for(hash, size, |_| true).map(drop)
+        let mut index = self.index();
+        let needed = self.needed(&index, hash, size);
+        self.room(&mut index, needed, |_| true).map(drop)
     }
 
-    fn room_for(
-        &self,
-        hash: &BlobHash,
-        size: u64,
-        keep: impl Fn(&BlobHash) -> bool,
-    ) -> Result<Collected, BlobError> {
-        let mut index = self.index();
-        if index.complete.contains_key(hash) {
-            return Ok(Collected::default());
+    /// Whether a complete blob has this size.
+    pub(super) fn holds_size(&self, size: u64) -> bool {
+        self.index().complete.values().any(|held| held.size == size)
+    }
+
+    fn needed(&self, index: &Index, hash: &BlobHash, size: u64) -> Needed {
+        let begun = index.partial.get(hash).is_some_and(|held| held.size == size);
+        // What a running download is going to write is not counted as free in the first place.
+        if index.complete.contains_key(hash) || begun && index.active.contains(hash) {
+            return Needed::whole(0);
+        }
+        if !begun {
+            return Needed::whole(size);
         }
         // The quota counts an incomplete blob whole, the disk what is there of it.
-        let begun = index.partial.get(hash).is_some_and(|held| held.size == size);
-        let written = if begun {
-            on_disk(&self.shared.layout.part(hash))
-        } else {
-            0
-        };
-        let needed = Needed {
-            quota: if begun { 0 } else { size },
-            disk: size.saturating_sub(written),
-        };
-        self.room(&mut index, needed, |other| other == hash || keep(other))
+        Needed {
+            quota: 0,
+            disk: size.saturating_sub(on_disk(&self.shared.layout.part(hash))),
+        }
     }
 
     fn room(
@@ -123,7 +141,10 @@ impl BlobStore {
         keep: impl Fn(&BlobHash) -> bool,
     ) -> Result<Collected, BlobError> {
         let quota = self.shared.quota_bytes;
-        let over = index.bytes.saturating_add(needed.quota).saturating_sub(quota);
+        let over = match needed.quota {
+            0 => 0,
+            bytes => index.bytes.saturating_add(bytes).saturating_sub(quota),
+        };
         let free = self.free_bytes(index)?;
         let left = needed.disk.min(LEFT_BYTES);
         let short = match needed.disk {

@@ -37,6 +37,11 @@ fn files_in(dir: &Path) -> Vec<String> {
     names
 }
 
+/// Makes room for a blob of which nothing is there.
+fn make_room(store: &BlobStore, size: u64, keep: &BTreeSet<BlobHash>) -> Result<Collected, BlobError> {
+    store.make_room_for(&[(BlobHash([7; 32]), size)].into(), keep)
+}
+
 /// A second store in which the blob is incomplete, with some groups taken from the first.
 fn partial_with(source: &BlobStore, hash: &BlobHash, groups: &[u32]) -> (TempDir, BlobStore) {
     let (dir, target) = store();
@@ -155,11 +160,11 @@ fn a_full_store_makes_room_by_giving_up_what_was_used_least_recently() {
         Err(BlobError::QuotaExceeded { .. })
     ));
     assert_eq!(
-        store.make_room(1000, &BTreeSet::new()).unwrap(),
+        make_room(&store, 1000, &BTreeSet::new()).unwrap(),
         Collected::default()
     );
     store.read(&first, 3000).unwrap();
-    let collected = store.make_room(4000, &BTreeSet::new()).unwrap();
+    let collected = make_room(&store, 4000, &BTreeSet::new()).unwrap();
     assert_eq!((collected.blobs, collected.bytes), (1, 3000));
     assert!(store.contains(&first) && !store.contains(&second) && store.contains(&third));
     assert!(store.open_partial(&BlobHash::of(b"elsewhere"), 4000).is_ok());
@@ -171,19 +176,21 @@ fn what_is_pinned_kept_or_being_downloaded_does_not_give_way() {
     store.pin(&first).unwrap();
     let elsewhere = BlobHash::of(b"elsewhere");
     let download = store.open_partial(&elsewhere, 1000).unwrap();
-    let error = store.make_room(3001, &BTreeSet::from([second])).unwrap_err();
+    let error = make_room(&store, 3001, &BTreeSet::from([second])).unwrap_err();
     assert!(
         matches!(error, BlobError::QuotaExceeded { needed: 3001, .. }),
         "{error}"
     );
     assert!(store.contains(&third), "nothing goes where that is not enough");
-    store.make_room(3000, &BTreeSet::from([second])).unwrap();
+    make_room(&store, 3000, &BTreeSet::from([second])).unwrap();
     assert!(store.contains(&first) && store.contains(&second) && !store.contains(&third));
     drop(download);
     // What was begun has its room already.
-    let room = store.make_room_for(&elsewhere, 1000, &BTreeSet::new()).unwrap();
+    let room = store
+        .make_room_for(&[(elsewhere, 1000)].into(), &BTreeSet::new())
+        .unwrap();
     assert_eq!(room, Collected::default());
-    store.make_room(4000, &BTreeSet::from([second])).unwrap();
+    make_room(&store, 4000, &BTreeSet::from([second])).unwrap();
     assert_eq!(store.usage().partials, 0);
 }
 
@@ -209,7 +216,7 @@ fn last_uses_survive_a_restart_as_file_times() {
         quota_bytes: 10_000,
     };
     let store = BlobStore::open_with(config).unwrap();
-    store.make_room(2000, &BTreeSet::new()).unwrap();
+    make_room(&store, 2000, &BTreeSet::new()).unwrap();
     assert!(store.contains(&first) && !store.contains(&second));
 }
 
@@ -221,21 +228,73 @@ fn a_disk_that_is_nearly_full_is_told_before_anything_is_fetched() {
         quota_bytes: u64::MAX,
     };
     let store = BlobStore::open_on(config, |_| Ok(1 << 20)).unwrap();
-    let error = store.make_room(600 << 10, &BTreeSet::new()).unwrap_err();
+    let error = make_room(&store, 600 << 10, &BTreeSet::new()).unwrap_err();
     let text = error.to_string();
     assert!(matches!(error, BlobError::DiskLow { .. }), "{text}");
     for part in ["614.4 kB are needed", "only 1.0 MB are free", "free space there"] {
         assert!(text.contains(part), "{text}");
     }
     assert!(text.contains(dir.path().to_str().unwrap()), "{text}");
-    store.make_room(500 << 10, &BTreeSet::new()).unwrap();
+    make_room(&store, 500 << 10, &BTreeSet::new()).unwrap();
     let error = store.import_bytes(&bytes(2 << 20, 33)).unwrap_err();
     assert!(matches!(error, BlobError::DiskLow { .. }), "{error}");
 
     // What is not used gives way here too; the disk of this test does not notice.
     let blob = store.import_bytes(&bytes(900 << 10, 34)).unwrap().hash;
-    store.make_room(600 << 10, &BTreeSet::new()).unwrap();
+    make_room(&store, 600 << 10, &BTreeSet::new()).unwrap();
     assert!(!store.contains(&blob));
+}
+
+#[test]
+fn a_running_download_is_not_counted_twice_against_the_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = StoreConfig {
+        dir: dir.path().to_path_buf(),
+        quota_bytes: 9 << 30,
+    };
+    let store = BlobStore::open_on(config, |_| Ok(9 << 30)).unwrap();
+    let weights = [(BlobHash([1; 32]), 8 << 30)].into();
+    store.make_room_for(&weights, &BTreeSet::new()).unwrap();
+    let running = store.open_partial(&BlobHash([1; 32]), 8 << 30).unwrap();
+    store.make_room_for(&weights, &BTreeSet::new()).unwrap();
+    drop(running);
+    store.make_room_for(&weights, &BTreeSet::new()).unwrap();
+    assert!(make_room(&store, 2 << 30, &[BlobHash([1; 32])].into()).is_err());
+}
+
+#[test]
+fn files_must_fit_in_together_and_one_that_is_stored_needs_no_room() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = StoreConfig {
+        dir: dir.path().join("store"),
+        quota_bytes: 5000,
+    };
+    let store = BlobStore::open_with(config).unwrap();
+    let files = [(3000, 1), (3001, 2), (3000, 3)].map(|(size, seed)| {
+        let path = dir.path().join(seed.to_string());
+        fs::write(&path, bytes(size, seed)).unwrap();
+        path
+    });
+    let error = store.has_room_to_import(&files[..2]).unwrap_err();
+    assert!(
+        matches!(error, BlobError::QuotaExceeded { needed: 6001, .. }),
+        "{error}"
+    );
+    let first = store.import_path(&files[0]).unwrap();
+    store.has_room_to_import(&files[..1]).unwrap();
+    let again = store.import_path(&files[0]).unwrap();
+    assert_eq!(
+        (again.hash, again.sha256, again.already_stored),
+        (first.hash, first.sha256, true)
+    );
+    assert!(store.import_path(&files[2]).is_err());
+    store.remove(&first.hash).unwrap();
+    store.import_bytes(&bytes(1000, 4)).unwrap();
+    fs::write(&files[2], bytes(1000, 5)).unwrap();
+    assert_eq!(
+        store.import_path(&files[2]).unwrap().hash,
+        BlobHash::of(&bytes(1000, 5))
+    );
 }
 
 #[test]
@@ -565,9 +624,9 @@ fn a_full_disk_is_named_with_the_file_and_the_fix() {
 fn a_failed_import_leaves_the_store_as_it_was() {
     let (dir, store) = store();
     let before = store.usage();
-    let shrunk = store.import(&b"shorter"[..], 100, Path::new("model.bin"));
+    let shrunk = store.import(&b"shorter"[..], None, 100, Path::new("model.bin"));
     assert!(matches!(shrunk, Err(BlobError::SourceChanged { .. })));
-    let grown = store.import(&b"longer"[..], 3, Path::new("model.bin"));
+    let grown = store.import(&b"longer"[..], None, 3, Path::new("model.bin"));
     assert!(matches!(grown, Err(BlobError::SourceChanged { .. })));
     // A folder in the way of the copy stands for any failing write.
     let next = store.index().next_temp;
