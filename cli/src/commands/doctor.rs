@@ -1,6 +1,8 @@
 //! `doctor`: checks this machine and the data folder, and says how to fix what is wrong. Fails when
 //! something required is missing.
 
+mod gpus;
+
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
@@ -77,8 +79,10 @@ pub(crate) fn doctor(global: &Global, out: &Output) -> anyhow::Result<()> {
         stored(home, &mut checks);
     }
     disk(&dir, &mut checks);
-    isolation(&mut checks)?;
+    let runners = isolation(&mut checks)?;
     checks.extend(home.as_ref().map(isolation_policy));
+    checks.push(gpus::llama_server());
+    checks.extend(gpus::gpus(runners.as_ref())?);
     let failed = checks.iter().filter(|check| check.required && !check.ok).count();
     out.result(
         &serde_json::json!({ "ok": failed == 0, "checks": checks }),
@@ -324,12 +328,13 @@ fn disk(dir: &Path, checks: &mut Vec<Check>) {
     });
 }
 
-fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<()> {
+/// Returns what runners are started with, if they can be.
+fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<Option<SupervisorConfig>> {
     let config = match SupervisorConfig::beside_current_exe() {
         Ok(config) => config,
         Err(error) => {
             checks.push(Check::bad("runner binaries", error.to_string(), None));
-            return Ok(());
+            return Ok(None);
         }
     };
     checks.push(Check::good(
@@ -354,7 +359,7 @@ fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<()> {
             Artifact::File(_) if is_isolated => {
                 super::block_on(Box::pin(probe_runtime(&config, facts.runtime.clone())))?
             }
-            // Each release that is a folder has an environment of its own.
+            // Each release that is a folder has an environment of its own, and `llama-server` has its own check.
             _ => Ok(()),
         };
         checks.push(match probed {
@@ -363,7 +368,7 @@ fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<()> {
         });
     }
     checks.extend(layers);
-    Ok(())
+    Ok(is_isolated.then_some(config))
 }
 
 /// Whether the data folder's policy lets models run without isolation.

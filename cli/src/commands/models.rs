@@ -5,9 +5,11 @@ use fieldmark_api::releases::{
     ArtifactRow, Holder, Holders, Publish, Published, ReleaseDetail, ReleaseRow, Releases, TensorRow,
 };
 use fieldmark_protocol::card::Card;
+use fieldmark_supervisor::Machine;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
+use super::fit::Fits;
 use super::reach;
 use crate::args::{Global, Package, Reference, Search};
 use crate::client::{Client, encoded};
@@ -91,7 +93,19 @@ pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Re
     let is_lacking = |found: &Releases| found.releases.is_empty() || found.peers == 0;
     let client = Client::connect(global)?;
     let found = client.get_patiently(&path, is_lacking)?;
-    out.result(&found, || {
+    let machine = Machine::here();
+    let fits: Vec<_> = found
+        .releases
+        .iter()
+        .map(|release| Fits::of(&machine, release))
+        .collect();
+    let mut sent = json!(found);
+    let rows = sent.get_mut("releases").and_then(Value::as_array_mut);
+    rows.into_iter()
+        .flatten()
+        .zip(&fits)
+        .for_each(|(row, fits)| add_fits(row, fits.as_ref()));
+    out.result(&sent, || {
         if found.releases.is_empty() {
             return if words.is_empty() && tag.is_empty() {
                 "no release is known here yet".to_owned()
@@ -99,8 +113,11 @@ pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Re
                 "no release matches; `fieldmark search` without words lists all".to_owned()
             };
         }
-        let rows: Vec<Vec<String>> = found.releases.iter().map(search_row).collect();
-        text::table(&["release", "by", "licence", "size", "id", "summary"], &rows)
+        let rows: Vec<Vec<String>> = found.releases.iter().zip(&fits).map(search_row).collect();
+        text::table(
+            &["release", "by", "licence", "size", "fits", "id", "summary"],
+            &rows,
+        )
     })?;
     if found.more {
         out.note(&format!(
@@ -117,13 +134,21 @@ pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Re
     Ok(())
 }
 
-fn search_row(release: &ReleaseRow) -> Vec<String> {
+/// Adds to what the node says of a release where it fits.
+fn add_fits(release: &mut Value, fits: Option<&Fits>) {
+    if let Some(fields) = release.as_object_mut() {
+        fields.insert("fits".to_owned(), json!(fits));
+    }
+}
+
+fn search_row((release, fits): (&ReleaseRow, &Option<Fits>)) -> Vec<String> {
     let withdrawn = if release.withdrawn { " (withdrawn)" } else { "" };
     vec![
         format!("{}@{}{withdrawn}", release.name, release.version),
         text::named(release.author_name.as_deref(), &release.author),
         release.license.clone(),
         text::bytes(release.size_bytes),
+        fits.as_ref().map(Fits::short).unwrap_or_default(),
         release.id.short(),
         release.summary.chars().take(60).collect(),
     ]
@@ -133,7 +158,10 @@ fn search_row(release: &ReleaseRow) -> Vec<String> {
 pub(crate) fn show(global: &Global, args: &Reference, out: &Output) -> anyhow::Result<()> {
     let path = format!("releases/{}", encoded(&args.reference));
     let release = Client::connect(global)?.get::<ReleaseDetail>(&path)?;
-    out.result(&release, || show_text(&release))
+    let fits = Fits::of(&Machine::here(), &release.row);
+    let mut sent = json!(release);
+    add_fits(&mut sent, fits.as_ref());
+    out.result(&sent, || show_text(&release, fits.as_ref()))
 }
 
 /// What the card's header says and the release does not.
@@ -168,7 +196,7 @@ fn tensors(all: &[TensorRow]) -> String {
     all.iter().map(one).collect::<Vec<_>>().join("; ")
 }
 
-fn facts(release: &ReleaseDetail) -> String {
+fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
     let row = &release.row;
     let author = row.author_name.as_deref().unwrap_or_default();
     let held = format!(
@@ -188,6 +216,7 @@ fn facts(release: &ReleaseDetail) -> String {
         ("outputs", tensors(&release.outputs)),
         ("labels", text::joined(&release.labels)),
         ("here", held),
+        ("fits", fits.map(Fits::told).unwrap_or_default()),
         ("published", text::when(row.published_at_ms)),
         ("summary", row.summary.clone()),
         (
@@ -208,10 +237,13 @@ fn facts(release: &ReleaseDetail) -> String {
     text::fields(&rows)
 }
 
-fn show_text(release: &ReleaseDetail) -> String {
+fn show_text(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
     let file = |a: &ArtifactRow| vec![a.path.clone(), text::bytes(a.size), a.blake3.clone()];
     let files: Vec<Vec<String>> = release.artifacts.iter().map(file).collect();
-    let mut parts = vec![facts(release), text::table(&["file", "size", "BLAKE3"], &files)];
+    let mut parts = vec![
+        facts(release, fits),
+        text::table(&["file", "size", "BLAKE3"], &files),
+    ];
     let reference = text::plain(&release.reference);
     parts.extend(
         release

@@ -1,5 +1,6 @@
-//! Models on an NVIDIA GPU, behind every layer: `cargo xtask gpu` starts it. A check that fails ends it with a
-//! panic that says which. The runtimes to check may be named: `torchscript`, `onnx`.
+//! Models on a GPU, behind every layer: `cargo xtask gpu` starts it. It prints a table of all runtimes, and on NVIDIA's GPUs goes on
+//! to fill the memory and to make an error there. A check that fails ends it with a panic that says which. Runtimes may be named,
+//! and a device in place of the first: `gpu onnx gguf amd:1`.
 #![expect(
     clippy::print_stdout,
     clippy::unwrap_used,
@@ -10,9 +11,12 @@
 #[path = "../tests/runner/archive.rs"]
 #[expect(dead_code, reason = "the other fixtures are for tests")]
 mod archive;
+#[path = "gpu/table.rs"]
+mod table;
 
 use fieldmark_supervisor::{
-    Device, FailureCode, InferError, Limits, Runner, RunnerSpec, Runtime, SupervisorConfig,
+    Device, FailureCode, InferError, Limits, Machine, Runner, RunnerSpec, Runtime, StartError,
+    SupervisorConfig,
 };
 use fieldmark_tensors::Tensor;
 use std::path::{Path, PathBuf};
@@ -62,9 +66,13 @@ async fn start_onnx(limits: Limits) -> Runner {
 }
 
 async fn started(spec: RunnerSpec, limits: Limits) -> Runner {
+    try_start(spec, limits).await.unwrap()
+}
+
+async fn try_start(spec: RunnerSpec, limits: Limits) -> Result<Runner, StartError> {
     let program = std::env::current_exe().unwrap();
     let config = SupervisorConfig::in_folder(program.ancestors().nth(2).unwrap()).unwrap();
-    Runner::start(&config, spec.limits(limits)).await.unwrap()
+    Runner::start(&config, spec.limits(limits)).await
 }
 
 /// Writes `y = x · x` of FP32 matrices of any size as an ONNX model.
@@ -110,40 +118,6 @@ fn square(seed: i64) -> Vec<Tensor> {
 
 async fn values(runner: &Runner, inputs: Vec<Tensor>) -> Vec<f64> {
     runner.infer(inputs).await.unwrap()[0].numbers()
-}
-
-async fn equality(runtime: &str, cpu: Runner, gpu: Runner) {
-    let status = gpu.status();
-    assert_eq!(status.device, "cuda:0");
-    assert!(
-        status.layers.iter().any(|layer| layer == "seccomp"),
-        "{:?}",
-        status.layers
-    );
-    println!(
-        "{runtime}: load: {:.2} s on the GPU, {:.2} s on the CPU",
-        status.load_time.as_secs_f64(),
-        cpu.status().load_time.as_secs_f64()
-    );
-    for seed in 0..5 {
-        let (expected, found) = (values(&cpu, square(seed)).await, values(&gpu, square(seed)).await);
-        let worst = expected
-            .iter()
-            .zip(&found)
-            .map(|(a, b)| (a - b).abs() / a.abs().max(1e-6))
-            .fold(0.0, f64::max);
-        assert!(worst < 1e-2, "seed {seed}: relative difference {worst}");
-    }
-    for (name, runner) in [("CPU", &cpu), ("GPU", &gpu)] {
-        let started = Instant::now();
-        for seed in 0..REQUESTS {
-            values(runner, square(i64::try_from(seed).unwrap())).await;
-        }
-        println!(
-            "{runtime}, {name}: {:.2} ms per {SIDE}×{SIDE} product",
-            started.elapsed().as_secs_f64() * 1e3 / REQUESTS as f64
-        );
-    }
 }
 
 /// Memory that runs out is an answer, and the process serves on.
@@ -242,12 +216,6 @@ async fn self_test(runtime: &str, runner: Runner) {
 
 async fn torchscript() {
     let (name, gpu) = ("TorchScript", on(Device::Cuda(0)));
-    equality(
-        name,
-        start(PRODUCT, on(Device::Cpu)).await,
-        start(PRODUCT, gpu.clone()).await,
-    )
-    .await;
     let negative = || Tensor::fp32("x", [1], &[-1.0]);
     memory("all of the device", &start(BOMB, gpu).await, negative(), &[1]).await;
     memory(
@@ -266,12 +234,6 @@ async fn torchscript() {
 
 async fn onnx() {
     let name = "ONNX";
-    equality(
-        name,
-        start_onnx(on(Device::Cpu)).await,
-        start_onnx(on(Device::Cuda(0))).await,
-    )
-    .await;
     let elements = usize::try_from(LARGE_SIDE * LARGE_SIDE).unwrap();
     let large = Tensor::fp32("x", [LARGE_SIDE, LARGE_SIDE], &vec![1.0; elements]);
     memory(
@@ -287,11 +249,33 @@ async fn onnx() {
 #[tokio::main]
 async fn main() {
     let named: Vec<String> = std::env::args().skip(1).collect();
-    let wanted = |runtime: &str| named.is_empty() || named.iter().any(|name| name == runtime);
-    if wanted("torchscript") {
-        torchscript().await;
+    let (machine, device) = (
+        Machine::here(),
+        named.iter().find_map(|name| name.parse::<Device>().ok()),
+    );
+    let gpu = machine
+        .gpus
+        .iter()
+        .find(|gpu| device.is_none_or(|device| gpu.device == device));
+    let is_named = |runtime: &Runtime| named.iter().any(|name| name == runtime.name());
+    let all = || Runtime::known().iter().map(|facts| &facts.runtime);
+    let head = gpu.map_or("GPU".to_owned(), |gpu| format!("{} ({})", gpu.name, gpu.device));
+    println!("| what | {head} | processor |\n| --- | --- | --- |");
+    let mut reached = Vec::new();
+    for runtime in all().filter(|runtime| is_named(runtime) || !all().any(is_named)) {
+        if Box::pin(table::rows(runtime, gpu)).await {
+            reached.push(runtime);
+        }
     }
-    if wanted("onnx") {
-        onnx().await;
+    println!();
+    let Some(gpu) = gpu else {
+        return println!("skipped: everything on a GPU, for `fieldmark doctor` finds none here");
+    };
+    assert!(!reached.is_empty(), "no runtime reaches {}", gpu.device);
+    if gpu.device == Device::Cuda(0) && reached.contains(&&Runtime::TorchScript) {
+        Box::pin(torchscript()).await;
+    }
+    if gpu.device == Device::Cuda(0) && reached.contains(&&Runtime::Onnx) {
+        Box::pin(onnx()).await;
     }
 }

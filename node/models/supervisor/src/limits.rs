@@ -1,50 +1,7 @@
 //! What one release may use, and where it computes.
 
-use std::fmt;
-use std::str::FromStr;
+use fieldmark_gpus::Device;
 use std::time::Duration;
-
-/// Most GPUs that are told apart.
-const DEVICES_MAX: u32 = 64;
-
-/// Where a release computes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Device {
-    #[default]
-    Cpu,
-    /// The NVIDIA GPU of this number, 0 to 63, counted as the driver does.
-    Cuda(u32),
-}
-
-impl fmt::Display for Device {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cpu => write!(f, "cpu"),
-            Self::Cuda(number) => write!(f, "cuda:{number}"),
-        }
-    }
-}
-
-/// A text names no device.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no device: cpu, or cuda:0 to cuda:63")]
-pub struct NoDevice(String);
-
-impl FromStr for Device {
-    type Err = NoDevice;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let number = |text: &str| {
-            let number = text.strip_prefix("cuda:")?.parse().ok()?;
-            (number < DEVICES_MAX).then_some(Self::Cuda(number))
-        };
-        match text {
-            "cpu" => Ok(Self::Cpu),
-            "cuda" => Ok(Self::Cuda(0)),
-            other => number(other).ok_or_else(|| NoDevice(other.to_owned())),
-        }
-    }
-}
 
 /// What one process of a release may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,21 +35,6 @@ impl Default for Limits {
             load_timeout: Duration::from_secs(60),
             device: Device::Cpu,
             gpu_memory_bytes_max: None,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_device_survives_the_round_trip_and_others_are_refused() {
-        for device in [Device::Cpu, Device::Cuda(0), Device::Cuda(63)] {
-            assert_eq!(device.to_string().parse(), Ok(device));
-        }
-        for text in ["", "gpu", "cuda:", "cuda:-1", "cuda:64", "cpu:0"] {
-            assert!(text.parse::<Device>().is_err(), "{text}");
         }
     }
 }

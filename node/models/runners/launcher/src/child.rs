@@ -13,13 +13,14 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// Environment the runner keeps, if set: where libraries are, which GPUs it sees in which order, which kernels
-/// `OpenBLAS` takes, and how the C library gets its memory. Everything else may hold secrets.
-const ENVIRONMENT_KEPT: [&str; 7] = [
+/// Environment the runner keeps, if set: where libraries are, which GPUs it sees in which order, which kernels ROCm and
+/// `OpenBLAS` take, and how the C library gets its memory. Everything else may hold secrets.
+const ENVIRONMENT_KEPT: [&str; 8] = [
     "LD_LIBRARY_PATH",
     "RUST_BACKTRACE",
     "CUDA_VISIBLE_DEVICES",
     "CUDA_DEVICE_ORDER",
+    "HSA_OVERRIDE_GFX_VERSION",
     "OPENBLAS_CORETYPE",
     "OPENBLAS_L2_SIZE",
     "GLIBC_TUNABLES",
@@ -122,6 +123,8 @@ fn execute(command: &[OsString], extra: &[OsString]) -> LayerFailure {
         .args(arguments)
         .args(extra)
         .env_clear()
+        // As `nvidia-smi` and `doctor` count; CUDA by itself puts the fastest first.
+        .env("CUDA_DEVICE_ORDER", "PCI_BUS_ID")
         .envs(kept)
         .envs(ENVIRONMENT_SET)
         .exec();

@@ -6,7 +6,7 @@ use crate::tokens::Tokens;
 use fieldmark_proto::onnx;
 use fieldmark_sandbox::{Device, Failure, FailureCode, RunnerLoad};
 use ort::environment::Environment;
-use ort::ep::{CPU, CUDA};
+use ort::ep::CPU;
 use ort::session::Session;
 use std::io::Read;
 
@@ -17,6 +17,8 @@ pub(crate) struct Settings {
     pub(crate) threads: u32,
     /// Where to compute.
     pub(crate) device: Device,
+    /// Whether the layers hide the other GPUs.
+    pub(crate) is_isolated: bool,
     /// Most bytes of GPU memory.
     pub(crate) gpu_memory_bytes_max: Option<u64>,
     /// Whether the process will fork for each request.
@@ -96,12 +98,8 @@ pub(crate) fn session(environment: &Environment, settings: &Settings, model: &[u
         let processor = CPU::default().with_arena_allocator(false).build();
         builder = builder.with_execution_providers([processor])?;
     }
-    if let Device::Cuda(number) = settings.device {
-        let mut provider = CUDA::default().with_device_id(i32::try_from(number).unwrap_or(i32::MAX));
-        if let Some(bytes) = settings.gpu_memory_bytes_max {
-            provider = provider.with_memory_limit(usize::try_from(bytes).unwrap_or(usize::MAX));
-        }
-        builder = builder.with_execution_providers([provider.build().error_on_failure()])?;
+    if let Some(provider) = crate::gpu::execution(settings) {
+        builder = builder.with_execution_providers([provider.error_on_failure()])?;
     }
     builder.commit_from_memory(model)
 }

@@ -5,6 +5,7 @@
 //! model whose weights lie in other files is refused with the reason: there are no files. Where a release comes with a
 //! tokenizer, texts become tokens here: the file is a stranger's, as the model is.
 
+mod gpu;
 mod library;
 mod load;
 mod locale;
@@ -15,7 +16,7 @@ mod warm_up;
 
 use clap::Parser;
 use fieldmark_sandbox::{
-    Device, Failure, FailureCode, Model, Options, Reach, RunnerLoad, Runtime, gpu_reach,
+    Device, Failure, FailureCode, IsolationMode, Model, Options, Reach, RunnerLoad, Runtime,
 };
 use ort::environment::Environment;
 use std::io::Read;
@@ -44,17 +45,15 @@ impl Runtime for Onnx {
 
     fn warm_up(&mut self, options: &Options) -> Result<(), Failure> {
         let broken = |cause: String| Failure::new(FailureCode::Device, cause);
-        let library = library::find(options.libraries.as_deref()).map_err(broken)?;
+        let library =
+            library::find(options.libraries.as_deref(), gpu::provider(options.device)).map_err(broken)?;
         self.environment = Some(warm_up::open(&library).map_err(broken)?);
         self.settings.threads = 1;
         self.settings.forks = options.private;
         locale::hold();
         self.try_out().map_err(broken)?;
-        if options.device != Device::Cpu {
-            gpu_reach(options.device)?;
-            library::open_cuda(&library).map_err(broken)?;
-            self.reach = gpu_reach(options.device)?;
-        }
+        self.reach = gpu::open(options, &library)?;
+        self.settings.is_isolated = options.isolation == IsolationMode::Required;
         self.settings.device = options.device;
         self.settings.gpu_memory_bytes_max = options.gpu_memory_bytes_max;
         Ok(())
@@ -68,9 +67,7 @@ impl Runtime for Onnx {
         self.settings.threads = threads;
         match self.settings.device {
             Device::Cpu => Ok(()),
-            device => self
-                .try_out()
-                .map_err(|cause| Failure::new(FailureCode::Device, format!("{device}: {cause}"))),
+            device => self.try_out().map_err(|cause| gpu::failed(device, &cause)),
         }
     }
 

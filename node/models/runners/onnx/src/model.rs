@@ -134,7 +134,7 @@ mod tests {
     fn environment() -> &'static Environment {
         static ENVIRONMENT: OnceLock<Environment> = OnceLock::new();
         ENVIRONMENT.get_or_init(|| {
-            let library = library::find(None).unwrap();
+            let library = library::find(None, None).unwrap();
             let environment = warm_up::open(&library).unwrap();
             warm_up::run(&environment, &Settings::default()).unwrap();
             environment

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use fieldmark_sandbox::Device;
 use fieldmark_sandbox::isolation::{Files, Grant};
 
 /// Folders of the system's libraries and the loader, where they are.
@@ -95,6 +96,20 @@ pub(crate) fn variables(threads: &str) -> BTreeMap<String, String> {
         variables.extend(std::env::var(name).map(|value| (name.to_owned(), value)));
     }
     variables
+}
+
+/// How a model learns which device it has: by our name, and by the one that PyTorch has for it in this process.
+pub(crate) fn device(device: Device, is_isolated: bool) -> [(String, String); 2] {
+    let number = device.number_seen(is_isolated);
+    let in_torch = match device {
+        Device::Cpu | Device::Auto => "cpu".to_owned(),
+        Device::Cuda(_) | Device::Amd(_) => format!("cuda:{number}"),
+        Device::Intel(_) => format!("xpu:{number}"),
+    };
+    [
+        ("FIELDMARK_DEVICE".to_owned(), device.to_string()),
+        ("FIELDMARK_TORCH_DEVICE".to_owned(), in_torch),
+    ]
 }
 
 #[cfg(test)]

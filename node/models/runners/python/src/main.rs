@@ -25,7 +25,7 @@ use std::process::{Command, ExitCode};
 
 use clap::Parser;
 use fieldmark_sandbox::isolation::{self, Calls, Files, Grant, LayerError, Network, Plan};
-use fieldmark_sandbox::{Device, IsolationMode, Options, complain};
+use fieldmark_sandbox::{Failure, FailureCode, IsolationMode, Options, Reach, complain, gpu_reach, handover};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -76,27 +76,19 @@ struct Order {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    let error = match &arguments.build {
-        Some(folder) => build(&arguments, folder),
-        None => run(&arguments),
-    };
-    complain(&error.to_string());
-    if arguments.build.is_none() {
-        socket::say_failed(&error.to_string());
+    if let Some(folder) = &arguments.build {
+        complain(&build(&arguments, folder).to_string());
+        return ExitCode::from(EXIT_ISOLATION);
     }
-    ExitCode::from(EXIT_ISOLATION)
+    handover::refuse(match gpu_reach(&arguments.options) {
+        Ok(reach) => Failure::new(FailureCode::Isolation, run(&arguments, reach).to_string()),
+        Err(failure) => failure,
+    })
 }
 
 /// Turns this process into the interpreter that serves the release. Returns only on failure.
-fn run(arguments: &Arguments) -> LayerError {
+fn run(arguments: &Arguments, mut reach: Reach) -> LayerError {
     let options = &arguments.options;
-    if options.device != Device::Cpu {
-        let cause = format!(
-            "{} asked for; releases in Python run on the processor",
-            options.device
-        );
-        return LayerError::new("device", "looking at the limits", cause);
-    }
     let isolated = options.isolation == IsolationMode::Required;
     let package = arguments.package.as_deref().unwrap_or(Path::new("."));
     let (files, places) = if isolated {
@@ -125,18 +117,21 @@ fn run(arguments: &Arguments) -> LayerError {
     } else {
         (Files::None, (package.to_owned(), arguments.environment.clone()))
     };
-    let threads = options.threads.to_string();
-    let variables = grants::variables(&threads);
+    let mut variables = grants::variables(&options.threads.to_string());
+    variables.extend(grants::device(options.device, isolated));
+    variables.extend(std::mem::take(&mut reach.variables));
     let plan = Plan {
         descriptors_max: DESCRIPTORS_MAX,
         files,
         calls: Calls::Interpreter,
         ..Plan::new(options)
-    };
+    }
+    .with(reach);
     let granted = grants::places(&plan.files);
     let settings = json!({
         "frame_bytes_max": options.frame_bytes_max,
         "threads": options.threads,
+        "device": options.device.to_string(),
         "arena_bytes": options.arena_bytes,
         "private": options.private,
         "package": places.0,

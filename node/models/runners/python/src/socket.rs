@@ -1,37 +1,14 @@
-//! The socket on descriptor 3, for the little that is said on it before the interpreter takes over.
+//! The socket on descriptor 3, for the order of a build, which comes before the interpreter takes over.
 
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::mem::ManuallyDrop;
 use std::os::fd::FromRawFd as _;
-
-use fieldmark_proto::Message as _;
-use fieldmark_proto::v1::{RunnerFailed, RunnerFailureCode, RunnerResponse, runner_response::Response};
 
 /// The descriptor the launcher passes it on.
 const SOCKET: i32 = 3;
 /// Longest order of a build.
 const LINE_BYTES_MAX: usize = 64 << 10;
-
-/// Tells the supervisor why the release is not served.
-pub(crate) fn say_failed(message: &str) {
-    let failed = RunnerFailed {
-        id: 0,
-        code: RunnerFailureCode::Isolation.into(),
-        message: message.to_owned(),
-    };
-    let body = RunnerResponse {
-        response: Some(Response::Failed(failed)),
-    }
-    .encode_to_vec();
-    let mut frame = u32::try_from(body.len())
-        .unwrap_or(u32::MAX)
-        .to_le_bytes()
-        .to_vec();
-    frame.extend(body);
-    // If nobody listens, standard error has said it.
-    drop(socket().write_all(&frame));
-}
 
 /// The line that a build is told, read byte by byte: what follows is not this program's.
 pub(crate) fn read_line() -> io::Result<Vec<u8>> {

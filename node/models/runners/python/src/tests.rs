@@ -43,7 +43,7 @@ impl Served {
         std::fs::write(folder.path().join("predict.py"), predict).unwrap();
         let bytes = arena.map_or(0, |file| file.metadata().unwrap().len());
         let settings = json!({
-            "frame_bytes_max": 1 << 20, "threads": 1, "arena_bytes": bytes, "package": folder.path(),
+            "frame_bytes_max": 1 << 20, "threads": 1, "device": "cpu", "arena_bytes": bytes, "package": folder.path(),
             "entry": folder.path().join("predict.py"), "environment": null, "executable": "", "granted": [],
             "variables": [], "isolated": false, "layers": [], "filter": "", "calls": {}, "private": false,
         });

@@ -1,27 +1,33 @@
-//! What a GPU needs behind the layers: NVIDIA's device nodes by name, and the folders of the libraries that are
-//! open, because CUDA opens further ones beside them when they are first needed.
+//! What a GPU needs behind the layers: its nodes and its driver's files ([`needs`]), and the folders of the libraries that are
+//! open, because they open further ones beside them when those are first needed.
 #![expect(unsafe_code, reason = "opening a shared library")]
 
-use crate::isolation::{Files, Grant};
-use crate::{Device, Failure, FailureCode, Reach};
+mod needs;
+
+use crate::isolation::{ROCM_NODE, SCRATCH};
+use crate::{Device, Failure, FailureCode, IsolationMode, Options};
+use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, c_void};
 use std::path::{Path, PathBuf};
 
-/// Folders that hold nodes, and what their names start with.
-const PLACES: [(&str, &str); 2] = [("/dev", "nvidia"), ("/dev/nvidia-caps", "nvidia-cap")];
-/// What the driver's library and the loader read, where it is there.
-const READ: [&str; 5] = [
-    "/proc/driver/nvidia",
-    "/proc/driver/nvidia-uvm",
-    "/proc/devices",
-    "/proc/modules",
-    "/etc/ld.so.cache",
-];
-/// The node of unified memory, without which CUDA does not start. The kernel does not make it by itself.
-const UNIFIED_MEMORY: &str = "/dev/nvidia-uvm";
-/// The driver's library, by the name under which every other library asks for it.
+/// The library of NVIDIA's driver, by the name under which every other library asks for it.
 const DRIVER: &str = "libcuda.so.1";
+/// The user's settings that CUDA reads. Containers name the driver's folder in the first.
+const OF_CUDA: [&str; 3] = ["LD_LIBRARY_PATH", "CUDA_VISIBLE_DEVICES", "CUDA_DEVICE_ORDER"];
+/// The user's setting that lets ROCm take a card for one that it supports.
+const OF_ROCM: [&str; 1] = ["HSA_OVERRIDE_GFX_VERSION"];
+
+/// What a GPU adds to a plan ([`Plan::with`](crate::isolation::Plan::with)); nothing for the processor.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reach {
+    /// Files and folders that are read, at the same paths.
+    pub files: Vec<PathBuf>,
+    /// Device nodes.
+    pub devices: Vec<PathBuf>,
+    /// The environment that its libraries need.
+    pub variables: Vec<(String, String)>,
+}
 
 /// A shared library that stays open.
 #[derive(Debug)]
@@ -61,74 +67,65 @@ fn last_error(name: &str) -> String {
     text.unwrap_or_else(|| format!("{name} cannot be opened"))
 }
 
-/// What stays reachable for `device`; nothing for the processor. Opens the driver's library, which starts no
-/// thread, so that it need not be looked for behind the layers.
+/// What stays reachable for the device of `options`. Opens the library of NVIDIA's driver, which starts no thread, so that it
+/// need not be looked for behind the layers.
 ///
 /// # Errors
-/// With the code `Device` if there is no NVIDIA device on this machine, or the driver is not whole.
-pub fn gpu_reach(device: Device) -> Result<Reach, Failure> {
+/// With the code `Device` if this machine has no such device, its driver is not whole, or this user may not open it.
+pub fn gpu_reach(options: &Options) -> Result<Reach, Failure> {
+    let device = options.device;
     if device == Device::Cpu {
         return Ok(Reach::default());
     }
-    let devices = nvidia_devices();
-    let broken = |cause: String| {
-        Failure::new(
-            FailureCode::Device,
-            format!("{device} was asked for, but {cause}"),
-        )
-    };
-    if let Some(cause) = missing_node(&devices) {
-        return Err(broken(cause.to_owned()));
+    let broken =
+        |cause: String| Failure::new(FailureCode::Device, format!("{device} is not reached: {cause}"));
+    let needs::Needs { nodes, mut files } = needs::of(device, Path::new("/")).map_err(broken)?;
+    if let Device::Cuda(_) = device {
+        Library::open(DRIVER).map_err(|cause| {
+            broken(format!(
+                "the library of NVIDIA's driver cannot be opened: {cause}; install the driver's libraries for CUDA, or \
+                 give them to the container"
+            ))
+        })?;
+    } else {
+        nodes.iter().try_for_each(|node| may_open(node)).map_err(broken)?;
     }
-    Library::open(DRIVER).map_err(|cause| {
-        broken(format!(
-            "the library of NVIDIA's driver cannot be opened: {cause}; install the driver's libraries for CUDA, or \
-             give them to the container"
-        ))
-    })?;
-    let folders = std::fs::read_to_string("/proc/self/maps").map(|maps| library_folders(&maps));
-    let folders = folders.unwrap_or_default().into_iter();
-    let read = READ.iter().map(PathBuf::from).filter(|path| path.exists());
+    let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
+    files.extend(library_folders(&maps));
     Ok(Reach {
-        files: Files::Granted {
-            read_only: folders.chain(read).map(Grant::in_place).collect(),
-            executable: Vec::new(),
-            writable: Vec::new(),
-        },
-        devices,
+        files,
+        variables: variables(options, &nodes),
+        devices: nodes,
     })
 }
 
-/// What is wrong with the nodes there are.
-fn missing_node(devices: &[PathBuf]) -> Option<&'static str> {
-    let unified = devices.iter().any(|path| path == Path::new(UNIFIED_MEMORY));
-    match devices {
-        [] => Some(
-            "this machine has no NVIDIA device (/dev/nvidia*); run it on the cpu, or install NVIDIA's driver",
-        ),
-        _ if unified => None,
-        _ => Some("/dev/nvidia-uvm is missing; run `nvidia-modprobe -u -c=0` once as root"),
+/// Most systems keep the nodes of AMD and Intel for a group.
+fn may_open(node: &Path) -> Result<(), String> {
+    access(node, Access::READ_OK | Access::WRITE_OK).map_err(|cause| {
+        let node = node.display();
+        format!(
+            "{node} cannot be opened: {cause}; join its group with `sudo usermod -aG $(stat -c %G {node}) $USER`, and log in \
+             again"
+        )
+    })
+}
+
+fn variables(options: &Options, nodes: &[PathBuf]) -> Vec<(String, String)> {
+    let kept = |names: &[&str]| -> Vec<(String, String)> {
+        let one = |name: &&str| Some(((*name).to_owned(), std::env::var(name).ok()?));
+        names.iter().filter_map(one).collect()
+    };
+    if let Device::Cuda(_) = options.device {
+        return kept(&OF_CUDA);
     }
-}
-
-/// Every node of the driver on this machine: the control node, unified memory, each GPU. Empty without a GPU.
-fn nvidia_devices() -> Vec<PathBuf> {
-    let mut found: Vec<PathBuf> = PLACES
-        .iter()
-        .flat_map(|(folder, prefix)| nodes(Path::new(folder), prefix))
-        .collect();
-    found.sort();
-    found
-}
-
-fn nodes(folder: &Path, prefix: &str) -> Vec<PathBuf> {
-    use std::os::unix::fs::FileTypeExt;
-    let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
-    entries
-        .filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix))
-        .filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_char_device()))
-        .map(|entry| entry.path())
-        .collect()
+    if !nodes.iter().any(|node| node == Path::new(ROCM_NODE)) {
+        return Vec::new();
+    }
+    let mut variables = kept(&OF_ROCM);
+    if options.isolation == IsolationMode::Required {
+        variables.extend(["HOME", "TMPDIR"].map(|name| (name.to_owned(), SCRATCH.to_owned())));
+    }
+    variables
 }
 
 /// The folders of the shared libraries in `/proc/self/maps`; none that lies inside another.
@@ -164,23 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_node_is_told_with_what_to_do() {
-        let nodes = |names: &[&str]| names.iter().map(PathBuf::from).collect::<Vec<_>>();
-        assert!(missing_node(&[]).unwrap().contains("install NVIDIA's driver"));
-        let without = nodes(&["/dev/nvidia0", "/dev/nvidiactl"]);
-        assert!(
-            missing_node(&without)
-                .unwrap()
-                .contains("nvidia-modprobe -u -c=0")
-        );
-        let all = nodes(&["/dev/nvidia-uvm", "/dev/nvidia0", "/dev/nvidiactl"]);
-        assert_eq!(missing_node(&all), None);
-    }
-
-    #[test]
-    fn the_processor_needs_nothing_and_a_missing_library_is_named() {
-        let reach = gpu_reach(Device::Cpu).unwrap();
-        assert!(reach.devices.is_empty() && reach.files == Files::None);
+    fn a_missing_library_is_named() {
         assert!(
             Library::open("libnot-there.so")
                 .unwrap_err()

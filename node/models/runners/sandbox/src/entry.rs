@@ -2,8 +2,8 @@
 
 use crate::arena::Arena;
 use crate::frame::Channel;
-use crate::isolation::{self, Calls, LayerError, Plan};
-use crate::{Device, Failure, FailureCode, IsolationMode, Options, Runtime, fork, serve};
+use crate::isolation::{self, LayerError, Plan};
+use crate::{Failure, FailureCode, IsolationMode, Options, Runtime, fork, serve};
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -11,9 +11,6 @@ use std::process::ExitCode;
 const EXIT_ISOLATION: u8 = 3;
 /// Exit status when the supervisor broke the protocol or vanished.
 const EXIT_PROTOCOL: u8 = 4;
-
-/// A GPU's driver opens its nodes many times over.
-const GPU_DESCRIPTORS_MAX: u64 = 1024;
 
 /// Serves `runtime` on descriptor 3 until the supervisor says goodbye, and returns the exit status.
 ///
@@ -50,27 +47,12 @@ fn prepare(runtime: &mut dyn Runtime, options: &Options) -> Result<(Vec<String>,
     let layers = match options.isolation {
         IsolationMode::Off => Vec::new(),
         IsolationMode::Required => {
-            isolation::enter(&plan(runtime, options)).map_err(|error| missing(&error))?
+            let plan = Plan::new(options).with(runtime.reach());
+            isolation::enter(&plan).map_err(|error| missing(&error))?
         }
     };
     runtime.settle(options.threads)?;
     Ok((layers, arena))
-}
-
-/// The strictest plan, widened by what a GPU needs where one is asked for.
-fn plan<'a>(runtime: &dyn Runtime, options: &'a Options) -> Plan<'a> {
-    let strict = Plan::new(options);
-    if options.device == Device::Cpu {
-        return strict;
-    }
-    let reach = runtime.reach();
-    Plan {
-        files: reach.files,
-        devices: reach.devices,
-        calls: Calls::Gpu,
-        descriptors_max: GPU_DESCRIPTORS_MAX,
-        ..strict
-    }
 }
 
 fn missing(error: &LayerError) -> Failure {

@@ -20,7 +20,14 @@ const EXHAUSTED: [&str; 9] = [
 /// What libtorch says when GPU memory has run out and it cannot ask the driver who has it, as behind the layers.
 const NO_REPORT: &str = "NVML_SUCCESS ==";
 /// What frameworks say of an error on a GPU.
-const LOST: [&str; 4] = ["CUDA error", "CUDA failure", "CUDNN_STATUS", "CUBLAS_STATUS"];
+const LOST: [&str; 6] = [
+    "HIP error",
+    "HIP failure",
+    "CUDA error",
+    "CUDA failure",
+    "CUDNN_STATUS",
+    "CUBLAS_STATUS",
+];
 
 /// Why a request was not answered.
 #[derive(Debug, Clone, PartialEq, Eq)]

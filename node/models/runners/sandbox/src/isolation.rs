@@ -13,6 +13,7 @@
 //! What this does not stop: bugs in the kernel behind the calls that remain, side channels between processes
 //! on one machine, load on memory bandwidth and caches, and, where a GPU is granted, its driver.
 
+mod drivers;
 mod landlock;
 mod limits;
 mod namespaces;
@@ -20,9 +21,11 @@ mod privileges;
 mod root;
 mod seccomp;
 
-use crate::Options;
-use std::path::PathBuf;
+use crate::{Options, Reach};
+use std::path::{Path, PathBuf};
 
+pub use drivers::ROCM_NODE;
+pub(crate) use drivers::SCRATCH;
 pub use seccomp::{fork_program, no_execute_program};
 pub(crate) use seccomp::{forking, in_fork};
 
@@ -73,17 +76,18 @@ pub enum Network {
     Host,
 }
 
-/// Which system calls remain.
+/// Which system calls remain. With device nodes, files by name and what their drivers need are added to each.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Calls {
     /// Memory, threads, time, and reads and writes on what is open. No file can be named.
     #[default]
     Compute,
-    /// Those, and what a GPU driver needs: files by name, and control of devices.
-    Gpu,
     /// Those of `Compute`, and files by name, and one program executed in place of this one. What it executes
     /// adds the filter of [`no_execute_program`] before it runs anything untrusted. No fork, no sockets.
     Interpreter,
+    /// Those of `Compute`, and files by name, one program executed in place of this one, and Unix sockets on which it
+    /// listens. No fork, and no connection of its own.
+    Server,
     /// Those of `Interpreter`, and processes and sockets: for building an environment.
     Install,
 }
@@ -109,6 +113,11 @@ pub struct Plan<'a> {
     pub files: Files,
     /// Device nodes that stay reachable, at the same paths.
     pub devices: Vec<PathBuf>,
+    /// A new, empty folder in memory in which sockets can be made, and nothing else. It is gone with the last process that has
+    /// it open. Needs granted files.
+    pub sockets: Option<&'a Path>,
+    /// What `/proc/self/exe` is to name: the granted program that is executed next. The loader and MKL find libraries by it.
+    pub program: Option<&'a Path>,
     /// Whether the network is reachable.
     pub network: Network,
     /// Which system calls remain.
@@ -132,10 +141,53 @@ impl<'a> Plan<'a> {
             file_bytes_max: 0,
             files: Files::None,
             devices: Vec::new(),
+            sockets: None,
+            program: None,
             network: Network::None,
             calls: Calls::Compute,
             forks: options.private,
         }
+    }
+
+    /// This plan, widened by what a GPU needs; for the processor, as it is.
+    #[must_use]
+    pub fn with(mut self, mut reach: Reach) -> Self {
+        if reach.devices.is_empty() {
+            return self;
+        }
+        let (mut read_only, executable, writable) = match self.files {
+            Files::None => Default::default(),
+            Files::Granted {
+                read_only,
+                executable,
+                writable,
+            } => (read_only, executable, writable),
+        };
+        // Outer folders first: what lies in one needs no grant of its own.
+        reach.files.sort();
+        for path in reach.files {
+            if !read_only
+                .iter()
+                .chain(&executable)
+                .any(|grant: &Grant| path.starts_with(&grant.inside))
+            {
+                read_only.push(Grant::in_place(path));
+            }
+        }
+        self.files = Files::Granted {
+            read_only,
+            executable,
+            writable,
+        };
+        self.descriptors_max = self.descriptors_max.max(limits::GPU_DESCRIPTORS_MAX);
+        // Drivers compile their kernels on every processor.
+        let processors = std::thread::available_parallelism().map_or(0, |count| count.get() as u64);
+        self.threads_max = self.threads_max.map(|most| most + processors);
+        if drivers::scratch(&reach.devices).is_some() {
+            self.file_bytes_max = self.file_bytes_max.max(drivers::SCRATCH_BYTES_MAX);
+        }
+        self.devices = reach.devices;
+        self
     }
 }
 
@@ -160,7 +212,7 @@ impl LayerError {
 }
 
 /// Puts every layer in place and returns their names, in order. Nothing untrusted may run before this. With
-/// [`Calls::Interpreter`] and [`Calls::Install`] the layers stay over the exec that follows.
+/// [`Calls::Interpreter`], [`Calls::Server`] and [`Calls::Install`] the layers stay over the exec that follows.
 ///
 /// # Errors
 /// Names the first layer that is not in force; the process must then leave.
@@ -168,8 +220,8 @@ pub fn enter(plan: &Plan<'_>) -> Result<Vec<String>, LayerError> {
     let mut layers = namespaces::verify(plan.outside, plan.network)?;
     limits::require_one_thread()?;
     layers.push(limits::set(plan)?);
-    layers.push(root::replace(&plan.files, &plan.devices)?);
-    layers.push(privileges::change_user(plan.drop_to)?);
+    layers.push(root::replace(plan)?);
+    layers.push(privileges::change_user(plan.drop_to, &plan.devices)?);
     layers.extend(privileges::drop_all()?);
     layers.push(landlock::restrict(plan)?);
     layers.push(seccomp::restrict(plan)?);

@@ -25,6 +25,7 @@ mod entry;
 mod failure;
 mod fork;
 mod frame;
+pub mod handover;
 mod heap;
 mod inputs;
 pub mod isolation;
@@ -39,12 +40,13 @@ pub mod decoders;
 #[doc(hidden)]
 pub mod testing;
 
-pub use devices::{Library, gpu_reach};
+pub use devices::{Library, Reach, gpu_reach};
 pub use entry::{complain, run};
 pub use failure::Failure;
+pub use fieldmark_gpus::Device;
 pub use fieldmark_proto::v1::{RunnerFailureCode as FailureCode, RunnerLoad, RunnerLoss, RunnerTraining};
 pub use fieldmark_tensors::Datatype;
 pub use inputs::{Content, Dense, Input, in_order};
-pub use options::{Device, IsolationMode, Options};
+pub use options::{IsolationMode, Options};
 pub use outputs::{OUTPUTS_MAX, Outputs};
-pub use runtime::{Model, Reach, Runtime};
+pub use runtime::{Model, Runtime};

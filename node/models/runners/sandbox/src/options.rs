@@ -1,9 +1,8 @@
 //! The command line that all runners share; the supervisor and the launcher write it.
 
 use clap::{Args, ValueEnum};
-use std::fmt;
+use fieldmark_gpus::Device;
 use std::path::PathBuf;
-use std::str::FromStr;
 
 /// Whether the process must be isolated before it reads anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -12,45 +11,6 @@ pub enum IsolationMode {
     Required,
     /// None. The release can do whatever the user who started it can.
     Off,
-}
-
-/// Where a release computes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Device {
-    /// The processor.
-    #[default]
-    Cpu,
-    /// The NVIDIA GPU of this number, counted from 0 as the driver does.
-    Cuda(u32),
-}
-
-impl fmt::Display for Device {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cpu => write!(f, "cpu"),
-            Self::Cuda(number) => write!(f, "cuda:{number}"),
-        }
-    }
-}
-
-impl FromStr for Device {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let number = |text: &str| {
-            text.strip_prefix("cuda:")?
-                .parse()
-                .ok()
-                .filter(|number| *number < 64)
-        };
-        match text {
-            "cpu" => Ok(Self::Cpu),
-            "cuda" => Ok(Self::Cuda(0)),
-            other => number(other)
-                .map(Self::Cuda)
-                .ok_or_else(|| format!("{other:?} is no device: cpu, or cuda:0 to cuda:63")),
-        }
-    }
 }
 
 /// What a runner is told about its surroundings and limits.
@@ -83,7 +43,7 @@ pub struct Options {
     /// Answer private records: with one thread, and each by a fork of this process.
     #[arg(long)]
     pub private: bool,
-    /// Where to compute: cpu, or cuda:N.
+    /// Where to compute: cpu, cuda:N, amd:N or intel:N.
     #[arg(long, default_value_t)]
     pub device: Device,
     /// Most bytes of GPU memory; without it, all there is.
@@ -92,20 +52,4 @@ pub struct Options {
     /// Folder with the framework's shared libraries, looked into first.
     #[arg(long)]
     pub libraries: Option<PathBuf>,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_device_survives_the_round_trip_and_others_are_refused() {
-        for device in [Device::Cpu, Device::Cuda(0), Device::Cuda(7)] {
-            assert_eq!(device.to_string().parse(), Ok(device));
-        }
-        assert_eq!("cuda".parse(), Ok(Device::Cuda(0)));
-        for text in ["", "gpu", "cuda:", "cuda:-1", "cuda:64", "cpu:0"] {
-            assert!(text.parse::<Device>().is_err(), "{text}");
-        }
-    }
 }

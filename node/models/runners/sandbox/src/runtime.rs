@@ -1,19 +1,8 @@
 //! What a runtime has to be able to do: open its libraries, load a release, run it.
 
-use crate::isolation::Files;
-use crate::{Failure, Input, Options, Outputs, RunnerLoad};
+use crate::{Failure, Input, Options, Outputs, Reach, RunnerLoad};
 use std::io::Read;
-use std::path::PathBuf;
 use std::time::Duration;
-
-/// What a runtime reaches behind the layers.
-#[derive(Clone, Debug, Default)]
-pub struct Reach {
-    /// Files and folders; with any, the calls of [`Calls`](crate::isolation::Calls)`::Gpu` remain.
-    pub files: Files,
-    /// Device nodes.
-    pub devices: Vec<PathBuf>,
-}
 
 /// A framework that loads releases.
 pub trait Runtime {

@@ -165,7 +165,9 @@ fn inherited_descriptors() -> io::Result<c_long> {
 /// Succeeds, as an attempt, if the environment holds anything beyond what the launcher sets and passes on, and
 /// what a runner sets for its framework.
 fn inherited_secrets() -> io::Result<c_long> {
-    const KNOWN: [&str; 14] = [
+    const KNOWN: [&str; 16] = [
+        "HIP_VISIBLE_DEVICES",
+        "HSA_OVERRIDE_GFX_VERSION",
         "OMP_NUM_THREADS",
         "MKL_NUM_THREADS",
         "OMP_WAIT_POLICY",
@@ -182,6 +184,7 @@ fn inherited_secrets() -> io::Result<c_long> {
         "PYTORCH_CUDA_ALLOC_CONF",
     ];
     let unknown = std::env::vars_os()
+        .filter(|(_, value)| value != crate::isolation::SCRATCH)
         .filter(|(name, _)| KNOWN.iter().all(|known| name != known))
         .count();
     match c_long::try_from(unknown) {

@@ -19,7 +19,7 @@ const SETTINGS: &str = "PYTORCH_CUDA_ALLOC_CONF";
 /// Opens the CUDA library and says what must stay reachable.
 pub(crate) fn open(options: &Options) -> Result<Reach, Failure> {
     // First whether there is a device at all: that is the likelier want, and the better message.
-    gpu_reach(options.device)?;
+    gpu_reach(options)?;
     // Behind the layers only real paths exist, and it opens further libraries beside itself.
     let named = options.libraries.as_ref().map(|folder| folder.join(LIBRARY));
     let named = named.map(|path| path.canonicalize().unwrap_or(path));
@@ -32,7 +32,7 @@ pub(crate) fn open(options: &Options) -> Result<Reach, Failure> {
             ),
         )
     })?;
-    gpu_reach(options.device)
+    gpu_reach(options)
 }
 
 /// Opens device `number` and computes something on it.

@@ -48,6 +48,12 @@ impl Runtime for Torch {
             self.device = tch::Device::Cuda(usize::try_from(number).unwrap_or(usize::MAX));
             self.gpu_memory_bytes_max = options.gpu_memory_bytes_max;
             self.reach = cuda::open(options)?;
+        } else if options.device != Device::Cpu {
+            let message = format!(
+                "{} is not reached: TorchScript runs on NVIDIA's GPUs only; export the model to ONNX",
+                options.device
+            );
+            return Err(Failure::new(FailureCode::Device, message));
         }
         warm_up::run().map_err(|error| thrown(FailureCode::Device, &error))
     }

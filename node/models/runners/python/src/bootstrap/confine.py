@@ -156,6 +156,8 @@ def _raise_limits():
 
 
 def _inherited_descriptors():
+    if __fieldmark__["device"] != "cpu":
+        raise ValueError("not looked for: a GPU's driver holds descriptors of its own")
     for descriptor in range(4, 4096):
         try:
             os.fstat(descriptor)

@@ -11,7 +11,9 @@ import time
 EXIT_ISOLATION = 3
 EXIT_PROTOCOL = 4
 # RunnerFailureCode.
-PROTOCOL, ISOLATION, ARTIFACT, INPUT, MODEL, OUTPUT, MEMORY = 1, 2, 3, 4, 5, 6, 7
+PROTOCOL, ISOLATION, ARTIFACT, INPUT, MODEL, OUTPUT, MEMORY, DEVICE = 1, 2, 3, 4, 5, 6, 7, 8
+# What frameworks say of an error on a GPU, after which only a new process can use it.
+LOST = ("CUDA error", "CUDA failure", "HIP error", "HIP failure")
 MESSAGE_CHARACTERS_MAX = 600
 # The memory shared with the supervisor, where outputs above so many bytes go, from multiples of so many on.
 ARENA_DESCRIPTOR = 4
@@ -242,7 +244,7 @@ class Server:
 
     def ready(self, layers):
         parts = [part for layer in layers for part in nested(1, [layer.encode()])]
-        parts += [number(2, self.settings["threads"]), text(3, "cpu"), number(4, self.channel.limit)]
+        parts += [number(2, self.settings["threads"]), text(3, self.settings["device"]), number(4, self.channel.limit)]
         parts += [text(5, "python"), number(6, self.settings["arena_bytes"])]
         self.answer(1, parts)
 
@@ -322,6 +324,9 @@ class Server:
         except MemoryError:
             self.fail(request, Failure(MEMORY, "the answer takes more memory than allowed"))
         except Failure as failure:
+            is_lost = any(sign in failure.line for sign in LOST) and "out of memory" not in failure.line
+            if is_lost and self.settings["device"] != "cpu":
+                failure.code = DEVICE
             self.fail(request, failure)
 
 

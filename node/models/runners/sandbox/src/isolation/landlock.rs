@@ -1,5 +1,6 @@
 //! Landlock with no rule but for what is granted: every access it knows is denied elsewhere.
 
+use super::drivers::{self, Driver, RENDER_NODES};
 use super::{Files, Grant, LayerError, Network, Plan};
 use landlock::{
     ABI, Access, AccessFs, AccessNet, BitFlags, CompatLevel, Compatible, LandlockStatus, PathBeneath, PathFd,
@@ -64,8 +65,23 @@ fn rules<'a>(plan: &'a Plan<'_>) -> Vec<(&'a Path, BitFlags<AccessFs>)> {
         rules.extend(all(read_only, read));
         rules.extend(all(executable, execute));
         rules.extend(all(writable, write));
+        if plan.calls == super::Calls::Server {
+            // It looks for libraries beside itself; such folders hold nothing but what is granted.
+            let folders = executable.iter().filter_map(|grant| grant.inside.parent());
+            let folders = folders.filter(|folder| folder.parent().is_some());
+            rules.extend(folders.map(|folder| (folder, AccessFs::ReadDir.into())));
+        }
     }
+    // No link: whoever connects from outside would follow it.
+    rules.extend(
+        plan.sockets
+            .map(|path| (path, AccessFs::ReadDir | AccessFs::MakeSock)),
+    );
     rules.extend(plan.devices.iter().map(|path| (path.as_path(), device)));
+    rules.extend(drivers::scratch(&plan.devices).map(|path| (path, write)));
+    if Driver::behind(&plan.devices).contains(&Driver::Drm) {
+        rules.push((Path::new(RENDER_NODES), AccessFs::ReadDir.into()));
+    }
     if !plan.devices.is_empty() {
         // What a GPU's driver reads about this process, and the names of its threads, which it writes: it opens
         // them as one does a file that is to be replaced.

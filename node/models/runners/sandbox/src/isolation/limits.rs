@@ -9,6 +9,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Descriptors a runner without files may have open: its socket, standard error, two nulls, and a few that
 /// Landlock and a framework need for a moment.
 pub(super) const DESCRIPTORS_MAX: u64 = 16;
+/// A GPU's driver opens its nodes many times over.
+pub(super) const GPU_DESCRIPTORS_MAX: u64 = 1024;
 /// Threads beside those of pools: a driver's, a library's own.
 const FURTHER_THREADS: u64 = 64;
 const LAYER: &str = "limits";

@@ -8,7 +8,8 @@
 //! who it runs in, and names its threads there. Landlock says what of it may be opened.
 #![expect(unsafe_code, reason = "mount_setattr, which rustix does not wrap")]
 
-use super::{Files, Grant, LayerError};
+use super::drivers::{self, SCRATCH_BYTES_MAX};
+use super::{Files, Grant, LayerError, Plan};
 use rustix::fs::{FileType, StatVfsMountFlags, stat, statvfs};
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_bind, mount_bind_recursive, unmount};
 use rustix::process::{chdir, pivot_root};
@@ -48,7 +49,8 @@ struct Mount<'a> {
 }
 
 /// Mounts a new file system with what is granted, makes it the root and detaches the old one.
-pub(super) fn replace(files: &Files, devices: &[PathBuf]) -> Result<String, LayerError> {
+pub(super) fn replace(plan: &Plan<'_>) -> Result<String, LayerError> {
+    let (files, devices, sockets) = (&plan.files, &plan.devices, plan.sockets);
     let mounts = mounts(files, devices);
     let layer = if mounts.is_empty() { EMPTY } else { GRANTED };
     let fail = |step: &str| {
@@ -73,6 +75,18 @@ pub(super) fn replace(files: &Files, devices: &[PathBuf]) -> Result<String, Laye
         bind(one, stage, layer)?;
         close(one, stage, layer)?;
     }
+    if let Some(folder) = sockets.and_then(|folder| staged(stage, folder)) {
+        mount_sockets(&folder)
+            .map_err(|error| LayerError::new(layer, "mounting a folder for sockets", error))?;
+    }
+    if let Some(program) = plan.program.filter(|_| devices.is_empty()) {
+        name_program(stage, program).map_err(|error| LayerError::new(layer, "making /proc/self/exe", error))?;
+    }
+    let scratch = drivers::scratch(devices);
+    if let Some(folder) = scratch.and_then(|folder| staged(stage, folder)) {
+        mount_scratch(&folder)
+            .map_err(|error| LayerError::new(layer, "mounting a folder for ROCm", error))?;
+    }
     chdir(stage).map_err(fail("entering it"))?;
     // With both arguments the same, the old root ends up on top of the new one and is then detached.
     pivot_root(".", ".").map_err(fail("making it the root"))?;
@@ -85,8 +99,36 @@ pub(super) fn replace(files: &Files, devices: &[PathBuf]) -> Result<String, Laye
     if !devices.is_empty() {
         verify_processes().map_err(|cause| LayerError::new(layer, "looking at the new /proc", cause))?;
     }
-    verify(&mounts, layer)?;
+    verify(&mounts, [sockets, scratch, plan.program.map(|_| Path::new("/proc"))], layer)?;
     Ok(layer.to_owned())
+}
+
+/// The one link of `/proc` that a program needs to find itself, where there is no `/proc`.
+fn name_program(stage: &str, program: &Path) -> std::io::Result<()> {
+    let own = Path::new(stage).join("proc/self");
+    std::fs::create_dir_all(&own)?;
+    std::os::unix::fs::symlink(program, own.join("exe"))
+}
+
+/// Mounts a small file system in which the user that this process becomes can make sockets.
+fn mount_sockets(folder: &Path) -> std::io::Result<()> {
+    std::fs::create_dir(folder)?;
+    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    Ok(mount(
+        "none",
+        folder,
+        "tmpfs",
+        flags,
+        Some(c"size=4k,nr_inodes=8,mode=0777"),
+    )?)
+}
+
+/// Mounts a bounded file system in which that user can make files.
+fn mount_scratch(folder: &Path) -> std::io::Result<()> {
+    std::fs::create_dir(folder)?;
+    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
+    let data = CString::new(format!("size={SCRATCH_BYTES_MAX},nr_inodes=16384,mode=0777"))?;
+    Ok(mount("none", folder, "tmpfs", flags, Some(data.as_c_str()))?)
 }
 
 /// Mounts a `/proc` of this process namespace in the new root, read-only but for the threads' own files: the
@@ -236,7 +278,7 @@ fn staged(stage: &str, inside: &Path) -> Option<PathBuf> {
 }
 
 /// The new root holds what was granted and nothing else, and what is read-only is.
-fn verify(mounts: &[Mount<'_>], layer: &'static str) -> Result<(), LayerError> {
+fn verify(mounts: &[Mount<'_>], made: [Option<&Path>; 3], layer: &'static str) -> Result<(), LayerError> {
     let fail = |cause: String| LayerError::new(layer, "looking at the new root", cause);
     let processes = mounts
         .iter()
@@ -244,7 +286,9 @@ fn verify(mounts: &[Mount<'_>], layer: &'static str) -> Result<(), LayerError> {
         .then(|| OsString::from("proc"));
     let expected: BTreeSet<OsString> = mounts
         .iter()
-        .filter_map(|mount| mount.inside.components().nth(1))
+        .map(|mount| mount.inside)
+        .chain(made.into_iter().flatten())
+        .filter_map(|inside| inside.components().nth(1))
         .map(|component| component.as_os_str().to_owned())
         .chain(processes)
         .collect();

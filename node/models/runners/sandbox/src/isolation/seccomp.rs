@@ -6,11 +6,13 @@
 //! on with its default. Memory may be made executable: libtorch's convolution kernels are generated at run time.
 
 mod lists;
+mod server;
 
+use super::drivers::Driver;
 use super::{Calls, LayerError, Plan};
 use lists::{
-    ANSWER, COMPUTE, COMPUTE_HERE, CONTROL_OWNER, CONTROLS, FILES, FILES_HERE, FORK, GPU, GPU_CONTROL_OWNERS,
-    INSTALL, INSTALL_HERE, INTERPRETER,
+    ANSWER, COMPUTE, COMPUTE_HERE, CONTROL_OWNER, CONTROLS, CUDA, FILES, FILES_HERE, FORK, GPU, INSTALL,
+    INSTALL_HERE, INTERPRETER, WRITE,
 };
 use rustix::io::Errno;
 use seccompiler::{
@@ -53,7 +55,8 @@ pub(super) fn restrict(plan: &Plan<'_>) -> Result<String, LayerError> {
     let no_clone3 = [(libc::SYS_clone3, Vec::new())].into();
     let not_implemented = SeccompAction::Errno(Errno::NOSYS.raw_os_error().unsigned_abs());
     let first = compile(no_clone3, SeccompAction::Allow, not_implemented)?;
-    let rules = allowed(plan.calls, plan.forks).map_err(|error| fail(&error))?;
+    let rules =
+        allowed(plan.calls, plan.forks, &Driver::behind(&plan.devices)).map_err(|error| fail(&error))?;
     let second = compile(rules, denied(), SeccompAction::Allow)?;
     apply_filter_all_threads(&first).map_err(|error| fail(&error))?;
     apply_filter_all_threads(&second).map_err(|error| fail(&error))?;
@@ -135,26 +138,29 @@ fn compile(
 
 type Rules = BTreeMap<i64, Vec<SeccompRule>>;
 
-fn allowed(calls: Calls, forks: bool) -> Result<Rules, seccompiler::BackendError> {
-    let lists: &[&[libc::c_long]] = match calls {
-        Calls::Compute => &[COMPUTE, COMPUTE_HERE],
-        Calls::Gpu => &[COMPUTE, COMPUTE_HERE, FILES, FILES_HERE, GPU],
-        Calls::Interpreter => &[COMPUTE, COMPUTE_HERE, FILES, FILES_HERE, INTERPRETER],
-        Calls::Install => &[
-            COMPUTE,
-            COMPUTE_HERE,
-            FILES,
-            FILES_HERE,
-            INTERPRETER,
-            INSTALL,
-            INSTALL_HERE,
-        ],
+/// The calls that are allowed whatever their arguments, unless those are narrowed later.
+fn listed(calls: Calls, drivers: &[Driver]) -> Rules {
+    let own: &[&[libc::c_long]] = match calls {
+        Calls::Compute => &[],
+        Calls::Interpreter => &[FILES, FILES_HERE, INTERPRETER, WRITE],
+        Calls::Server => &[FILES, FILES_HERE, server::CALLS],
+        Calls::Install => &[FILES, FILES_HERE, INTERPRETER, WRITE, INSTALL, INSTALL_HERE],
     };
-    let mut rules: Rules = lists
-        .iter()
-        .flat_map(|list| list.iter())
-        .map(|call| (*call, Vec::new()))
-        .collect();
+    let of_driver = |driver: &Driver| {
+        let own = match driver {
+            Driver::Nvidia | Driver::Dxg => CUDA,
+            Driver::Drm => &[],
+            Driver::Kfd => WRITE,
+        };
+        [FILES, FILES_HERE, GPU, own]
+    };
+    let lists = [COMPUTE, COMPUTE_HERE].into_iter().chain(own.iter().copied());
+    let lists = lists.chain(drivers.iter().flat_map(of_driver));
+    lists.flatten().map(|call| (*call, Vec::new())).collect()
+}
+
+fn allowed(calls: Calls, forks: bool, drivers: &[Driver]) -> Result<Rules, seccompiler::BackendError> {
+    let mut rules = listed(calls, drivers);
     let threads = when(&[(0, i64::from(THREAD_FLAGS).unsigned_abs())])?;
     if calls == Calls::Install {
         // Processes and threads, in the namespaces there are.
@@ -188,16 +194,19 @@ fn allowed(calls: Calls, forks: bool) -> Result<Rules, seccompiler::BackendError
         rules.insert(libc::SYS_recvmsg, vec![when(&[(0, SUPERVISOR)])?]);
     }
     rules.insert(libc::SYS_prctl, options);
-    if matches!(calls, Calls::Compute | Calls::Interpreter) {
+    if calls != Calls::Install && drivers.is_empty() {
         rules.insert(libc::SYS_mmap, counted_memory()?);
     }
-    if matches!(calls, Calls::Gpu | Calls::Interpreter) {
-        rules.insert(libc::SYS_ioctl, controls(calls)?);
+    if calls != Calls::Install && rules.contains_key(&libc::SYS_ioctl) {
+        rules.insert(libc::SYS_ioctl, controls(drivers)?);
     }
-    if calls == Calls::Gpu {
+    if drivers.iter().any(|driver| driver.is_for_cuda()) {
         let kind = i64::from(libc::SOCK_SEQPACKET | libc::SOCK_CLOEXEC).unsigned_abs();
         let family = i64::from(libc::AF_UNIX).unsigned_abs();
         rules.insert(libc::SYS_socket, vec![when(&[(0, family), (1, kind), (2, 0)])?]);
+    }
+    if calls == Calls::Server {
+        rules.entry(libc::SYS_socket).or_default().push(server::socket()?);
     }
     Ok(rules)
 }
@@ -220,12 +229,9 @@ fn counted_memory() -> Result<Vec<SeccompRule>, seccompiler::BackendError> {
 }
 
 /// Not those of sockets: the supervisor's socket would tell about the machine's network.
-fn controls(calls: Calls) -> Result<Vec<SeccompRule>, seccompiler::BackendError> {
-    let owners: &[u64] = match calls {
-        Calls::Gpu => GPU_CONTROL_OWNERS,
-        _ => &[],
-    };
-    let driver = owners.iter().map(|owner| masked(1, CONTROL_OWNER, *owner));
+fn controls(drivers: &[Driver]) -> Result<Vec<SeccompRule>, seccompiler::BackendError> {
+    let owners = drivers.iter().flat_map(|driver| driver.control_owners());
+    let driver = owners.map(|owner| masked(1, CONTROL_OWNER, u64::from(*owner) << 8));
     CONTROLS
         .iter()
         .map(|command| when(&[(1, *command)]))
@@ -269,208 +275,4 @@ fn verify() -> Result<(), LayerError> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const OUTWARD: [libc::c_long; 17] = [
-        libc::SYS_socket,
-        libc::SYS_connect,
-        libc::SYS_sendto,
-        libc::SYS_sendmsg,
-        libc::SYS_kill,
-        libc::SYS_ptrace,
-        libc::SYS_mount,
-        libc::SYS_unshare,
-        libc::SYS_setns,
-        libc::SYS_bpf,
-        libc::SYS_io_uring_setup,
-        libc::SYS_memfd_create,
-        libc::SYS_process_vm_readv,
-        libc::SYS_pidfd_open,
-        libc::SYS_userfaultfd,
-        libc::SYS_perf_event_open,
-        libc::SYS_keyctl,
-    ];
-    const BY_NAME: [libc::c_long; 4] = [
-        libc::SYS_execve,
-        libc::SYS_execveat,
-        libc::SYS_openat,
-        libc::SYS_statx,
-    ];
-
-    #[test]
-    fn nothing_that_reaches_outside_is_on_the_lists_that_releases_run_behind() {
-        for calls in [Calls::Compute, Calls::Interpreter] {
-            let rules = allowed(calls, false).unwrap();
-            for call in OUTWARD {
-                assert!(!rules.contains_key(&call), "{calls:?}: call {call}");
-            }
-            assert_eq!(rules[&libc::SYS_clone].len(), 1, "threads only");
-        }
-        let rules = allowed(Calls::Compute, false).unwrap();
-        for call in BY_NAME {
-            assert!(!rules.contains_key(&call), "call {call}");
-        }
-        for call in [
-            libc::SYS_execve,
-            libc::SYS_execveat,
-            libc::SYS_ptrace,
-            libc::SYS_connect,
-        ] {
-            assert!(
-                !allowed(Calls::Gpu, false).unwrap().contains_key(&call),
-                "call {call}"
-            );
-        }
-    }
-
-    fn lets_through(calls: Calls, number: libc::c_long, arguments: &[u64]) -> bool {
-        let program = compile(allowed(calls, false).unwrap(), denied(), SeccompAction::Allow);
-        passes(&program.unwrap(), number, arguments)
-    }
-
-    /// Whether a filter lets a call through: runs its program, of the few instructions that the compiler uses.
-    fn passes(program: &BpfProgram, number: libc::c_long, arguments: &[u64]) -> bool {
-        // What the kernel shows it: number, architecture, two words of an address, the arguments. The second
-        // instruction asks for the architecture.
-        let mut words = vec![u32::try_from(number).unwrap(), program[1].k, 0, 0];
-        words.extend(
-            arguments
-                .iter()
-                .flat_map(|value| [value & 0xffff_ffff, value >> 32])
-                .map(|half| u32::try_from(half).unwrap()),
-        );
-        words.resize(16, 0);
-        let (mut at, mut word) = (0, 0);
-        loop {
-            let instruction = &program[at];
-            let operand = usize::try_from(instruction.k).unwrap();
-            let jump = |holds: bool| usize::from(if holds { instruction.jt } else { instruction.jf });
-            at += 1;
-            match instruction.code {
-                0x20 => word = words[operand / 4],
-                0x54 => word &= instruction.k,
-                0x05 => at += operand,
-                0x15 => at += jump(word == instruction.k),
-                0x06 => return instruction.k == libc::SECCOMP_RET_ALLOW,
-                other => panic!("instruction {other:#x}"),
-            }
-        }
-    }
-
-    #[test]
-    fn memory_that_no_limit_counts_is_refused() {
-        let maps = |calls, flags: libc::c_int| {
-            let flags = i64::from(flags).unsigned_abs();
-            lets_through(calls, libc::SYS_mmap, &[0, 4096, 3, flags, u64::MAX, 0])
-        };
-        let private = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-        for calls in [Calls::Compute, Calls::Interpreter] {
-            for flags in [
-                private,
-                private | libc::MAP_STACK | libc::MAP_NORESERVE,
-                libc::MAP_PRIVATE | libc::MAP_FIXED,
-                libc::MAP_SHARED,
-            ] {
-                assert!(maps(calls, flags), "{calls:?} {flags:#x}");
-            }
-            for flags in [
-                libc::MAP_SHARED | libc::MAP_ANONYMOUS,
-                libc::MAP_SHARED_VALIDATE | libc::MAP_ANONYMOUS,
-                private | libc::MAP_GROWSDOWN,
-                private | libc::MAP_HUGETLB,
-            ] {
-                assert!(!maps(calls, flags), "{calls:?} {flags:#x}");
-            }
-        }
-        assert!(maps(Calls::Gpu, libc::MAP_SHARED | libc::MAP_ANONYMOUS));
-    }
-
-    #[test]
-    fn a_gpu_runner_makes_the_one_kind_of_socket_that_its_driver_needs() {
-        let makes = |family: libc::c_int, kind: libc::c_int| {
-            let [family, kind] = [family, kind].map(|value| i64::from(value).unsigned_abs());
-            lets_through(Calls::Gpu, libc::SYS_socket, &[family, kind, 0])
-        };
-        assert!(makes(libc::AF_UNIX, libc::SOCK_SEQPACKET | libc::SOCK_CLOEXEC));
-        for (family, kind) in [
-            (libc::AF_INET, libc::SOCK_STREAM | libc::SOCK_CLOEXEC),
-            (libc::AF_UNIX, libc::SOCK_STREAM | libc::SOCK_CLOEXEC),
-            (libc::AF_NETLINK, libc::SOCK_RAW),
-        ] {
-            assert!(!makes(family, kind), "{family} {kind:#x}");
-        }
-    }
-
-    #[test]
-    fn no_socket_is_asked_about_the_network_and_no_debugger_let_in() {
-        let controls = |calls, command| lets_through(calls, libc::SYS_ioctl, &[3, command]);
-        for calls in [Calls::Gpu, Calls::Interpreter] {
-            for command in [0x8912, 0x8915, 0x8927, 0x5412] {
-                assert!(!controls(calls, command), "{calls:?} {command:#x}");
-            }
-            assert!(controls(calls, libc::FIOCLEX) && controls(calls, libc::TCGETS));
-        }
-        for command in [0xc020_462a, 0x3000_0001, 37] {
-            assert!(controls(Calls::Gpu, command), "{command:#x}");
-            assert!(!controls(Calls::Interpreter, command), "{command:#x}");
-        }
-        let dumpable = |calls, value| lets_through(calls, libc::SYS_prctl, &[4, value]);
-        assert!(dumpable(Calls::Interpreter, 0) && !dumpable(Calls::Interpreter, 1));
-        assert!(!dumpable(Calls::Compute, 0));
-    }
-
-    #[test]
-    fn a_fork_can_neither_fork_nor_wait_nor_tell_the_time() {
-        let (forking, fork) = (forking().unwrap(), in_fork().unwrap());
-        let in_both =
-            |call, arguments: &[u64]| passes(&forking, call, arguments) && passes(&fork, call, arguments);
-        let copy = [i64::from(libc::SIGCHLD).unsigned_abs()];
-        assert!(passes(&forking, libc::SYS_clone, &copy) && !passes(&fork, libc::SYS_clone, &copy));
-        for call in [
-            libc::SYS_getpid,
-            libc::SYS_getppid,
-            libc::SYS_gettid,
-            libc::SYS_getrusage,
-            libc::SYS_nanosleep,
-            libc::SYS_ppoll,
-            libc::SYS_recvmsg,
-            libc::SYS_seccomp,
-            libc::SYS_sysinfo,
-            libc::SYS_tgkill,
-            libc::SYS_timer_settime,
-        ] {
-            assert!(!in_both(call, &[]), "call {call}");
-        }
-        for call in [
-            libc::SYS_read,
-            libc::SYS_write,
-            libc::SYS_mmap,
-            libc::SYS_exit_group,
-        ] {
-            assert!(in_both(call, &[]), "call {call}");
-        }
-        let futex = |operation: libc::c_int| {
-            let operation = operation | libc::FUTEX_PRIVATE_FLAG;
-            in_both(libc::SYS_futex, &[0, i64::from(operation).unsigned_abs()])
-        };
-        assert!(futex(libc::FUTEX_WAKE) && !futex(libc::FUTEX_WAIT));
-        let clock =
-            |clock: libc::clockid_t| in_both(libc::SYS_clock_gettime, &[i64::from(clock).unsigned_abs()]);
-        assert!(clock(libc::CLOCK_THREAD_CPUTIME_ID) && !clock(libc::CLOCK_MONOTONIC));
-    }
-
-    #[test]
-    fn all_filters_compile() {
-        for calls in [Calls::Compute, Calls::Gpu, Calls::Interpreter, Calls::Install] {
-            compile(
-                allowed(calls, false).unwrap(),
-                SeccompAction::Errno(1),
-                SeccompAction::Allow,
-            )
-            .unwrap();
-        }
-        let program = no_execute_program(false).unwrap();
-        assert!(!program.is_empty() && program.len().is_multiple_of(8));
-    }
-}
+mod tests;

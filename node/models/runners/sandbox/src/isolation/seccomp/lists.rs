@@ -162,16 +162,17 @@ pub(super) const CONTROLS: &[u64] = &[
 /// The bits of a command that say whose it is. Sockets have 0x89.
 pub(super) const CONTROL_OWNER: u64 = 0xff00;
 
-/// Owners of the NVIDIA driver's commands: `F`, and none for unified memory.
-pub(super) const GPU_CONTROL_OWNERS: &[u64] = &[0x4600, 0];
-
-/// What the NVIDIA driver's library asks for beyond files: memory policies, process ids, pinned memory. It binds a
-/// socket of its own to an abstract name, which in this network namespace nobody else can reach, and takes away a file
-/// that is not there; refused either, it does not start.
-pub(super) const GPU: &[libc::c_long] = &[
+/// The library of NVIDIA's driver binds a socket of its own to an abstract name, which in this network namespace nobody else
+/// can reach, and takes away a file that is not there; refused either, it does not start.
+pub(super) const CUDA: &[libc::c_long] = &[
     libc::SYS_bind,
     libc::SYS_listen,
+    #[cfg(target_arch = "x86_64")]
     libc::SYS_unlink,
+];
+
+/// What the libraries of GPUs ask for beyond files: memory policies, pinned memory, the places of threads.
+pub(super) const GPU: &[libc::c_long] = &[
     libc::SYS_mbind,
     libc::SYS_set_mempolicy,
     libc::SYS_mlock,
@@ -186,11 +187,17 @@ pub(super) const GPU: &[libc::c_long] = &[
     libc::SYS_timerfd_create,
 ];
 
-/// What an interpreter needs to take the place of this process, to limit itself further, and to write to the
-/// folders that are granted for writing.
+/// What an interpreter needs to take the place of this process, to limit itself further, and to ask about its threads.
 pub(super) const INTERPRETER: &[libc::c_long] = &[
     libc::SYS_execve,
     libc::SYS_seccomp,
+    libc::SYS_rt_sigtimedwait,
+    libc::SYS_sched_getparam,
+    libc::SYS_sched_getscheduler,
+];
+
+/// Writing to the folders that are granted for writing.
+pub(super) const WRITE: &[libc::c_long] = &[
     libc::SYS_mkdirat,
     libc::SYS_unlinkat,
     libc::SYS_renameat2,
@@ -202,9 +209,6 @@ pub(super) const INTERPRETER: &[libc::c_long] = &[
     libc::SYS_umask,
     libc::SYS_chdir,
     libc::SYS_utimensat,
-    libc::SYS_rt_sigtimedwait,
-    libc::SYS_sched_getparam,
-    libc::SYS_sched_getscheduler,
     #[cfg(target_arch = "x86_64")]
     libc::SYS_mkdir,
     #[cfg(target_arch = "x86_64")]

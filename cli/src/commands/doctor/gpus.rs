@@ -1,0 +1,101 @@
+//! The checks of `llama-server` and of GPUs. None is required: every model runs on the processor.
+
+use std::path::Path;
+
+use fieldmark_protocol::runtime::Runtime;
+use fieldmark_supervisor::{Gpu, LlamaServer, Machine, Memory, SupervisorConfig, WSL_NODE, probe_gpu};
+
+use super::Check;
+use crate::commands::block_on;
+use crate::text;
+
+const SERVER: &str = "llama-server";
+
+/// Which program runs models in GGUF.
+pub(super) fn llama_server() -> Check {
+    let server = match LlamaServer::find() {
+        Ok(server) => server,
+        Err(error) => return failed(SERVER, &error.to_string()),
+    };
+    let program = server.program.display();
+    match server.version() {
+        Some(version) => Check::good(SERVER, format!("{program}, version {version}")).optional(),
+        None => failed(
+            SERVER,
+            &format!("{program} does not say its version; `{program} --version` shows what it lacks"),
+        ),
+    }
+}
+
+/// Each GPU, and which of the installed runtimes reach it, by `config`; without one no runner starts.
+pub(super) fn gpus(config: Option<&SupervisorConfig>) -> anyhow::Result<Vec<Check>> {
+    let machine = Machine::here();
+    let mut checks = Vec::new();
+    for gpu in &machine.gpus {
+        let (mut reaching, mut others) = (Vec::new(), Vec::new());
+        for (config, facts) in config
+            .iter()
+            .flat_map(|config| Runtime::known().iter().map(move |facts| (config, facts)))
+        {
+            if !config.runners.contains_key(facts.runner) {
+                continue;
+            }
+            match block_on(Box::pin(probe_gpu(config, facts.runtime.clone(), gpu.device)))? {
+                Ok(()) => reaching.push(facts.name),
+                Err(cause) => {
+                    let own = format!("{} is not reached: ", gpu.device);
+                    let name = format!("GPU {} for {}", gpu.device, facts.name);
+                    others.push(failed(&name, cause.strip_prefix(&own).unwrap_or(&cause)));
+                }
+            }
+        }
+        checks.push(described(gpu, &reaching));
+        checks.append(&mut others);
+    }
+    for name in &machine.unreached {
+        let fix = "install its driver; a container needs its nodes (Docker: --gpus all, or --device /dev/dri --device /dev/kfd)";
+        checks.push(Check::bad("GPU", format!("{name} has no device node here"), Some(fix)).optional());
+    }
+    if checks.is_empty() {
+        let memory = machine
+            .memory_bytes
+            .map(|bytes| format!(", with {} of memory", text::bytes(bytes)));
+        let none = match Path::new(WSL_NODE).exists() {
+            true => "none of NVIDIA, and no others are used in WSL2",
+            false => "none",
+        };
+        let detail = format!(
+            "{none}; models run on the processor{}",
+            memory.unwrap_or_default()
+        );
+        checks.push(Check::good("GPU", detail).optional());
+    }
+    Ok(checks)
+}
+
+fn described(gpu: &Gpu, reaching: &[&str]) -> Check {
+    let memory = match gpu.memory {
+        Memory::Own { bytes, free_bytes } => format!(
+            "{} of memory, {} free",
+            text::bytes(bytes),
+            text::bytes(free_bytes)
+        ),
+        Memory::Shared => "shares the processor's memory".to_owned(),
+        Memory::Unknown => "its driver does not tell its memory".to_owned(),
+    };
+    let (name, what) = (format!("GPU {}", gpu.device), format!("{}, {memory}", gpu.name));
+    match reaching {
+        [] => Check::bad(&name, format!("{what}; no runtime reaches it"), None),
+        _ => Check::good(&name, format!("{what}; reached by {}", reaching.join(", "))),
+    }
+    .optional()
+}
+
+/// A warning from a message that ends with its fix, after the last semicolon.
+fn failed(name: &str, message: &str) -> Check {
+    match message.rsplit_once("; ") {
+        Some((detail, fix)) => Check::bad(name, detail, Some(fix)),
+        None => Check::bad(name, message, None),
+    }
+    .optional()
+}

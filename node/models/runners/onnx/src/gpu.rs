@@ -1,0 +1,175 @@
+//! ONNX Runtime on a GPU: CUDA for NVIDIA's, MIGraphX for AMD's, `OpenVINO` for Intel's. Each is a provider, a library beside
+//! ONNX Runtime's own that comes with a Python package. ONNX Runtime opens it itself, behind the layers, with the first session:
+//! opened by another, it calls into a host that is not there yet.
+
+use crate::load::Settings;
+use fieldmark_sandbox::{Device, Failure, FailureCode, IsolationMode, Library, Options, Reach, gpu_reach};
+use ort::ep::{CUDA, ExecutionProviderDispatch, MIGraphX, OpenVINO};
+use std::path::{Path, PathBuf};
+
+/// What the provider for CUDA is linked against, and what those open by name later, in the order in which they need each other:
+/// NVIDIA's package for CUDA 12, the library's name, and its version in CUDA 12 and 13.
+const CUDA_LIBRARIES: [(&str, &str, [u8; 2]); 8] = [
+    ("cuda_runtime", "cudart", [12, 13]),
+    ("nvjitlink", "nvJitLink", [12, 13]),
+    ("cuda_nvrtc", "nvrtc", [12, 13]),
+    ("cublas", "cublasLt", [12, 13]),
+    ("cublas", "cublas", [12, 13]),
+    ("curand", "curand", [10, 10]),
+    ("cufft", "cufft", [11, 12]),
+    ("cudnn", "cudnn", [9, 9]),
+];
+/// The one folder of the packages for CUDA 13 but cuDNN's.
+const CUDA_13: &str = "cu13";
+/// Says for which CUDA the package was built; `cargo xtask setup` does not keep it, and fetches one for 12.
+const BUILD: &str = "build_and_package_info.py";
+
+/// The file of the provider for `device`.
+pub(crate) const fn provider(device: Device) -> Option<&'static str> {
+    match device {
+        Device::Cpu | Device::Auto => None,
+        Device::Cuda(_) => Some("libonnxruntime_providers_cuda.so"),
+        Device::Amd(_) => Some("libonnxruntime_providers_migraphx.so"),
+        Device::Intel(_) => Some("libonnxruntime_providers_openvino.so"),
+    }
+}
+
+/// Opens what the provider beside `library` needs, and says what must stay reachable.
+pub(crate) fn open(options: &Options, library: &Path) -> Result<Reach, Failure> {
+    let device = options.device;
+    // First whether there is a device at all: that is the likelier want, and the better message.
+    let reach = gpu_reach(options)?;
+    let folder = library.parent().unwrap_or(Path::new("/"));
+    if provider(device).is_some_and(|name| !folder.join(name).is_file()) {
+        let maker = device.maker().unwrap_or_default();
+        return Err(failed(
+            device,
+            &format!(
+                "ONNX Runtime in {} is not built for {maker}'s GPUs",
+                folder.display()
+            ),
+        ));
+    }
+    match device {
+        Device::Cuda(_) => {
+            for path in cuda_libraries(folder) {
+                Library::open(&path.display().to_string()).map_err(|cause| failed(device, &cause))?;
+            }
+            // With the folders of these.
+            gpu_reach(options)
+        }
+        Device::Amd(_) => {
+            // Without it ROCm would read CUDA_VISIBLE_DEVICES.
+            let number = device.number_seen(options.isolation == IsolationMode::Required);
+            set("HIP_VISIBLE_DEVICES", &number.to_string());
+            reach.variables.iter().for_each(|(name, value)| set(name, value));
+            Ok(reach)
+        }
+        _ => Ok(reach),
+    }
+}
+
+/// Why `device` does not work, and what it takes.
+pub(crate) fn failed(device: Device, cause: &str) -> Failure {
+    let fix = match device {
+        Device::Amd(_) => "ROCm with MIGraphX in /opt/rocm, and `pip install onnxruntime-migraphx`",
+        Device::Intel(_) => {
+            "Intel's driver for OpenCL (intel-opencl-icd), and `pip install onnxruntime-openvino`"
+        }
+        _ => "NVIDIA's driver 580 or later, and `pip install --upgrade 'onnxruntime-gpu[cuda,cudnn]'`",
+    };
+    let cause = cause.split_whitespace().collect::<Vec<_>>().join(" ");
+    let message =
+        format!("{device} is not reached: {cause}; ONNX models need {fix} where fieldmark is installed");
+    Failure::new(FailureCode::Device, message)
+}
+
+/// The provider of a session; none on the processor.
+pub(crate) fn execution(settings: &Settings) -> Option<ExecutionProviderDispatch> {
+    let number = settings.device.number_seen(settings.is_isolated);
+    let bytes = settings
+        .gpu_memory_bytes_max
+        .and_then(|bytes| usize::try_from(bytes).ok());
+    Some(match settings.device {
+        Device::Cpu | Device::Auto => return None,
+        Device::Cuda(_) => {
+            let provider = CUDA::default().with_device_id(i32::try_from(number).unwrap_or(i32::MAX));
+            bytes.into_iter().fold(provider, CUDA::with_memory_limit).build()
+        }
+        Device::Amd(_) => MIGraphX::default()
+            .with_mem_limit(bytes.unwrap_or(usize::MAX))
+            .build(),
+        // By itself it would compute with 16 bits, and answer otherwise than the processor.
+        Device::Intel(_) => {
+            let name = if number == 0 {
+                "GPU".to_owned()
+            } else {
+                format!("GPU.{number}")
+            };
+            OpenVINO::default()
+                .with_device_type(name)
+                .with_precision("FP32")
+                .build()
+        }
+    })
+}
+
+/// CUDA's libraries where NVIDIA's packages have them: beside ONNX Runtime's in `folder`, or beside its package as pip installs
+/// them. Those that are in neither by name, for the machine's own.
+fn cuda_libraries(folder: &Path) -> [PathBuf; 8] {
+    let build = std::fs::read_to_string(folder.join(BUILD)).unwrap_or_default();
+    let is_13 = build
+        .lines()
+        .any(|line| line.starts_with("cuda_version") && line.contains("13."));
+    let homes = [Some(folder), folder.ancestors().nth(2)];
+    CUDA_LIBRARIES.map(|(package, name, [of_12, of_13])| {
+        let name = format!("lib{name}.so.{}", if is_13 { of_13 } else { of_12 });
+        let package = if is_13 && package != "cudnn" {
+            CUDA_13
+        } else {
+            package
+        };
+        let mut places = homes
+            .iter()
+            .flatten()
+            .map(|home| home.join("nvidia").join(package).join("lib").join(&name));
+        places
+            .find(|path| path.is_file())
+            .unwrap_or_else(|| name.clone().into())
+    })
+}
+
+#[expect(unsafe_code, reason = "setting a variable before ROCm reads it")]
+fn set(name: &str, value: &str) {
+    // SAFETY: before the layers this process has one thread, which they verify.
+    unsafe { std::env::set_var(name, value) };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nvidias_packages_are_found_where_pip_puts_them_for_the_cuda_of_the_provider() {
+        let site = tempfile::tempdir().unwrap();
+        let add = |path: &str, content: &str| {
+            let path = site.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(&path, content).unwrap();
+            path
+        };
+        let of_12 = add("nvidia/cuda_runtime/lib/libcudart.so.12", "");
+        let of_13 = add("nvidia/cu13/lib/libcudart.so.13", "");
+        let cudnn = add("onnxruntime/capi/nvidia/cudnn/lib/libcudnn.so.9", "");
+        let found = || {
+            let [runtime, .., fft, cudnn] = cuda_libraries(&site.path().join("onnxruntime/capi"));
+            [runtime, fft, cudnn]
+        };
+        assert_eq!(found(), [of_12, "libcufft.so.11".into(), cudnn.clone()]);
+        add(
+            "onnxruntime/capi/build_and_package_info.py",
+            "__version__ = '1.32.0'\ncuda_version = '13.0'\n",
+        );
+        assert_eq!(found(), [of_13, "libcufft.so.12".into(), cudnn]);
+    }
+}
