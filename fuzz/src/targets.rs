@@ -205,6 +205,12 @@ pub const TARGETS: &[Target] = &[
         packages::onnx_models,
     ),
     named(
+        "gguf",
+        "the header of a GGUF file",
+        packages::gguf,
+        packages::gguf_files,
+    ),
+    named(
         "torchscript",
         "a TorchScript archive, looked into",
         packages::torchscript,

@@ -48,7 +48,10 @@ fn allowed(global: &Global) -> anyhow::Result<Allowances> {
 /// `import`
 pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Result<()> {
     // A link keeps its name: the cache of a hub calls files by their hashes.
-    for path in std::iter::once(&args.from).chain(&args.columns_of) {
+    for path in std::iter::once(&args.from)
+        .chain(&args.columns_of)
+        .chain(&args.lora)
+    {
         super::absolute(path)?;
     }
     let spinner = out.spinner("looking into the model");
@@ -66,6 +69,10 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         from: args.from.clone(),
         into: args.dir.clone(),
         columns_of: args.columns_of.clone(),
+        license: args.license.clone(),
+        adapters: args.lora.clone(),
+        labels: args.labels.clone(),
+        instruction: args.instruction.clone(),
     };
     let started = super::block_on(Box::pin(starter::start(&start, config.as_ref())))??;
     spinner.finish_and_clear();

@@ -19,7 +19,9 @@ use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::runners::laid_out as folders;
 use fieldmark_node_core::held;
+use fieldmark_package::{Package, PackageError, place};
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::release::{Artifact, Release};
 
 use crate::args::Global;
 use crate::client::{Client, data_dir, encoded};
@@ -28,20 +30,28 @@ use crate::output::Output;
 use crate::text;
 
 /// Folders that this process uses, locked until it ends: a release is not removed while it is served.
-static CLAIMED: Mutex<BTreeMap<PathBuf, OpenFile>> = Mutex::new(BTreeMap::new());
+static CLAIMED: Mutex<BTreeMap<PathBuf, Claim>> = Mutex::new(BTreeMap::new());
 
-/// A file of a release.
-struct File {
-    path: String,
-    hash: BlobHash,
+/// A folder in use.
+struct Claim {
+    _lock: OpenFile,
+    /// What the release's record says of the files in it.
+    artifacts: Vec<Artifact>,
 }
 
+/// A file of a release.
+struct File(Artifact);
+
 impl File {
+    fn hash(&self) -> BlobHash {
+        BlobHash(*self.0.blake3.as_bytes())
+    }
+
     /// Where its bytes are.
     fn blob(&self, home: &Home, reference: &str) -> anyhow::Result<PathBuf> {
-        let blob = BlobStore::path_in(&home.blobs_dir(), &self.hash);
+        let blob = BlobStore::path_in(&home.blobs_dir(), &self.hash());
         let missing = || {
-            let path = text::plain(&self.path);
+            let path = text::plain(&self.0.path);
             Failure::not_found(format!(
                 "{reference}: its file {path} is not here; fetch it with `fieldmark pull {reference}`"
             ))
@@ -51,10 +61,10 @@ impl File {
 
     /// Its place in a folder, whose own folder is made.
     fn place(&self, folder: &Path) -> anyhow::Result<PathBuf> {
-        let relative = Path::new(&self.path);
+        let relative = Path::new(&self.0.path);
         let inside = |part: Component<'_>| matches!(part, Component::Normal(_));
         if !relative.components().all(inside) {
-            let path = text::plain(&self.path);
+            let path = text::plain(&self.0.path);
             let message = format!("the release has a file outside its folder: {path}");
             return Err(Failure::new(Exit::Failed, "refused", message).into());
         }
@@ -102,20 +112,31 @@ pub(crate) fn held(global: &Global, reference: &str) -> anyhow::Result<(RecordId
     let Found { id, files, .. } = find(&home, reference)?;
     let folder = folders::serving(
         home.path(),
-        files.iter().map(|file| (file.hash, file.path.as_str())),
+        files.iter().map(|file| (file.hash(), file.0.path.as_str())),
     );
-    claim(&folder)?;
+    claim(&folder, &files)?;
     for file in &files {
         link(&file.blob(&home, reference)?, &file.place(&folder)?)?;
     }
     Ok((id, folder))
 }
 
-fn claim(folder: &Path) -> anyhow::Result<()> {
+/// The release that a package makes. Weights that came out of the blob store are not hashed again.
+pub(crate) fn hashed(package: &Package) -> Result<Release, PackageError> {
+    let claimed = CLAIMED.lock().unwrap_or_else(PoisonError::into_inner);
+    let known = claimed.get(package.folder()).map(|claim| claim.artifacts.clone());
+    drop(claimed);
+    package.hash_besides(&known.unwrap_or_default())
+}
+
+fn claim(folder: &Path, files: &[File]) -> anyhow::Result<()> {
     let mut claimed = CLAIMED.lock().unwrap_or_else(PoisonError::into_inner);
     if !claimed.contains_key(folder) {
-        let lock = folders::claim(folder).with_context(|| unwritten(folder))?;
-        claimed.insert(folder.to_owned(), lock);
+        let claim = Claim {
+            _lock: folders::claim(folder).with_context(|| unwritten(folder))?,
+            artifacts: files.iter().map(|file| file.0.clone()).collect(),
+        };
+        claimed.insert(folder.to_owned(), claim);
     }
     Ok(())
 }
@@ -142,19 +163,13 @@ pub(crate) fn copy_out(global: &Global, reference: &str, folder: &Path) -> anyho
     let home = Home::open(&data_dir(global)?)?;
     let copied = find(&home, reference)?.files.iter().try_for_each(|file| {
         let (blob, to) = (file.blob(&home, reference)?, file.place(folder)?);
-        copy(&blob, &to).with_context(|| unwritten(&to))
+        place::copy(&blob, &to).with_context(|| unwritten(&to))
     });
     if copied.is_err() {
         // All that is in it was put there just now, and would be in the way of the next try.
         let _ = fs::remove_dir_all(folder);
     }
     copied
-}
-
-/// Copies bytes alone: the copy has the permissions of the user's own new files.
-fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let (mut from, mut to) = (OpenFile::open(from)?, OpenFile::create_new(to)?);
-    io::copy(&mut from, &mut to).map(drop)
 }
 
 /// A release and its files.
@@ -180,14 +195,13 @@ fn find(home: &Home, reference: &str) -> anyhow::Result<Found> {
 fn asked(client: &Client, reference: &str) -> anyhow::Result<Found> {
     let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(reference)))?;
     let file = |artifact: &ArtifactRow| {
-        let hash = artifact
-            .blake3
-            .parse()
-            .context("the node's answer cannot be read")?;
-        Ok(File {
+        let unread = "the node's answer cannot be read";
+        Ok(File(Artifact {
             path: artifact.path.clone(),
-            hash,
-        })
+            blake3: artifact.blake3.parse().context(unread)?,
+            sha256: artifact.sha256.parse().context(unread)?,
+            size: artifact.size,
+        }))
     };
     let files = release
         .artifacts
@@ -216,10 +230,6 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
     let release = catalogue::release(&view, &id)?;
     let release =
         release.ok_or_else(|| Failure::not_found(format!("no release {reference} is known here")))?;
-    let file = |artifact: fieldmark_protocol::release::Artifact| File {
-        path: artifact.path,
-        hash: BlobHash(*artifact.blake3.as_bytes()),
-    };
     let reason = release
         .withdrawn
         .as_ref()
@@ -227,17 +237,18 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
     Ok(Found {
         id,
         withdrawn: reason.map(|reason| withdrawal(&release.label(), reason)),
-        files: release.release.artifacts.into_iter().map(file).collect(),
+        files: release.release.artifacts.into_iter().map(File).collect(),
     })
 }
 
-/// Puts a blob into its place by a hard link, or by a copy where links do not reach.
+/// Puts a blob into its place by a hard link, or by a copy where links do not reach. A link to an earlier file of the same
+/// blob, which was removed and fetched again, gives way.
 fn link(blob: &Path, to: &Path) -> anyhow::Result<()> {
-    match fs::hard_link(blob, to) {
-        Ok(()) => Ok(()),
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-        Err(_) => fs::copy(blob, to).map(drop).with_context(|| unwritten(to)),
+    let length = |path: &Path| path.metadata().ok().map(|found| found.len());
+    if place::is_same(blob, to) || place::link(blob, to).is_ok() || length(to) == length(blob) {
+        return Ok(());
     }
+    place::share(blob, to).with_context(|| unwritten(to))
 }
 
 #[cfg(test)]
@@ -260,10 +271,13 @@ mod tests {
     fn no_file_leaves_the_folder() {
         let dir = tempfile::tempdir().unwrap();
         let place = |path: &str| {
-            let file = File {
+            let empty = fieldmark_protocol::id::ContentHash::new([0; 32]);
+            let file = File(Artifact {
                 path: path.to_owned(),
-                hash: BlobHash([0; 32]),
-            };
+                blake3: empty,
+                sha256: empty,
+                size: 0,
+            });
             file.place(dir.path())
         };
         assert_eq!(place("weights/a.bin").unwrap(), dir.path().join("weights/a.bin"));

@@ -75,7 +75,7 @@ impl Servables {
         let read = tokio::task::spawn_blocking(move || -> anyhow::Result<_> {
             let folder = source.folder(&global)?;
             let package = Package::read(&folder)?;
-            let release = package.hash()?;
+            let release = releases::hashed(&package)?;
             Ok((folder, package, release))
         });
         let (folder, package, release) = read.await??;

@@ -3,6 +3,7 @@
 use std::io::{Cursor, Write as _};
 
 use fieldmark_package::inspect;
+use fieldmark_package::inspect::gguf::example::Example;
 use fieldmark_package::python::Lock;
 
 pub(super) fn onnx(bytes: &[u8]) {
@@ -16,6 +17,30 @@ pub(super) fn onnx_models() -> Vec<Vec<u8>> {
         include_bytes!("../../../tests/fixtures/reference/dynamic/model.onnx").to_vec(),
         include_bytes!("../../../tests/fixtures/reference/unsigned/model.onnx").to_vec(),
     ]
+}
+
+pub(super) fn gguf(bytes: &[u8]) {
+    if let Ok(header) = inspect::gguf::parse(Cursor::new(bytes), bytes.len() as u64) {
+        assert!(header.tensors < bytes.len() as u64 && header.context != Some(0));
+    }
+}
+
+pub(super) fn gguf_files() -> Vec<Vec<u8>> {
+    let chat = Example::model("llama")
+        .text("general.name", "Tiny")
+        .text("general.base_model.0.repo_url", "https://huggingface.co/a/b")
+        .texts("general.languages", &["en", "de"])
+        .number("general.alignment", 32)
+        .number("general.file_type", 15)
+        .number("llama.attention.key_length", 16)
+        .key("llama.rope.freq_base", 6, &1e4_f32.to_le_bytes())
+        .tensor("output.weight", 32);
+    let part = Example::default().number("split.no", 1).number("split.count", 2);
+    let embedder = Example::model("bert").number("bert.pooling_type", 1);
+    [chat, part.tensor("a", 8), embedder]
+        .iter()
+        .map(Example::bytes)
+        .collect()
 }
 
 pub(super) fn torchscript(bytes: &[u8]) {

@@ -5,14 +5,18 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Hosts, Programs, Running, or_skip, user_cache};
+use fieldmark_tests::{Hosts, Participant, Programs, Running, or_skip, smol_weights, until, user_cache};
+use serde_json::Value;
 
 use crate::challenge::released;
-use crate::{invite, newcomer, publish, pull_and_ask};
+use crate::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released/844cc1d");
+/// Publishing loads the model, on a machine that runs other tests as well.
+const PUBLISH_MAX: Duration = Duration::from_secs(600);
 
 /// The wheel of the last release; `None` where it is not there.
 fn wheel() -> Result<Option<PathBuf>> {
@@ -79,4 +83,61 @@ fn a_new_node_leads_a_challenge_with_released_ones() -> Result<()> {
 #[test]
 fn a_released_node_leads_a_challenge_with_new_ones() -> Result<()> {
     finished_together(false)
+}
+
+/// The names that `search` lists.
+fn listed(one: &Participant) -> Result<Vec<String>> {
+    let found = one.ask(&["search"])?;
+    let releases = found.get("releases").and_then(Value::as_array);
+    let names = releases
+        .with_context(|| format!("no releases in {found}"))?
+        .iter();
+    Ok(names
+        .filter_map(|row| Some(row.get("name")?.as_str()?.to_owned()))
+        .collect())
+}
+
+#[test]
+fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()> {
+    let (Some(wheel), Some(weights)) = (wheel()?, smol_weights()) else {
+        return Ok(());
+    };
+    let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3))? else {
+        return Ok(());
+    };
+    let folder = tempfile::tempdir().context("cannot make a folder")?;
+    hosts.install(1, &unpacked(&wheel, folder.path())?)?;
+    let [a, b, c] = hosts.first()?;
+    let ada = a.init("ada", &["provider"])?;
+    let ada_node = Running::start(&ada)?;
+    let (old, old_node) = newcomer(b, "old", &["provider"], &invite(&ada, &[])?)?;
+    let package = a.folder().join("smol").to_string_lossy().into_owned();
+    ada.ask(&["import", "--from", &weights.to_string_lossy(), &package])?;
+    let published = ada
+        .run_within(&["publish", &package], PUBLISH_MAX)?
+        .success()?
+        .json()?;
+    let id = published
+        .get("release")
+        .and_then(Value::as_str)
+        .context("no release")?;
+    // A log is taken in order: who has this record has the one before.
+    publish(a, &ada, "sides")?;
+    pull_and_ask(b, &old, "sides")?;
+    ada_node.kill();
+
+    // It comes from the released node's disk, not from its memory.
+    old_node.kill();
+    let _old_node = Running::start(&old)?;
+    ensure!(listed(&old)? == ["sides"]);
+    for words in [["show", "smol"], ["show", id], ["pull", id]] {
+        let refused = old.run(&words)?;
+        ensure!(refused.code == Some(3), "{refused:?}");
+    }
+    let (acme, _acme_node) = newcomer(c, "acme", &["contributor"], &invite(&old, &[])?)?;
+    let shown = acme.ask_until_found(&["show", id], FOUND_MAX, || Ok(()))?;
+    ensure!(shown.get("runtime") == Some(&"gguf".into()), "{shown}");
+    until("both releases", FOUND_MAX, || {
+        Ok((listed(&acme)?.len() == 2).then_some(()))
+    })
 }

@@ -17,12 +17,22 @@ use crate::python::{EnvironmentError, InterpreterError, LockError};
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PackageError {
+    /// The program that runs releases in GGUF is not installed.
+    #[error(transparent)]
+    LlamaServer(#[from] fieldmark_supervisor::NoLlamaServer),
     /// Not a folder.
     #[error("{}: this is no folder; name the one that holds {MANIFEST_FILE}", path.display())]
     NoFolder { path: PathBuf },
     /// A file cannot be read.
     #[error("{}: cannot read it: {source}", path.display())]
     Io {
+        path: PathBuf,
+        /// What the system said.
+        source: io::Error,
+    },
+    /// A file or folder cannot be written.
+    #[error("{}: cannot write it: {source}", path.display())]
+    Write {
         path: PathBuf,
         /// What the system said.
         source: io::Error,
@@ -155,7 +165,7 @@ pub enum PackageError {
         answered: i64,
     },
     /// The blob store failed.
-    #[error("{}: cannot take the file into the blob store: {source}", path.display())]
+    #[error("{}: cannot take it into the blob store: {source}", path.display())]
     Store { path: PathBuf, source: BlobError },
     /// A file that was just stored is not there.
     #[error("{}: the file is no longer in the blob store; publish again", path.display())]
@@ -175,6 +185,13 @@ impl PackageError {
 
     pub(crate) fn inspect(path: &Path) -> impl Fn(InspectError) -> Self {
         move |source| Self::Inspect {
+            path: path.to_owned(),
+            source,
+        }
+    }
+
+    pub(crate) fn write(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::Write {
             path: path.to_owned(),
             source,
         }

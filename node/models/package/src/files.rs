@@ -166,6 +166,17 @@ fn walk(folder: &Path, prefix: &str, links: Links, files: &mut Vec<String>) -> R
     Ok(())
 }
 
+/// An artifact with empty hashes, for the checks that need none.
+pub(crate) fn unhashed(path: &str) -> Artifact {
+    let empty = ContentHash::new([0; 32]);
+    Artifact {
+        path: path.to_owned(),
+        blake3: empty,
+        sha256: empty,
+        size: 0,
+    }
+}
+
 /// Hashes one file with BLAKE3 and SHA-256 in one pass.
 pub(crate) fn hash(folder: &Path, file: &str) -> Result<Artifact, PackageError> {
     let path = folder.join(file);

@@ -7,6 +7,7 @@
 
 mod folder;
 pub(crate) mod foreign;
+pub mod gguf;
 mod names;
 mod onnx;
 pub(crate) mod pickled;
@@ -66,7 +67,7 @@ pub enum InspectError {
 /// The artifacts of every runtime, for people.
 fn taken() -> String {
     let words = |facts: &Facts| match facts.artifact {
-        Artifact::File(ending) => format!("{} (.{ending})", facts.title),
+        Artifact::File(ending) | Artifact::Weights(ending) => format!("{} (.{ending})", facts.title),
         Artifact::Folder(entry) => format!("folders with {entry}"),
     };
     let mut all: Vec<String> = Runtime::known().iter().map(words).collect();

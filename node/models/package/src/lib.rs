@@ -17,6 +17,7 @@ mod folder;
 mod guess;
 pub mod inspect;
 mod pickle;
+pub mod place;
 mod progress;
 pub mod python;
 mod sample;
@@ -29,11 +30,13 @@ use std::path::{Path, PathBuf};
 use fieldmark_blobs::{BlobHash, BlobStore};
 use fieldmark_fl::drift::Reference;
 use fieldmark_fl::drift::reference::weights;
-use fieldmark_protocol::Runtime;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::{CARD_FILE, Counted, MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::{Artifact, Release};
+use fieldmark_protocol::runtime::{self, Runtime};
 use fieldmark_tensors::{Tensor, values, zeros};
+
+use inspect::gguf;
 
 pub use allowance::{Allowance, Allowances, Bytes, ComputeDevice, EVERY};
 pub use builder::RunnerBuilder;
@@ -124,6 +127,7 @@ impl Package {
         let entry = self.folder.join(&self.manifest.model.artifact);
         match &self.manifest.model.runtime {
             Runtime::Onnx => inspect::file(&entry).map(drop),
+            Runtime::Gguf => self.check_gguf(&entry),
             Runtime::Python if entry.extension().is_none_or(|ending| ending != "py") => {
                 let detail = "the artifact of a python package is its predict.py".to_owned();
                 Err(PackageError::File { path: entry, detail })
@@ -131,6 +135,28 @@ impl Package {
             Runtime::Python => builder::lock(&self.folder).map(drop),
             Runtime::TorchScript | Runtime::Unknown(_) => Ok(()),
         }
+    }
+
+    /// The headers of all parts and adapters, and whether the manifest says what they say.
+    fn check_gguf(&self, entry: &Path) -> Result<(), PackageError> {
+        let model = gguf::Model::read(entry)?;
+        let mut adapters = self
+            .manifest
+            .language
+            .iter()
+            .flat_map(|language| &language.adapters);
+        adapters.try_for_each(|adapter| model.check_adapter(&self.folder.join(adapter)))?;
+        let detail = if model.parts.first().is_some_and(|first| first != entry) {
+            format!("the artifact of a split model is its first part; name that one in {MANIFEST_FILE}")
+        } else if model.header.kind != gguf::Kind::Writer && !self.manifest.embeds() {
+            format!(
+                "this model writes no texts; its [[output]] in {MANIFEST_FILE} is an FP32 of shape [-1, N] with role = \"embedding\""
+            )
+        } else {
+            return Ok(());
+        };
+        let path = entry.to_owned();
+        Err(PackageError::File { path, detail })
     }
 
     /// `name@version`.
@@ -144,20 +170,48 @@ impl Package {
     /// # Errors
     /// [`PackageError::Io`].
     pub fn hash(&self) -> Result<Release, PackageError> {
-        let hashed = |file: &String| files::hash(&self.folder, file);
+        self.hash_besides(&[])
+    }
+
+    /// As [`Self::hash`], but weights are not read again where they are `known`: for a folder of links into the blob store,
+    /// which checked them when they came.
+    ///
+    /// # Errors
+    /// [`PackageError::Io`].
+    pub fn hash_besides(&self, known: &[Artifact]) -> Result<Release, PackageError> {
+        let facts = self.manifest.model.runtime.facts();
+        let are_weights = facts.is_some_and(|facts| matches!(facts.artifact, runtime::Artifact::Weights(_)));
+        let hashed = |file: &String| match known.iter().find(|known| are_weights && known.path == *file) {
+            Some(known) => Ok(known.clone()),
+            None => files::hash(&self.folder, file),
+        };
         self.release(self.files.iter().map(hashed).collect::<Result<_, _>>()?)
+    }
+
+    /// Where it was read.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        &self.folder
     }
 
     /// Copies every file into the blob store, hashing it on the way. What was new to the store is told,
     /// so that a caller can take it out again.
     fn import(&self, store: &BlobStore) -> Result<(Release, Vec<BlobHash>), PackageError> {
+        let paths: Vec<PathBuf> = self.files.iter().map(|file| self.folder.join(file)).collect();
+        store
+            .has_room_to_import(&paths)
+            .map_err(|source| PackageError::Store {
+                path: self.folder.clone(),
+                source,
+            })?;
         let mut artifacts = Vec::new();
         let mut new = Vec::new();
-        for file in &self.files {
-            let path = self.folder.join(file);
-            let imported = store
-                .import_path(&path)
-                .map_err(|source| PackageError::Store { path, source })?;
+        for (file, path) in self.files.iter().zip(paths) {
+            let imported = store.import_path(&path).map_err(|source| {
+                // A blob that cannot be removed now is left to garbage collection.
+                new.iter().for_each(|hash| drop(store.remove(hash)));
+                PackageError::Store { path, source }
+            })?;
             if !imported.already_stored {
                 new.push(imported.hash);
             }
@@ -228,14 +282,7 @@ impl Package {
 
     /// Artifacts with empty hashes, for the checks that need no hash.
     fn unhashed(&self) -> Vec<Artifact> {
-        let empty = ContentHash::new([0; 32]);
-        let artifact = |path: &String| Artifact {
-            path: path.clone(),
-            blake3: empty,
-            sha256: empty,
-            size: 0,
-        };
-        self.files.iter().map(artifact).collect()
+        self.files.iter().map(|path| files::unhashed(path)).collect()
     }
 }
 

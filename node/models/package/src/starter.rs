@@ -8,6 +8,7 @@ mod beside;
 mod columns;
 mod describe;
 mod files;
+mod language;
 mod picture;
 mod sentences;
 mod text;
@@ -15,8 +16,8 @@ mod text;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use fieldmark_protocol::card::Card;
-use fieldmark_protocol::manifest::{CARD_FILE, Input, MANIFEST_FILE, Output, Tokenizer};
+use fieldmark_protocol::card::{Card, UNSTATED};
+use fieldmark_protocol::manifest::{CARD_FILE, Input, Language, MANIFEST_FILE, Output, Tokenizer};
 use fieldmark_protocol::release::TensorSpec;
 use fieldmark_protocol::runtime::{PYTHON_ENTRY, Runtime};
 use fieldmark_supervisor::{Limits, Runner, RunnerSpec, SupervisorConfig};
@@ -40,6 +41,14 @@ pub struct Start {
     pub into: Option<PathBuf>,
     /// A table whose columns are those that the model takes.
     pub columns_of: Option<PathBuf>,
+    /// The licence for the card, in place of what the artifact says.
+    pub license: Option<String>,
+    /// Of a GGUF model: `LoRA` adapters that are applied to it.
+    pub adapters: Vec<PathBuf>,
+    /// Of a GGUF model: the answers that it may give, which make it a classifier.
+    pub labels: Vec<String>,
+    /// Of a GGUF model: what it is told before each text.
+    pub instruction: Option<String>,
 }
 
 /// A package folder that was started.
@@ -70,6 +79,11 @@ struct Draft {
     bytes: Vec<String>,
     labels: Vec<String>,
     tokenizer: Option<Tokenizer>,
+    language: Option<Language>,
+    /// The licence that was asked for.
+    license: Option<String>,
+    /// The card, where the artifact says enough for a whole one.
+    card: Option<String>,
     /// Whether every input is known well enough for a sample.
     sampled: bool,
     open: Vec<String>,
@@ -87,11 +101,14 @@ struct Draft {
 /// [`PackageError`] naming the file: a format that is not known, a pickle, a manifest that is there already.
 pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<Started, PackageError> {
     let artifact = Artifact::find(&start.from)?;
-    let folder = start.into.clone().unwrap_or_else(|| artifact.folder());
-    let manifest = folder.join(MANIFEST_FILE);
-    if manifest.exists() {
-        return Err(PackageError::Exists { path: manifest });
+    let gguf = language::find(&artifact)?;
+    start.check(gguf.is_some())?;
+    if let Some(path) = gguf {
+        return language::start(start, &path);
     }
+    let folder = start.into.clone().unwrap_or_else(|| artifact.folder());
+    refuse_started(&folder)?;
+    check_card(&folder, start.license.as_deref())?;
     let mut draft = match &artifact {
         Artifact::Folder(from) => {
             let found = Folder::read(from)?.finding;
@@ -116,8 +133,54 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
         Some(into) => files::name_of_folder(into),
         None => artifact.name(),
     };
+    draft.license.clone_from(&start.license);
     artifact.copy(&folder, &draft)?;
     finish(&artifact, folder, draft)
+}
+
+impl Start {
+    fn check(&self, is_gguf: bool) -> Result<(), PackageError> {
+        let is_language = !self.adapters.is_empty() || !self.labels.is_empty() || self.instruction.is_some();
+        let says_nothing = |name: &str| ["", "other", UNSTATED].contains(&name.trim());
+        let detail = if is_language && !is_gguf {
+            format!(
+                "--lora, --labels and --instruction are for GGUF files; write the labels of other models into {MANIFEST_FILE}"
+            )
+        } else if self.license.as_deref().is_some_and(says_nothing) {
+            "--license takes the name of a licence, such as apache-2.0, mit or one of your own".to_owned()
+        } else {
+            return Ok(());
+        };
+        let path = self.from.clone();
+        Err(PackageError::File { path, detail })
+    }
+}
+
+fn refuse_started(folder: &Path) -> Result<(), PackageError> {
+    let path = folder.join(MANIFEST_FILE);
+    match path.exists() {
+        true => Err(PackageError::Exists { path }),
+        false => Ok(()),
+    }
+}
+
+/// A card that is in the folder already stays, so it has to be in order and to state the licence that is asked for.
+fn check_card(folder: &Path, license: Option<&str>) -> Result<(), PackageError> {
+    let path = folder.join(CARD_FILE);
+    if !path.exists() {
+        return Ok(());
+    }
+    match (Card::parse(&crate::files::read_text(&path)?), license) {
+        (Err(source), _) => Err(PackageError::Card { path, source }),
+        (Ok(card), Some(asked)) if card.license != asked => {
+            let stated = card.license;
+            let detail = format!(
+                "it states the licence '{stated}', and nothing is overwritten; change it there, or leave out --license"
+            );
+            Err(PackageError::File { path, detail })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Writes manifest, card and sample, as far as they are not there.
@@ -125,17 +188,21 @@ fn finish(artifact: &Artifact, folder: PathBuf, draft: Draft) -> Result<Started,
     let mut written = Vec::new();
     let mut open = draft.open.clone();
     let card = folder.join(CARD_FILE);
-    if card.exists() {
-        let checked = Card::parse(&crate::files::read_text(&card)?);
-        checked.map_err(|source| PackageError::Card {
-            path: card.clone(),
-            source,
-        })?;
-    } else if let Some(text) = artifact.card() {
+    let downloaded = artifact.card().filter(|_| draft.license.is_none());
+    if card.exists() || downloaded.is_some() {
+        open.retain(|line| !line.starts_with(CARD_FILE));
+    }
+    if !card.exists() {
+        let text = downloaded.or_else(|| draft.card.clone()).unwrap_or_else(|| {
+            let license = if draft.license.is_none() {
+                "the licence, and "
+            } else {
+                ""
+            };
+            open.push(format!("{CARD_FILE}: {license}what the model is for"));
+            text::card(&draft)
+        });
         write(&card, &text, CARD_FILE, &mut written)?;
-    } else {
-        write(&card, &text::card(&draft), CARD_FILE, &mut written)?;
-        open.push(format!("{CARD_FILE}: the licence, and what the model is for"));
     }
     if let Some(sample) = text::sample(&draft)
         && !folder.join(SAMPLE_FILE).exists()
@@ -340,7 +407,7 @@ fn write(
     name: &'static str,
     written: &mut Vec<&'static str>,
 ) -> Result<(), PackageError> {
-    fs::write(path, content).map_err(PackageError::io(path))?;
+    fs::write(path, content).map_err(PackageError::write(path))?;
     written.push(name);
     Ok(())
 }

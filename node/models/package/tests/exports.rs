@@ -24,7 +24,7 @@ async fn started(name: &str, home: &Path) -> (Started, Manifest) {
     let start = Start {
         from: exports().join(name),
         into: Some(home.join("package")),
-        columns_of: None,
+        ..Start::default()
     };
     let config = SupervisorConfig::beside_current_exe().unwrap();
     let started = starter::start(&start, Some(&config)).await.unwrap();
@@ -168,7 +168,7 @@ async fn vectors(pooling: &str, modules: &str, texts: &[&str]) -> Vec<Vec<f64>> 
     let start = Start {
         from: download,
         into: Some(home.path().join("package")),
-        columns_of: None,
+        ..Start::default()
     };
     let config = SupervisorConfig::beside_current_exe().unwrap();
     let folder = starter::start(&start, Some(&config)).await.unwrap().folder;

@@ -34,7 +34,7 @@ async fn starts_as_its_author_wrote_it(name: &str, artifact: &str) {
     let start = Start {
         from: written.join(artifact),
         into: Some(folder.clone()),
-        columns_of: None,
+        ..Start::default()
     };
     let started = starter::start(&start, Some(&config)).await.unwrap();
     assert_eq!(

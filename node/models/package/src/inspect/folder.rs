@@ -39,7 +39,7 @@ impl Folder {
                 let source = foreign::file(&model).map_or(InspectError::Unknown, Into::into);
                 return Err(fail(&model, source));
             }
-            let detail = "it holds neither predict.py nor a single .onnx file; name a .pt or .onnx file, export the weights \
+            let detail = "it holds neither predict.py nor a single .onnx file; name a .pt, .onnx or .gguf file, export the weights \
                           to one, or write predict.py with predict(model, inputs)";
             return Err(fail(folder, InspectError::Refused(detail.to_owned())));
         }

@@ -20,7 +20,6 @@ const WEIGHTS: [&str; 4] = ["model", "pytorch_model", "tf_model", "flax_model"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     CatBoost,
-    Gguf,
     Keras,
     LightGbm,
     /// A model of the libraries of Hugging Face, in its folder.
@@ -116,7 +115,6 @@ fn format(path: &Path) -> Option<Format> {
         WEIGHTS.iter().any(|usual| stem.starts_with(usual)) && folder_of(path).join("config.json").is_file()
     };
     Some(match ending.as_str() {
-        _ if start.starts_with(b"GGUF") => Format::Gguf,
         _ if start.starts_with(b"CBM1") => Format::CatBoost,
         _ if start.starts_with(b"tree\nversion=") => Format::LightGbm,
         _ if start.get(4..8) == Some(b"TFL3") => Format::TfLite,
@@ -148,7 +146,6 @@ impl Format {
     fn what(self) -> &'static str {
         match self {
             Self::CatBoost => "a model of CatBoost",
-            Self::Gguf => "a language model for llama.cpp (GGUF)",
             Self::Keras => "a model of Keras",
             Self::LightGbm | Self::PickledLightGbm => "a model of LightGBM",
             Self::Network => "a network as Hugging Face's libraries save it",
@@ -210,13 +207,9 @@ impl Format {
                 "python -m tf2onnx.convert --tflite 'FROM' --output 'INTO'",
             ),
             Self::Network | Self::Training => (
-                "`pip install \"optimum-onnx[onnxruntime]\"`, then this exports the model in its folder, which can be named after that",
+                "convert_hf_to_gguf.py of llama.cpp converts a language model that writes; for others \
+                 `pip install \"optimum-onnx[onnxruntime]\"`, then this exports the model in its folder, which can be named after that",
                 "optimum-cli export onnx --model 'FROM' 'INTO'",
-            ),
-            Self::Gguf => (
-                "it answers in words, and nothing makes a graph of it; if the model that it was made from answers with classes, \
-                 `pip install \"optimum-onnx[onnxruntime]\"` and export that one",
-                "optimum-cli export onnx --model ORIGINAL 'INTO'",
             ),
             Self::Weights => (
                 "load them in the program that makes the network, and save both in one file",
@@ -229,7 +222,6 @@ impl Format {
         let into = match self {
             Self::Network | Self::Training => path.join("onnx"),
             Self::SavedModel => path.join("model.onnx"),
-            Self::Gguf => path.with_extension(""),
             Self::Weights => path.with_extension("pt"),
             _ => path.with_extension("onnx"),
         };
@@ -258,8 +250,7 @@ mod tests {
     #[test]
     fn files_of_other_frameworks_are_named_with_the_command_that_converts_them() {
         let dir = tempfile::tempdir().unwrap();
-        let cases: [(&str, &[u8], &str, &str); 14] = [
-            ("chat.gguf", b"GGUF\x03\0\0\0", "llama.cpp", "optimum-cli"),
+        let cases: [(&str, &[u8], &str, &str); 13] = [
             ("risk.cbm", b"CBM1....", "CatBoost", "format='onnx'"),
             ("risk.txt", b"tree\nversion=v4\n", "LightGBM", "convert_lightgbm"),
             (

@@ -79,14 +79,7 @@ impl Artifact {
         let Self::File { within, .. } = self else {
             return self.within().to_owned();
         };
-        let folder = PathBuf::from(self.name());
-        // A download holds much that no package needs, pickles among it.
-        let is_download = within.as_ref().is_some_and(|within| same(within, &folder));
-        if is_download {
-            PathBuf::from(format!("{}-package", self.name()))
-        } else {
-            folder
-        }
+        folder_for(&self.name(), within.as_deref())
     }
 
     /// What is said of a graph that may be a part of a model in Python.
@@ -135,6 +128,17 @@ impl Artifact {
             copy(&from.join(&file), &folder.join(&file))?;
         }
         Ok(())
+    }
+}
+
+/// The folder here for a model of this name, which was found `within` a download or named itself.
+pub(super) fn folder_for(name: &str, within: Option<&Path>) -> PathBuf {
+    let folder = PathBuf::from(name);
+    // A download holds much that no package needs, pickles among it.
+    if folder.is_file() || within.is_some_and(|within| same(within, &folder)) {
+        PathBuf::from(format!("{name}-package"))
+    } else {
+        folder
     }
 }
 
@@ -260,7 +264,8 @@ pub(super) fn name_of_folder(path: &Path) -> String {
     fit(&name.map(|name| name.to_string_lossy()).unwrap_or_default())
 }
 
-fn fit(text: &str) -> String {
+/// A name a model may have, out of any text.
+pub(super) fn fit(text: &str) -> String {
     let sign = |c: char| {
         if c.is_ascii_lowercase() || c.is_ascii_digit() || c == '.' {
             c

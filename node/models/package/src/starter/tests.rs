@@ -128,8 +128,8 @@ async fn columns_are_those_of_a_sample_table() {
     fs::write(table.path(), "record_id,age,income,label\nr1,3,4,yes\n").unwrap();
     let begun = Start {
         from: dir.path().to_owned(),
-        into: None,
         columns_of: Some(table.path().to_owned()),
+        ..Start::default()
     };
     start(&begun, None).await.unwrap();
     let manifest = fs::read_to_string(dir.path().join(MANIFEST_FILE)).unwrap();
@@ -164,7 +164,7 @@ async fn code_in_a_folder_is_read_and_not_run() {
         let begun = Start {
             from,
             into,
-            columns_of: None,
+            ..Start::default()
         };
         start(&begun, Some(&config)).await.unwrap();
         assert_eq!(programs.path().join("ran").exists(), is_run);

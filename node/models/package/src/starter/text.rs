@@ -2,7 +2,7 @@
 
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::card::{PURPOSE, TRAINING, UNSTATED};
-use fieldmark_protocol::manifest::{Colour, Filter, Input, Picture, Resize, Rounding};
+use fieldmark_protocol::manifest::{Colour, Filter, Input, Language, Picture, Resize, Role, Rounding};
 use fieldmark_protocol::release::TensorSpec;
 use serde_json::json;
 
@@ -13,6 +13,8 @@ use crate::sample::{self, is_picture};
 const SAMPLE_VALUES_MAX: i64 = 1 << 20;
 /// The sample of a model with a tokenizer, which is given no empty text.
 const SAMPLE_TEXT: &str = "A short text, as people write them.";
+/// The sample of a model that writes: the answer is short, and soon there.
+const SAMPLE_QUESTION: &str = "What is the capital of France? Answer in one word.";
 
 /// `fieldmark.toml`, with a comment where something is the author's to say.
 pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
@@ -22,20 +24,26 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
         runtime = draft.runtime,
         entry = quoted(&draft.entry),
     );
-    if draft.labels.is_empty() {
+    if !draft.labels.is_empty() {
+        text.push_str(&format!("labels = {}\n", list(&draft.labels)));
+    } else if draft.language.is_none() {
         text.push_str(
             "# What its answers count, in order, if it tells classes:\n# labels = [\"no\", \"yes\"]\n",
         );
-    } else {
-        text.push_str(&format!("labels = {}\n", list(&draft.labels)));
     }
     if draft.runtime == Runtime::Python {
         text.push_str("# The version of Python it was made for:\n# python = \"3.11\"\n");
     }
-    for open in &draft.open {
+    // What is open of a language model concerns its card.
+    let open = if draft.language.is_some() {
+        &[]
+    } else {
+        draft.open.as_slice()
+    };
+    for open in open {
         text.push_str(&format!("\n# To fill in or to check: {}", plain(open)));
     }
-    if !draft.open.is_empty() {
+    if !open.is_empty() {
         text.push_str("\n# Sizes: -1 is chosen by the caller, others are fixed.\n");
     }
     if let Some(tokenizer) = &draft.tokenizer {
@@ -47,6 +55,7 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
             text.push_str(&format!("prefix = {}\n", quoted(&tokenizer.prefix)));
         }
     }
+    draft.language.iter().for_each(|one| language(one, &mut text));
     draft.inputs.iter().for_each(|one| input(one, &mut text));
     for one in &draft.outputs {
         tensor("output", &one.spec(), &mut text);
@@ -58,6 +67,20 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
         text.push_str(&format!("\n[sample]\nfile = \"{SAMPLE_FILE}\"\n"));
     }
     text
+}
+
+fn language(language: &Language, text: &mut String) {
+    text.push_str("\n[language]\n");
+    text.extend(language.context.map(|tokens| format!("context = {tokens}\n")));
+    if !language.adapters.is_empty() {
+        text.push_str(&format!("adapters = {}\n", list(&language.adapters)));
+    }
+    if !language.instruction.is_empty() {
+        text.push_str(&format!(
+            "instruction = {}\n",
+            escaped(&language.instruction, char::is_control)
+        ));
+    }
 }
 
 fn tensor(what: &str, spec: &TensorSpec, text: &mut String) {
@@ -136,8 +159,10 @@ const fn filter(filter: Filter) -> &'static str {
 
 /// `README.md` with the header that Hugging Face reads.
 pub(super) fn card(draft: &Draft) -> String {
+    let license = draft.license.as_deref();
+    let license = license.map_or_else(|| format!("other\nlicense_name: {UNSTATED}"), yaml);
     let mut text = format!(
-        "---\n# Under which terms others may use it, such as apache-2.0 or mit:\nlicense: other\nlicense_name: {UNSTATED}\n\
+        "---\n# Under which terms others may use it, such as apache-2.0 or mit:\nlicense: {license}\n\
          library_name: {runtime}\ntags: []\n# One of Hugging Face's tasks:\n# pipeline_tag: image-classification\n\
          # The model this one was made from, as AUTHOR/NAME:\n# base_model: author/name\n---\n\n# {name}\n\n\
          {PURPOSE}\n\n## Input and output\n\n",
@@ -174,11 +199,14 @@ pub(super) fn sample(draft: &Draft) -> Option<String> {
     if !draft.sampled {
         return None;
     }
-    if draft.tokenizer.is_some() {
+    if draft.tokenizer.is_some() || draft.language.is_some() {
+        let is_free = |role: Option<Role>| role.is_none() && draft.language.is_some();
+        let writes = draft.outputs.iter().any(|output| is_free(output.role));
+        let text = if writes { SAMPLE_QUESTION } else { SAMPLE_TEXT };
         let texts = draft
             .inputs
             .iter()
-            .map(|input| (input.name.clone(), json!([SAMPLE_TEXT])));
+            .map(|input| (input.name.clone(), json!([text])));
         let texts: serde_json::Map<String, serde_json::Value> = texts.collect();
         return Some(format!("{}\n", json!(texts)));
     }
@@ -204,16 +232,27 @@ fn list(texts: &[String]) -> String {
     format!("[{}]", quoted.join(", "))
 }
 
-/// A TOML string.
+/// A TOML string of one line.
 fn quoted(text: &str) -> String {
-    let escaped: String = plain(text)
-        .chars()
-        .flat_map(|c| match c {
-            '"' | '\\' => vec!['\\', c],
-            other => vec![other],
-        })
-        .collect();
-    format!("\"{escaped}\"")
+    escaped(&plain(text), |_| false)
+}
+
+/// A YAML string. Cards refuse `&` where it could begin an anchor, and YAML some characters that cannot be printed.
+pub(super) fn yaml(text: &str) -> String {
+    escaped(text, |c| {
+        c == '&' || !c.is_ascii() && !c.is_alphanumeric() || c.is_control()
+    })
+}
+
+/// A text between quotes, as TOML and YAML both read it.
+fn escaped(text: &str, is_special: fn(char) -> bool) -> String {
+    let one = |c: char| match c {
+        '"' | '\\' => format!("\\{c}"),
+        '\n' => "\\n".to_owned(),
+        _ if is_special(c) => format!("\\U{:08X}", u32::from(c)),
+        _ => c.to_string(),
+    };
+    format!("\"{}\"", text.chars().map(one).collect::<String>())
 }
 
 /// One line, whatever an artifact says.

@@ -1,0 +1,125 @@
+//! The files that make one model: all parts of a split file, and adapters that fit it.
+
+use std::path::{Path, PathBuf};
+
+use super::{Header, Kind, parts, read};
+use crate::PackageError;
+use crate::inspect::InspectError;
+
+/// Most missing parts that are named.
+const NAMED_MAX: usize = 5;
+
+/// A model whose parts are all there and belong together.
+#[derive(Debug, Clone)]
+pub(crate) struct Model {
+    /// That of the first part, with the tensors and parameters of all.
+    pub(crate) header: Header,
+    /// In order.
+    pub(crate) parts: Vec<PathBuf>,
+}
+
+impl Model {
+    /// Reads the header of every part, given any of them.
+    pub(crate) fn read(path: &Path) -> Result<Self, PackageError> {
+        let parts: Vec<PathBuf> = match path.file_name().and_then(|name| name.to_str()) {
+            Some(name) => parts(name).iter().map(|part| path.with_file_name(part)).collect(),
+            None => vec![path.to_owned()],
+        };
+        refuse_missing(path, &parts)?;
+        let first = parts.first().map_or(path, PathBuf::as_path);
+        let mut header = part(first, 1, parts.len())?;
+        for (number, path) in (2..).zip(parts.iter().skip(1)) {
+            let later = part(path, number, parts.len())?;
+            header.tensors = header.tensors.saturating_add(later.tensors);
+            header.parameters = header.parameters.saturating_add(later.parameters);
+        }
+        if header.tensors != header.tensors_of_parts {
+            let (found, said) = (header.tensors, header.tensors_of_parts);
+            let problem = format!(
+                "the parts have {found} tensors, and this one says {said}: they are of different models; download them again"
+            );
+            return Err(refused(first, problem));
+        }
+        match no_model(&header) {
+            Some(problem) => Err(refused(first, problem.to_owned())),
+            None => Ok(Self { header, parts }),
+        }
+    }
+
+    /// Refuses a file that is no adapter of this model's architecture. Whether its tensors fit shows when it is loaded.
+    pub(crate) fn check_adapter(&self, path: &Path) -> Result<(), PackageError> {
+        crate::files::refuse_pointer(path)?;
+        let adapter = read(path)?;
+        let (its, own) = (&adapter.architecture, &self.header.architecture);
+        let problem = match adapter.kind {
+            Kind::Adapter if its == own => return Ok(()),
+            Kind::Adapter => format!(
+                "this adapter is for the architecture '{its}', and the model is of '{own}'; take the model that it was trained on"
+            ),
+            _ => "this is no LoRA adapter; convert_lora_to_gguf.py of llama.cpp makes one of what PEFT saves"
+                .to_owned(),
+        };
+        Err(refused(path, problem))
+    }
+}
+
+fn refuse_missing(named: &Path, parts: &[PathBuf]) -> Result<(), PackageError> {
+    let missing: Vec<&PathBuf> = parts.iter().filter(|part| !part.is_file()).collect();
+    if missing.is_empty() || parts.len() == 1 {
+        return Ok(());
+    }
+    let names = missing
+        .iter()
+        .take(NAMED_MAX)
+        .filter_map(|part| part.file_name()?.to_str());
+    let names = names.collect::<Vec<_>>().join(", ");
+    let more = if missing.len() > NAMED_MAX { ", …" } else { "" };
+    let count = parts.len();
+    let problem =
+        format!("the model has {count} parts, which belong into one folder; missing: {names}{more}");
+    Err(refused(named, problem))
+}
+
+/// The header of a file that its name makes the part `number` of `count`.
+fn part(path: &Path, number: u64, count: usize) -> Result<Header, PackageError> {
+    crate::files::refuse_pointer(path)?;
+    let header = read(path)?;
+    let (said, of) = header.part;
+    if (said, of) == (number, count as u64) {
+        return Ok(header);
+    }
+    let name = match of {
+        1 => "NAME.gguf".to_owned(),
+        _ => format!("NAME-{said:05}-of-{of:05}.gguf"),
+    };
+    let problem = format!("this is part {said} of {of}, and parts are found by their names; call it {name}");
+    Err(refused(path, problem))
+}
+
+/// Why a file cannot be the artifact of a package.
+fn no_model(header: &Header) -> Option<&'static str> {
+    Some(match header.kind {
+        Kind::Adapter => {
+            "this is a LoRA adapter, which needs its model: `fieldmark import --from MODEL.gguf --lora ADAPTER.gguf`"
+        }
+        Kind::Projector => {
+            "this is the projector (mmproj) that gives pictures or sound to a model, and GGUF releases take texts alone; name \
+             the model's own file"
+        }
+        Kind::Reranker => {
+            "this model scores texts (a reranker or classifier), and GGUF releases write or embed; export the model that it was \
+             made from: `optimum-cli export onnx --model ORIGINAL FOLDER`"
+        }
+        Kind::Other => {
+            "this holds no model, but a vocabulary, an importance matrix or a control vector; name the model's own file"
+        }
+        _ if header.architecture.is_empty() => {
+            "it lacks the key general.architecture; convert the model again"
+        }
+        Kind::Writer | Kind::Embedder(_) => return None,
+    })
+}
+
+fn refused(path: &Path, problem: String) -> PackageError {
+    PackageError::inspect(path)(InspectError::Refused(problem))
+}
