@@ -198,12 +198,34 @@ impl Client {
     /// Follows the node's events until it ends or `take` returns false. Later releases have others than [`Event`] knows.
     ///
     /// [`Event`]: fieldmark_api::node::Event
-    pub(crate) fn events(&self, mut take: impl FnMut(Value) -> anyhow::Result<bool>) -> anyhow::Result<()> {
+    pub(crate) fn events(&self, take: impl FnMut(Value) -> anyhow::Result<bool>) -> anyhow::Result<()> {
         let request = self
             .agent
             .get(self.url("events"))
             .header("Authorization", self.bearer());
-        let response = request.call().map_err(|error| self.unreachable(&error))?;
+        self.follow(request.call(), take)
+    }
+
+    /// The same for the events that answer a request.
+    pub(crate) fn post_events(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+        take: impl FnMut(Value) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<()> {
+        let request = self
+            .agent
+            .post(self.url(path))
+            .header("Authorization", self.bearer());
+        self.follow(request.send_json(body), take)
+    }
+
+    fn follow(
+        &self,
+        result: Result<Response<Body>, ureq::Error>,
+        mut take: impl FnMut(Value) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<()> {
+        let response = result.map_err(|error| self.unreachable(&error))?;
         if response.status() != StatusCode::OK {
             return self.answer(Ok(response)).map(drop);
         }

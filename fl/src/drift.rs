@@ -13,6 +13,7 @@
 
 mod binning;
 pub mod calibration;
+mod categories;
 pub mod comparison;
 pub(crate) mod median;
 mod noisy;

@@ -6,6 +6,7 @@
 //! `drift`, `input-drift` and `calibration-bins`. Formulas and thresholds are those of `fieldmark_fl::drift`.
 
 mod features;
+mod language;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -23,11 +24,11 @@ const ROWS_MAX: usize = 256;
 
 /// How often confident answers of a release were right, as far as their truths are known, against its reference or,
 /// without one, against the confidence itself. Truths given in the least-certain-first order are left out: that order
-/// would bias them.
+/// would bias them. So are answers of language models, which come without a confidence.
 #[must_use]
 pub fn calibration(served: &[Prediction], reference: Option<&Reference>) -> CalibrationDrift {
     let mut live = Calibration::default();
-    for kept in served {
+    for kept in served.iter().filter(|kept| !kept.probabilities.is_empty()) {
         if let Some(truth) = kept.reported_truth() {
             live.add(kept.certainty().into(), truth.label == kept.answer);
         }
@@ -145,6 +146,7 @@ mod tests {
             release: RecordId::new([1; 32]),
             at_ms: 0,
             answer: "cat".into(),
+            is_free_text: false,
             probabilities: vec![0.9, 0.1],
             input: None,
             outlying: None,

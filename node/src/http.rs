@@ -78,6 +78,7 @@ fn routes() -> OpenApiRouter<NodeHandle> {
         .merge(about_data())
         .merge(about_challenges())
         .routes(infer)
+        .routes(routes!(runs::stream).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
         .routes(routes!(runs::evaluate))
         .routes(routes!(runs::progress))
         .routes(routes!(identities::show))

@@ -25,7 +25,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_serving::{Model, Observer as _, Servable};
 use fieldmark_supervisor::{RunnerSpec, RunnerStatus, SupervisorConfig};
 use fieldmark_tensors::{Tensor, values, zeros};
-use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 
 use crate::drift::{DriftWatch, Features, InputBins};
 use crate::evaluate::pace;
@@ -127,10 +127,25 @@ impl Runners {
     /// # Errors
     /// As [`Runners::model`], or the runner's one clear error.
     pub async fn infer(&self, id: RecordId, inputs: Vec<Tensor>) -> Result<Inferred, CommandError> {
+        self.answer(id, inputs, None).await
+    }
+
+    /// As [`Self::infer`]. Where somebody takes `pieces`, the release is a language model that is asked one text, and they get the
+    /// answer as it comes.
+    pub(crate) async fn answer(
+        &self,
+        id: RecordId,
+        inputs: Vec<Tensor>,
+        pieces: Option<mpsc::Sender<String>>,
+    ) -> Result<Inferred, CommandError> {
         let model = self.model(id).await?;
         let watched = self.watched(id)?;
         let asked = watched.as_ref().map(|_| inputs.clone());
-        let outputs = ask(&model, inputs).await?;
+        let outputs = match pieces {
+            Some(pieces) => model.write(inputs, pieces).await,
+            None => model.infer(inputs).await,
+        };
+        let outputs = outputs.map_err(|failure| CommandError::new("runner", failure.message))?;
         let mut bins = Vec::new();
         if let (Some(watched), Some(asked)) = (watched, asked) {
             watched.drift.answered(&asked, &outputs);

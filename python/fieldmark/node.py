@@ -68,7 +68,7 @@ class Node:
         return dict(self._ask("show", model))
 
     def predict(self, data: Any, model: StrPath, *, range: tuple[float, float] | None = None) -> Table:
-        """What a model answers to each row: a `label` and its `probability`, a `value`, or else its outputs as they are.
+        """What a model answers to each row: a `label` and its `probability`, a `value`, a `text`, or else its outputs.
 
         `data` is a DataFrame, an array, texts, or a file. `model` is a release, or the path of a model's file or package
         folder, for which no node is started. `range` is what black to white become if `data` is a picture.
@@ -113,7 +113,7 @@ class Node:
 
         `data` is a DataFrame, an Arrow table, a file, or the name of a dataset. `models` are releases, or paths of
         models' files and folders such as "./risk.onnx", for which no node is started, or language models such as
-        "qwen3:8b" that a server of this machine runs.
+        "qwen3:8b" that a server of this machine runs. Files and releases in GGUF are language models too, which Fieldmark runs.
 
         For language models, `task` is a file that says what is asked, `endpoint` names servers, `send_data_to` other machines
         that may read the data, `key_from` the environment variable with the servers' key, and `repeat` how often each question

@@ -29,7 +29,9 @@ pub(crate) struct Feedback {
 #[derive(Debug, Subcommand)]
 pub(crate) enum FeedbackAction {
     /// Tell the truth about one prediction
-    #[command(after_help = "Example:\n  fieldmark feedback give 5f0c2e… cat")]
+    #[command(
+        after_help = "Examples:\n  fieldmark feedback give 5f0c2e… cat\n  fieldmark feedback give 9b41d7… --right"
+    )]
     Give(Give),
     /// Show how many predictions were served, counted and labelled
     #[command(after_help = "Example:\n  fieldmark feedback show --json")]
@@ -50,9 +52,15 @@ pub(crate) struct Give {
     /// Id of the prediction, which came with the answer
     #[arg(value_name = "REQUEST_ID")]
     pub(crate) request_id: String,
-    /// A label of its model
-    #[arg(value_name = "LABEL")]
-    pub(crate) truth: String,
+    /// A label of its model, or the right answer where that writes free text
+    #[arg(value_name = "LABEL", required_unless_present_any = ["right", "wrong"])]
+    pub(crate) truth: Option<String>,
+    /// The answer that was served is right
+    #[arg(long, conflicts_with_all = ["truth", "wrong"])]
+    pub(crate) right: bool,
+    /// The free text that was served is wrong
+    #[arg(long, conflicts_with = "truth")]
+    pub(crate) wrong: bool,
 }
 
 #[derive(Debug, Args)]

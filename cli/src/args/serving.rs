@@ -74,24 +74,24 @@ pub(crate) struct Bench {
         value_name = "TOKEN"
     )]
     pub(crate) token: Option<String>,
-    /// Which scenarios [default: all]
+    /// Which scenarios [default: all; single-stream and offline for a language model]
     #[arg(long, value_enum, value_delimiter = ',', value_name = "SCENARIO,…")]
     pub(crate) scenario: Vec<ScenarioArg>,
-    /// Seconds for each
-    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=86_400))]
-    pub(crate) seconds: u64,
+    /// Seconds for each [default: 10; 30 for a language model]
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub(crate) seconds: Option<u64>,
     /// Seed of the server scenario's arrivals
     #[arg(long, default_value_t = fieldmark_loadgen::SEED)]
     pub(crate) seed: u64,
     /// Queries a second of the server scenario [default: the highest rate is searched]
     #[arg(long, value_name = "RATE", value_parser = rate)]
     pub(crate) rate: Option<f64>,
-    /// Within how many milliseconds the server scenario's queries must be answered
-    #[arg(long, value_name = "MS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=600_000))]
-    pub(crate) latency_ms: u64,
-    /// Samples under way at a time in the offline scenario
-    #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=4096))]
-    pub(crate) streams: u16,
+    /// Within how many milliseconds the server scenario's queries must be answered [default: 100; 30000 for a language model]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=600_000))]
+    pub(crate) latency_ms: Option<u64>,
+    /// Samples under way at a time in the offline scenario [default: 32; 8 for a language model]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=4096))]
+    pub(crate) streams: Option<u16>,
     /// Runner processes
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) replicas: u16,
@@ -111,7 +111,8 @@ pub(crate) struct Reference {
     /// The package folder
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
-    /// Data like that which the model was made for: CSV, Parquet, NPZ or an image folder, with labels
+    /// Data like that which the model was made for: CSV, Parquet, NPZ or an image folder, with labels; for a language
+    /// model also a .txt with one text per line
     #[arg(long, value_name = "FILE")]
     pub(crate) from: PathBuf,
     /// Of a file with more records, use about this many, drawn at random from all of them

@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use fieldmark_loadgen::http::{HttpSystem, Message};
 use fieldmark_loadgen::{Figure, Options, Report, Scenario, System, plot, run};
+use fieldmark_protocol::Runtime;
 use fieldmark_serving::{Model, PoolOptions};
 use fieldmark_tensors::{Tensor, TensorSpec, values, zeros};
 use serde_json::{Value, json};
@@ -25,6 +26,9 @@ use crate::text;
 /// Longest time for the question what a model is.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
+/// What a language model is asked that has no sample.
+const PROMPT: &str = "Explain in one paragraph why the sky is blue.";
+
 /// `bench`
 pub(crate) fn bench(global: &Global, args: &Bench, out: &Output) -> anyhow::Result<()> {
     let unwritten = |path: &Path| format!("{}: cannot write the plot", path.display());
@@ -35,11 +39,9 @@ pub(crate) fn bench(global: &Global, args: &Bench, out: &Output) -> anyhow::Resu
     };
     let (title, reports) = match &args.url {
         Some(url) => {
-            let system = Arc::new(remote(url, args)?);
-            (
-                args.model.clone(),
-                super::block_on(scenarios(&system, args, out))?,
-            )
+            let (system, writes) = remote(url, args)?;
+            let reports = super::block_on(scenarios(&Arc::new(system), writes, args, out))?;
+            (args.model.clone(), reports)
         }
         None => {
             let pool = PoolOptions {
@@ -77,6 +79,7 @@ pub(crate) fn bench(global: &Global, args: &Bench, out: &Output) -> anyhow::Resu
 struct Local {
     model: Model,
     inputs: Vec<Tensor>,
+    writes: bool,
 }
 
 impl System for Local {
@@ -84,30 +87,55 @@ impl System for Local {
         let answer = self.model.infer(self.inputs.clone()).await;
         answer.map(drop).map_err(|failure| failure.message)
     }
+
+    fn tokens_written(&self) -> Option<u64> {
+        let written = || {
+            self.model
+                .status()
+                .iter()
+                .map(|runner| runner.tokens_written)
+                .sum()
+        };
+        self.writes.then(written)
+    }
+}
+
+/// Whether a model writes its answers token by token, which takes seconds.
+fn writes(platform: &str, outputs: &[TensorSpec]) -> bool {
+    platform == Runtime::Gguf.to_string() && outputs.iter().any(|output| output.datatype == "BYTES")
+}
+
+/// What a model is asked that has no sample.
+fn made_up(inputs: &[TensorSpec], writes: bool) -> anyhow::Result<Vec<Tensor>> {
+    match inputs {
+        [input] if writes => Ok(vec![Tensor::texts(&input.name, [1], [PROMPT])]),
+        _ => Ok(zeros(inputs)?),
+    }
 }
 
 async fn here(servables: &Servables, args: &Bench, out: &Output) -> anyhow::Result<(String, Vec<Report>)> {
     let source = Source::of(&servables.global, &args.model, out)?;
     let spinner = out.spinner("loading the model");
     let servable = servables.servable(&source).await?;
-    let title = servable.title();
+    let (title, writes) = (servable.title(), writes(&servable.platform, &servable.outputs));
     let inputs = match servable.options.warm_up.clone() {
         sample if !sample.is_empty() => sample,
-        _ => zeros(&servable.inputs)?,
+        _ => made_up(&servable.inputs, writes)?,
     };
     let model = Model::load(servable).await?;
     spinner.finish_and_clear();
     let system = Arc::new(Local {
         model: model.clone(),
         inputs,
+        writes,
     });
-    let reports = scenarios(&system, args, out).await;
+    let reports = scenarios(&system, writes, args, out).await;
     model.close().await;
     Ok((title, reports))
 }
 
-/// A running server, over HTTP with JSON.
-fn remote(url: &str, args: &Bench) -> anyhow::Result<HttpSystem> {
+/// A running server, over HTTP with JSON, and whether its model [`writes`].
+fn remote(url: &str, args: &Bench) -> anyhow::Result<(HttpSystem, bool)> {
     let base = format!("{}/v2/models/{}", url.trim_end_matches('/'), encoded(&args.model));
     let config = ureq::Agent::config_builder()
         .proxy(None)
@@ -134,37 +162,48 @@ fn remote(url: &str, args: &Bench) -> anyhow::Result<HttpSystem> {
         datatype: text::string(t, "datatype"),
         shape: text::list(t, "shape").iter().filter_map(Value::as_i64).collect(),
     };
-    let inputs: Vec<TensorSpec> = text::list(&described, "inputs").iter().map(spec).collect();
-    let tensors = zeros(&inputs)?;
+    let specs = |name| text::list(&described, name).iter().map(spec).collect::<Vec<_>>();
+    let writes = writes(&text::string(&described, "platform"), &specs("outputs"));
+    let tensors = made_up(&specs("inputs"), writes)?;
     let inputs = tensors
         .iter()
         .map(values::to_protocol)
         .collect::<Result<Vec<_>, _>>()?;
-    Ok(HttpSystem::new(Message {
+    let system = HttpSystem::new(Message {
         url: format!("{base}/infer"),
         headers,
         body: Bytes::from(json!({ "inputs": inputs }).to_string()),
-    })?)
+    })?;
+    Ok((system, writes))
 }
 
-async fn scenarios<S: System>(system: &Arc<S>, args: &Bench, out: &Output) -> Vec<Report> {
-    let asked: Vec<Scenario> = args.scenario.iter().map(|scenario| (*scenario).into()).collect();
-    let asked = if asked.is_empty() {
-        Scenario::ALL.to_vec()
-    } else {
-        asked
-    };
-    let options = Options {
-        length: Duration::from_secs(args.seconds),
+/// How the scenarios are run: as the user says, else as suits answers within milliseconds or those that are written.
+fn options(args: &Bench, writes: bool) -> Options {
+    let mut usual = Options::default();
+    if writes {
+        (usual.length, usual.bound, usual.streams) = (Duration::from_secs(30), Duration::from_secs(30), 8);
+    }
+    Options {
+        length: args.seconds.map_or(usual.length, Duration::from_secs),
         seed: args.seed,
         rate: args.rate,
-        bound: Duration::from_millis(args.latency_ms),
-        streams: args.streams.into(),
-        ..Options::default()
+        bound: args.latency_ms.map_or(usual.bound, Duration::from_millis),
+        streams: args.streams.map_or(usual.streams, Into::into),
+        ..usual
+    }
+}
+
+async fn scenarios<S: System>(system: &Arc<S>, writes: bool, args: &Bench, out: &Output) -> Vec<Report> {
+    let asked: Vec<Scenario> = match args.scenario.as_slice() {
+        // The others judge by the 99th percentile, which takes hundreds of answers.
+        [] if writes => vec![Scenario::SingleStream, Scenario::Offline],
+        [] => Scenario::ALL.to_vec(),
+        asked => asked.iter().map(|scenario| (*scenario).into()).collect(),
     };
+    let options = options(args, writes);
     let mut reports = Vec::new();
     for scenario in asked {
-        let spinner = out.spinner(&format!("{} for {} s", scenario.name(), args.seconds));
+        let spinner = out.spinner(&format!("{} for {} s", scenario.name(), options.length.as_secs()));
         reports.push(run(scenario, system, &options).await);
         spinner.finish_and_clear();
     }
@@ -178,6 +217,7 @@ fn figure(figure: &Figure) -> String {
 }
 
 fn shown(title: &str, reports: &[Report]) -> String {
+    let has_tokens = reports.iter().any(|report| report.tokens_per_second.is_some());
     let row = |report: &Report| {
         let at = |percent: f64| {
             let found = report
@@ -186,12 +226,13 @@ fn shown(title: &str, reports: &[Report]) -> String {
                 .find(|(at, _)| (at - percent).abs() < 1e-9);
             found.map_or_else(|| "-".to_owned(), |(_, ms)| format!("{ms:.3}"))
         };
-        vec![
+        let decimals = if report.samples_per_second < 10.0 { 2 } else { 0 };
+        let mut row = vec![
             report.scenario.name().to_owned(),
             figure(&report.figure),
             report.queries.to_string(),
             report.failures.to_string(),
-            format!("{:.0}", report.samples_per_second),
+            format!("{:.decimals$}", report.samples_per_second),
             at(50.0),
             at(90.0),
             at(99.0),
@@ -199,10 +240,13 @@ fn shown(title: &str, reports: &[Report]) -> String {
             report
                 .joules_per_sample
                 .map_or_else(|| "not told".to_owned(), |joules| format!("{joules:.4} J")),
-        ]
+        ];
+        let tokens = report.tokens_per_second.map(|rate| format!("{rate:.1}"));
+        row.extend(has_tokens.then(|| tokens.unwrap_or_else(|| "-".to_owned())));
+        row
     };
     let rows: Vec<Vec<String>> = reports.iter().map(row).collect();
-    let head = [
+    let mut head = vec![
         "scenario",
         "figure",
         "queries",
@@ -214,6 +258,7 @@ fn shown(title: &str, reports: &[Report]) -> String {
         "p99.9 ms",
         "energy/sample",
     ];
+    head.extend(has_tokens.then_some("tokens/s"));
     let seed = reports.first().map(|report| report.seed).unwrap_or_default();
     let mut lines = format!("{title}, seed {seed}\n\n{}", text::table(&head, &rows));
     for report in reports {

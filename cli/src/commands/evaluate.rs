@@ -65,7 +65,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
 /// Compares the models in processes of this command's own.
 fn here(global: &Global, args: &Evaluate, out: &Output) -> anyhow::Result<Evaluated> {
     let spinner = out.spinner("loading the models");
-    let models = models::Models::find(global, &args.references, &args.runner, out, &spinner)?;
+    let models = models::Models::find(global, &args.references, &args.runner, out, &spinner)?.on_gpus(out);
     spinner.set_message(format!("reading {}", args.data()));
     let (file, notes) = data::open(global, args, &models.signatures())?;
     spinner.finish_and_clear();

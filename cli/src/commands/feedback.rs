@@ -9,6 +9,7 @@ use fieldmark_api::feedback::{
     ReleaseTally, Served, ServedPrediction, WaitingPrediction, Windows,
 };
 use fieldmark_node::home::Endpoint;
+use fieldmark_node_core::served::text::is_right;
 use fieldmark_protocol::ServedId;
 use serde_json::json;
 
@@ -17,6 +18,9 @@ use crate::client::{Client, data_dir, encoded};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
+
+/// Most characters of a text or an answer that are shown to people; `--json` has all.
+const SHOWN_MAX: usize = 400;
 
 /// `label`
 pub(crate) fn label(global: &Global, args: &Label, out: &Output) -> anyhow::Result<()> {
@@ -47,7 +51,8 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Give(give) => {
             let body = GiveTruth {
                 request_id: request_id(&give.request_id)?,
-                truth: give.truth.clone(),
+                truth: give.truth.clone().unwrap_or_default(),
+                right: give.truth.is_none().then_some(give.right),
                 local: false,
             };
             let kept = client.post::<ServedPrediction>("feedback", &body)?;
@@ -95,7 +100,7 @@ fn given_text(kept: &ServedPrediction) -> String {
     let right = kept
         .truth
         .as_ref()
-        .is_some_and(|truth| truth.label == kept.answer);
+        .is_some_and(|truth| is_right(&kept.answer, &truth.label));
     let verdict = if right { "right" } else { "wrong" };
     let counted = if kept.counted {
         "it counts for the field score"
@@ -104,25 +109,46 @@ fn given_text(kept: &ServedPrediction) -> String {
     };
     format!(
         "the model said {}, which was {verdict}; {counted}\n",
-        text::plain(&kept.answer)
+        cut(&kept.answer)
     )
 }
 
 fn waiting_text(answer: &Served) -> String {
+    // Only language models answer without probabilities.
+    let is_language = |waiting: &WaitingPrediction| waiting.prediction.probabilities.is_empty();
+    let has_texts = answer.waiting.iter().any(is_language);
     let row = |waiting: &WaitingPrediction| {
         let kept = &waiting.prediction;
-        vec![
+        let mut row = vec![
             kept.request_id.to_string(),
             waiting.name.clone(),
-            kept.answer.clone(),
+            cut(&kept.answer),
             text::yes(kept.counted).to_owned(),
-        ]
+        ];
+        row.extend(has_texts.then(|| asked(kept).map(cut).unwrap_or_default()));
+        row
     };
     let rows: Vec<_> = answer.waiting.iter().map(row).collect();
     if rows.is_empty() {
         return "nothing waits for a truth\n".to_owned();
     }
-    text::table(&["REQUEST", "MODEL", "SAID", "COUNTS"], &rows)
+    let mut header = vec!["REQUEST", "MODEL", "SAID", "COUNTS"];
+    header.extend(has_texts.then_some("WAS ASKED"));
+    text::table(&header, &rows)
+}
+
+/// The text that a prediction is about, while it is kept.
+fn asked(kept: &ServedPrediction) -> Option<&str> {
+    kept.input.as_ref()?.as_object()?.values().next()?.as_str()
+}
+
+/// The beginning of a text, on one line.
+fn cut(whole: &str) -> String {
+    let mut shown: String = whole.chars().take(SHOWN_MAX).collect();
+    if shown.len() < whole.len() {
+        shown.push('…');
+    }
+    text::plain(&shown)
 }
 
 fn tallies_text(answer: &Served) -> String {

@@ -1,12 +1,13 @@
 //! `infer` and `run`: one request to a release on the node, or to a model of this command's own. Without an input, what its author
 //! gave as a sample is asked.
 
+mod stream;
+
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::runs::{Answered, Infer as Ask, Inferred, LabelProbability, OutputTensor};
-use fieldmark_node_data::Range;
-use fieldmark_package::{Package, RunnerBuilder, Source};
+use fieldmark_package::{Package, Source};
 use fieldmark_prediction::{Request, Signature, predictions, told};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_serving::Model;
@@ -27,20 +28,57 @@ const SHOWN_MAX: usize = 12;
 
 /// `infer`
 pub(crate) fn infer(global: &Global, args: &Infer, out: &Output) -> anyhow::Result<()> {
+    let asked = Asked {
+        text: args.text.as_deref(),
+        question: &args.question,
+    };
     let answer = if is_path(&args.reference) {
         let folder = super::absolute(Path::new(&args.reference))?;
-        in_folder(global, &args.question, &folder, out)?
+        in_folder(global, asked, &folder, out)?
     } else {
-        on_node(global, args, out)?
+        on_node(global, asked, &args.reference, out)?
     };
-    out.result(&json!(answer), || answer_text(&answer))
+    print(answer, out)
 }
 
 /// `run`
 pub(crate) fn run(global: &Global, args: &RunPackage, out: &Output) -> anyhow::Result<()> {
     let folder = folder(global, &args.package, out)?;
-    let answer = in_folder(global, &args.question, &folder, out)?;
-    out.result(&json!(answer), || answer_text(&answer))
+    let asked = Asked {
+        text: None,
+        question: &args.question,
+    };
+    print(in_folder(global, asked, &folder, out)?, out)
+}
+
+/// What the user asks.
+#[derive(Clone, Copy)]
+struct Asked<'a> {
+    text: Option<&'a str>,
+    question: &'a Question,
+}
+
+impl Asked<'_> {
+    /// The requests that it makes; nothing where the model's own sample is meant.
+    fn requests(self, signature: &Signature, note: &dyn Fn(&str)) -> anyhow::Result<Option<Vec<Request>>> {
+        match (self.text, &self.question.input) {
+            (Some(text), _) => inputs::text(text, signature).map(Some),
+            (None, Some(file)) => inputs::read(file, signature, self.question.range, note).map(Some),
+            (None, None) => Ok(None),
+        }
+    }
+
+    /// Whether the answer is printed as it comes.
+    fn streams(self, signature: &Signature, out: &Output) -> bool {
+        self.text.is_some() && signature.answers_in_words() && !out.is_json()
+    }
+}
+
+/// Prints an answer; there is none where it was printed as it came.
+fn print(answer: Option<Inferred>, out: &Output) -> anyhow::Result<()> {
+    answer.map_or(Ok(()), |answer| {
+        out.result(&json!(answer), || answer_text(&answer))
+    })
 }
 
 /// The package folder that is meant, or else the one of a release, which is fetched if a node runs.
@@ -59,19 +97,26 @@ fn folder(global: &Global, named: &Path, out: &Output) -> anyhow::Result<PathBuf
     releases::laid_out(global, &held).with_context(no_folder)
 }
 
-fn on_node(global: &Global, args: &Infer, out: &Output) -> anyhow::Result<Inferred> {
+fn on_node(
+    global: &Global,
+    asked: Asked<'_>,
+    reference: &str,
+    out: &Output,
+) -> anyhow::Result<Option<Inferred>> {
     let client = Client::connect(global)?;
-    let release = pull::here(&client, &args.reference, out)?;
+    let release = pull::here(&client, reference, out)?;
     let id = release.row.id;
-    let Some(input) = &args.question.input else {
+    if asked.text.is_none() && asked.question.input.is_none() {
         out.note("Without --input it is asked with its own sample.");
         let answer = client.post::<Inferred>(&format!("releases/{id}/sample"), &json!({}))?;
-        return Ok(answer.into_read());
-    };
-    let manifest = Manifest::parse(release.manifest.as_deref().unwrap_or_default())?;
+        return Ok(Some(answer.into_read()));
+    }
+    let signature = Signature::of(&Manifest::parse(release.manifest.as_deref().unwrap_or_default())?);
     let mut answers = Vec::new();
-    let note = |text: &str| out.note(text);
-    for request in inputs::read(input, &Signature::of(&manifest), args.question.range, &note)? {
+    for request in asked
+        .requests(&signature, &|text| out.note(text))?
+        .unwrap_or_default()
+    {
         let inputs = request.inputs.iter().map(values::to_protocol);
         let inputs: Vec<Value> = inputs.collect::<Result<_, _>>()?;
         let records = (request.records < request.rows).then_some(request.records);
@@ -80,62 +125,61 @@ fn on_node(global: &Global, args: &Infer, out: &Output) -> anyhow::Result<Inferr
             inputs: Value::Array(inputs),
             records,
         };
+        if asked.streams(&signature, out) {
+            return stream::on_node(&client, &body, out).map(|()| None);
+        }
         let answer = client.post::<Inferred>("infer", &body)?;
         answers.push((answer.into_read(), (request.records, request.rows)));
     }
-    joined(answers)
+    joined(answers).map(Some)
 }
 
-/// Runs a package in an isolated runner of its own, on a file (pictures scaled to the range) or on its sample.
-fn in_folder(global: &Global, question: &Question, folder: &Path, out: &Output) -> anyhow::Result<Inferred> {
+/// Runs a package in an isolated runner of its own, on a text, a file (pictures scaled to the range) or on its sample.
+fn in_folder(
+    global: &Global,
+    asked: Asked<'_>,
+    folder: &Path,
+    out: &Output,
+) -> anyhow::Result<Option<Inferred>> {
     let spinner = out.spinner("running the model");
-    let builder = packages::builder(global, &question.runner, spinner.clone())?;
-    let input = question.input.as_deref().map(|input| (input, question.range));
-    let note = |text: &str| spinner.suspend(|| out.note(text));
-    let answered = super::block_on(Box::pin(answer(&builder, folder, input, &note)))?;
+    let builder = packages::builder(global, &asked.question.runner, spinner.clone())?;
+    let package = Package::read(folder)?;
+    let release = releases::hashed(&package)?;
+    let signature = Signature::new(&release, Some(package.manifest()));
+    let mut requests = match asked.requests(&signature, &|text| spinner.suspend(|| out.note(text)))? {
+        Some(requests) => requests,
+        None => vec![inputs::whole(package.sample()?)],
+    };
+    let answered = super::block_on(Box::pin(async {
+        let model = Model::load(builder.servable(&release, Source::Folder(folder)).await?).await?;
+        let answered = if asked.streams(&signature, out)
+            && let Some(request) = requests.pop()
+        {
+            let printer = stream::Printer::new(out, spinner.clone());
+            stream::here(&model, request.inputs, printer).await.map(|()| None)
+        } else {
+            answer(&model, &signature, requests).await.map(Some)
+        };
+        model.close().await;
+        answered
+    }))?;
     spinner.finish_and_clear();
     answered
 }
 
-async fn answer(
-    builder: &RunnerBuilder,
-    folder: &Path,
-    input: Option<(&Path, Option<Range>)>,
-    note: &dyn Fn(&str),
-) -> anyhow::Result<Inferred> {
-    let package = Package::read(folder)?;
-    let release = package.hash()?;
-    let signature = Signature::new(&release, Some(package.manifest()));
-    let requests = match input {
-        Some((input, range)) => inputs::read(input, &signature, range, note)?,
-        None => vec![inputs::whole(package.sample()?)],
-    };
-    let servable = builder.servable(&release, Source::Folder(folder)).await?;
-    let model = Model::load(servable).await?;
+async fn answer(model: &Model, signature: &Signature, requests: Vec<Request>) -> anyhow::Result<Inferred> {
     let mut answers = Vec::new();
-    for Request {
-        inputs,
-        records,
-        rows,
-    } in requests
-    {
-        let outputs = match model.infer(inputs).await {
-            Ok(outputs) => outputs,
-            Err(failure) => {
-                model.close().await;
-                return Err(failure.into());
-            }
-        };
+    for request in requests {
+        let outputs = model.infer(request.inputs).await?;
         let answer = Inferred {
             release: None,
-            name: package.title(),
+            name: signature.title.clone(),
             outputs: told(&outputs)?,
-            predictions: predictions(&signature, &outputs),
+            predictions: predictions(signature, &outputs),
             request_ids: Vec::new(),
         };
-        answers.push((answer, (records, rows)));
+        answers.push((answer, (request.records, request.rows)));
     }
-    model.close().await;
     joined(answers)
 }
 
@@ -177,8 +221,16 @@ fn keep(output: &mut OutputTensor, records: usize, rows: usize) {
     }
 }
 
-/// What the model says of each record, then its outputs.
+/// What the model says of each record, then its outputs; of free text that alone, and all of it.
 fn answer_text(answer: &Inferred) -> String {
+    let written: Vec<&str> = answer
+        .predictions
+        .iter()
+        .filter_map(|one| one.text.as_deref())
+        .collect();
+    if !written.is_empty() {
+        return written.join("\n\n");
+    }
     let said = |answered: &Answered| match (&answered.label, answered.probability, answered.value) {
         _ if !answered.labels.is_empty() => several(&answered.labels),
         (Some(label), Some(probability), _) => {
@@ -260,7 +312,7 @@ mod tests {
             label: label.map(str::to_owned),
             probability,
             value,
-            labels: Vec::new(),
+            ..Answered::default()
         };
         let text = answer_text(&answer(
             &[1, 2],

@@ -102,7 +102,22 @@ pub(crate) fn read(
     }
 }
 
-fn given(kind: DataKind, range: Option<Range>) -> Given {
+/// The request that one text makes.
+pub(crate) fn text(text: &str, signature: &Signature) -> anyhow::Result<Vec<Request>> {
+    if !matches!(signature.inputs.as_slice(), [input] if input.datatype == "BYTES") {
+        let message = format!(
+            "{} does not take one text; give its input as a file, with --input",
+            signature.title
+        );
+        return Err(Failure::usage(message).into());
+    }
+    let (views, words) = ([View::Text(text.to_owned())], BTreeMap::new());
+    let given = given(DataKind::Texts, None);
+    requests(Path::new("the text"), signature, &given, &records(&views, &words))
+}
+
+/// What records of a kind have that are not from a table.
+pub(crate) fn given(kind: DataKind, range: Option<Range>) -> Given {
     Given {
         kind,
         columns: Vec::new(),
@@ -297,6 +312,7 @@ mod tests {
             inputs: manifest.inputs,
             outputs: manifest.outputs,
             labels: Vec::new(),
+            is_language: false,
         }
     }
 

@@ -6,10 +6,10 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use anyhow::Context as _;
-use fieldmark_fl::drift::{Binning, Calibration, Collector, NoisyBins, Outlyingness, Reference};
+use fieldmark_fl::drift::{Binning, Calibration, NoisyBins, Outlyingness, Reference};
 use fieldmark_fl::privacy::Epsilon;
 use fieldmark_node::drift::Features;
-use fieldmark_node_data::{DatasetFile, Source};
+use fieldmark_node_data::{DataError, DataKind, Source, Target, View};
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
 use fieldmark_prediction::{Classifier, Given, Preparation, Record, Signature};
 use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
@@ -17,7 +17,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_serving::Model;
 use serde_json::json;
 
-use super::{datasets, packages};
+use super::{datasets, inputs, packages};
 use crate::args::Global;
 use crate::args::serving::Reference as Args;
 use crate::failure::{Exit, Failure};
@@ -39,15 +39,14 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
     // A reference that is missing or broken is what this command is for.
     let package = Package::read_without_reference(&folder)?;
     let spinner = out.spinner("reading the data and running the model");
-    let file = fieldmark_node_data::open_with(&data, &datasets::reading::options(&args.reading)?)?;
-    let given = Given::of(&file);
-    let manifest = manifest_with_reference(&folder, &given)?;
+    let records = Records::open(&data, &package, args)?;
+    let manifest = manifest_with_reference(&folder, &records.given)?;
     let builder = packages::builder(global, &args.runner, spinner.clone())?;
     let (found, used) = super::block_on(Box::pin(collect(
         &builder,
         &folder,
         &package,
-        (&given, file),
+        records,
         (args.records, epsilon),
     )))??;
     spinner.finish_and_clear();
@@ -95,6 +94,45 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
     })
 }
 
+/// The author's data.
+struct Records {
+    given: Given,
+    count: u64,
+    all: Box<dyn Iterator<Item = Result<Source, DataError>>>,
+}
+
+impl Records {
+    /// A dataset; for a language model also a file of text, each line of which is a record without a label.
+    fn open(data: &Path, package: &Package, args: &Args) -> anyhow::Result<Self> {
+        let is_text = data
+            .extension()
+            .is_some_and(|ending| ending.eq_ignore_ascii_case("txt"));
+        if !is_text || !Signature::of(package.manifest()).is_language {
+            let file = fieldmark_node_data::open_with(data, &datasets::reading::options(&args.reading)?)?;
+            return Ok(Self {
+                given: Given::of(&file),
+                count: file.summary().records,
+                all: Box::new(file.records()?),
+            });
+        }
+        let text = fs::read_to_string(data).with_context(|| format!("{}: cannot read it", data.display()))?;
+        let source = |(at, line): (usize, &str)| Source {
+            record_id: at.to_string(),
+            target: Target::Class(String::new()),
+            group: None,
+            attributes: Default::default(),
+            views: std::iter::once((String::new().into(), View::Text(line.to_owned()))).collect(),
+        };
+        let lines = text.lines().filter(|line| !line.trim().is_empty());
+        let all: Vec<Source> = lines.enumerate().map(source).collect();
+        Ok(Self {
+            given: inputs::given(DataKind::Texts, None),
+            count: all.len() as u64,
+            all: Box::new(all.into_iter().map(Ok)),
+        })
+    }
+}
+
 /// Refuses a reference of too few records to say anything. Of private records only the noise decides: that a reference
 /// exists tells of them too.
 fn enough(found: &Reference, used: usize, epsilon: Option<Epsilon>, data: &Path) -> anyhow::Result<()> {
@@ -132,18 +170,17 @@ async fn collect(
     builder: &RunnerBuilder,
     folder: &Path,
     package: &Package,
-    (given, file): (&Given, DatasetFile),
+    Records { given, count, all }: Records,
     (most, epsilon): (u64, Option<Epsilon>),
 ) -> anyhow::Result<(Reference, usize)> {
     let release = package.hash()?;
     let signature = Signature::new(&release, Some(package.manifest()));
     let preparation =
-        Preparation::new(&signature, given).map_err(|error| Failure::usage(error.to_string()))?;
+        Preparation::new(&signature, &given).map_err(|error| Failure::usage(error.to_string()))?;
     let mut binning = binning(Features::of(&signature).names().len(), epsilon)?;
-    let sample = binning.sample(file.summary().records, most);
+    let sample = binning.sample(count, most);
     let is_taken = |record: &Source| sample.takes(&record.record_id);
-    let records = file
-        .records()?
+    let records = all
         .filter(|record| record.as_ref().map_or(true, is_taken))
         .collect::<Result<Vec<_>, _>>()?;
     let servable = builder.servable(&release, Files::Folder(folder)).await?;
@@ -166,7 +203,7 @@ async fn run(
     let classifier = Classifier::new(signature, &[])
         .ok()
         .filter(|found| !found.assumed);
-    let mut collector = Collector::new(names.clone());
+    let mut collector = features.collector();
     let mut calibration = Calibration::default();
     let mut answers = vec![0; release.labels.len()];
     let mut used = 0;
@@ -205,6 +242,8 @@ async fn run(
                 .class()
                 .and_then(|label| release.labels.iter().position(|l| l == label));
             let confidence = class.and_then(|class| said.probabilities()?.get(class).copied());
+            // A language model does not tell how certain it is.
+            let confidence = confidence.filter(|_| !signature.is_language);
             if let (Some(confidence), Some(truth)) = (confidence, truth) {
                 calibration.add(confidence.into(), class == Some(truth));
             }

@@ -1,6 +1,8 @@
 //! How an author's records become the bins and counts of a reference: as they are, or with noise.
 
-use super::{Calibration, Distribution, NoisyBins, Sample};
+use std::collections::BTreeSet;
+
+use super::{Calibration, Distribution, NoisyBins, Sample, categories};
 
 /// Exact bins of a feature: deciles.
 const BINS: usize = 10;
@@ -31,6 +33,29 @@ impl Binning {
         match self {
             Self::Exact => deciles(name, values, not_finite),
             Self::Noisy(bins) => bins.distribution(name, values, not_finite),
+        }
+    }
+
+    /// How a feature is distributed whose values are among the `possible` categories; nothing if none of them is frequent.
+    pub(super) fn categories(
+        &mut self,
+        name: String,
+        values: &[f64],
+        possible: &BTreeSet<u32>,
+    ) -> Option<Distribution> {
+        let count = |category: &u32| {
+            values
+                .iter()
+                .filter(|value| **value == f64::from(*category))
+                .count() as u64
+        };
+        let counts = possible.iter().map(|category| (*category, count(category)));
+        match self {
+            Self::Exact => {
+                let counts: Vec<_> = counts.map(|(category, count)| (category, count as f64)).collect();
+                categories::distribution(name, &counts, 0.0)
+            }
+            Self::Noisy(bins) => bins.categories(name, &counts.collect::<Vec<_>>()),
         }
     }
 

@@ -131,6 +131,15 @@ impl NoisyBins {
         })
     }
 
+    /// How a feature of categories is distributed, from the count of each that is possible.
+    pub(super) fn categories(&mut self, name: String, counts: &[(u32, u64)]) -> Option<Distribution> {
+        let noisy = counts
+            .iter()
+            .map(|(category, count)| (*category, self.noisy(*count)));
+        let noisy: Vec<(u32, f64)> = noisy.collect();
+        super::categories::distribution(name, &noisy, self.variance)
+    }
+
     /// Records by answer; nothing where noise hides them. What is below zero is taken off the others evenly.
     pub(super) fn answers(&mut self, counts: &[u64]) -> Vec<u64> {
         let noisy: Vec<f64> = counts.iter().map(|count| self.noisy(*count)).collect();
@@ -248,7 +257,7 @@ impl NoisyBins {
     clippy::cast_sign_loss,
     reason = "rounded first, and float casts saturate"
 )]
-fn whole(value: f64) -> u64 {
+pub(super) fn whole(value: f64) -> u64 {
     libm::round(value) as u64
 }
 

@@ -1,5 +1,7 @@
 //! The reference file of a release (`drift.json`): how features were distributed when it was made.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use fieldmark_protocol::release::INPUT_BINS_MAX;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -118,7 +120,7 @@ impl Reference {
         if reference.features.is_empty() || reference.features.len() > FEATURES_MAX {
             return Err(ReferenceError::Count(reference.features.len()));
         }
-        let mut names = std::collections::BTreeSet::new();
+        let mut names = BTreeSet::new();
         for feature in &reference.features {
             feature.check()?;
             if !names.insert(&feature.name) {
@@ -151,6 +153,8 @@ pub struct Collector {
     names: Vec<String>,
     values: Vec<Vec<f64>>,
     not_finite: Vec<u64>,
+    /// The possible values of the features that are categories.
+    categories: BTreeMap<String, BTreeSet<u32>>,
 }
 
 impl Collector {
@@ -161,7 +165,13 @@ impl Collector {
             values: vec![Vec::new(); names.len()],
             not_finite: vec![0; names.len()],
             names,
+            categories: BTreeMap::new(),
         }
+    }
+
+    /// Says that the values of a feature are categories. Which are possible must not depend on the records.
+    pub fn categories(&mut self, name: &str, possible: BTreeSet<u32>) {
+        self.categories.insert(name.to_owned(), possible);
     }
 
     /// Takes one row: what each feature has in it, in order. Values that are no finite numbers are counted.
@@ -176,14 +186,17 @@ impl Collector {
         }
     }
 
-    /// The distributions; features that do not vary are left out, because nothing could be told from them.
+    /// The distributions; numbers that do not vary are left out, because nothing could be told from them.
     #[must_use]
     pub fn finish(self, binning: &mut Binning) -> Reference {
         let features = self.names.into_iter().zip(self.values).zip(self.not_finite);
+        let binned =
+            |((name, values), not_finite): ((String, Vec<f64>), u64)| match self.categories.get(&name) {
+                Some(possible) => binning.categories(name, &values, possible),
+                None => binning.distribution(name, values, not_finite),
+            };
         Reference {
-            features: features
-                .filter_map(|((name, values), not_finite)| binning.distribution(name, values, not_finite))
-                .collect(),
+            features: features.filter_map(binned).collect(),
             calibration: None,
             outlyingness: None,
             answers: Vec::new(),

@@ -47,7 +47,7 @@ pub struct WaitingPrediction {
     pub prediction: ServedPrediction,
     /// `name@version` of the release.
     pub name: String,
-    /// Labels of the release.
+    /// Labels of the release; none where its answers are free text.
     pub labels: Vec<String>,
 }
 
@@ -60,9 +60,9 @@ pub struct ServedPrediction {
     pub release: RecordId,
     /// When, in milliseconds since 1970.
     pub at_ms: u64,
-    /// The label it gave.
+    /// The label it gave, or the text that it wrote.
     pub answer: String,
-    /// Probability of each label of the release, in its order.
+    /// Probability of each label of the release, in its order; none of a language model.
     pub probabilities: Vec<f32>,
     /// What was asked; absent once pruned or where it was too large.
     pub input: Option<Value>,
@@ -97,7 +97,7 @@ pub struct EntersWindow {
 /// The truth about a prediction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Truth {
-    /// A label of the release.
+    /// A label of the release. Of free text the right answer; empty where it is only known that the model's was wrong.
     pub label: String,
     /// When it was given, in milliseconds since 1970.
     pub at_ms: u64,
@@ -157,8 +157,12 @@ pub struct CalibrationDrift {
 pub struct GiveTruth {
     /// Its id, which came with the answer.
     pub request_id: ServedId,
-    /// A label of the release.
+    /// A label of the release, or of free text the right answer.
+    #[serde(default)]
     pub truth: String,
+    /// In the place of `truth`: whether the answer that was served is right. Only free text can be just wrong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub right: Option<bool>,
     /// Given in the least-certain-first order: kept for the owner, never reported.
     #[serde(default)]
     pub local: bool,

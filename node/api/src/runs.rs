@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
+use crate::failure::Refusal;
+
 /// One request to a model.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct Infer {
@@ -28,11 +30,23 @@ pub struct Inferred {
     pub name: String,
     /// All that it gives.
     pub outputs: Vec<OutputTensor>,
-    /// What that says of each record; nothing for a model whose outputs are neither classes nor numbers.
+    /// What that says of each record; nothing for a model whose outputs are neither classes, numbers nor free text.
     pub predictions: Vec<Answered>,
     /// Names of the predictions that were kept, under which their truth can be told.
     #[serde(default)]
     pub request_ids: Vec<ServedId>,
+}
+
+/// An event of an answer that is told as it comes. The last one is `answer` or `error`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum Writing {
+    /// What the model has written since the last event.
+    Piece(String),
+    /// The whole answer.
+    Answer(Inferred),
+    /// Why there is none.
+    Error(Refusal),
 }
 
 /// A tensor in the words of the Open Inference Protocol.
@@ -67,6 +81,9 @@ pub struct Answered {
     /// Where any number of labels may hold at once: each with its probability. Those of one half or more hold.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub labels: Vec<LabelProbability>,
+    /// What a language model without labels wrote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub text: Option<String>,
 }
 
 /// How likely a label holds, whatever others do.

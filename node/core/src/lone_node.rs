@@ -90,6 +90,7 @@ impl Node {
             input: json!({ "x": [[1.0, 2.0]] }),
             exact: vec![7; bytes],
             probabilities: probabilities.to_vec(),
+            text: None,
             outlying: None,
         };
         let served = self.command(Command::Serve {

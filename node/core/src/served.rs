@@ -15,10 +15,12 @@ pub mod draw;
 pub mod entry;
 pub mod keep;
 pub mod prediction;
+pub mod text;
 pub mod view;
 
 use fieldmark_ledger::catalogue;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{RecordId, ServedId};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -121,12 +123,11 @@ pub(crate) fn serve(
     let (rate, secret) = (rate(&ctx.view, &release, &keeping)?, draw_key(ctx)?);
     let mut counts = Counts::read(&ctx.view)?;
     let (mut writes, mut ids) = (Batch::new(), Vec::new());
-    for answer in answers {
-        let best = draw::best(&answer.probabilities);
-        let Some(label) = best.and_then(|at| view.release.labels.get(at)) else {
+    for mut answer in answers {
+        let Some(said) = said(&view.release, answer.text.take(), &answer.probabilities) else {
             return refuse(
                 "invalid",
-                "an answer has not one probability for each label of the release",
+                "an answer is no label of the release, and has not one probability for each",
             );
         };
         // JSON, in which it is kept, has no word for what is not a number.
@@ -142,7 +143,8 @@ pub(crate) fn serve(
             request_id,
             release,
             at_ms: ctx.now,
-            answer: label.clone(),
+            answer: said,
+            is_free_text: text::is_free(&view.release),
             probabilities,
             input,
             outlying: answer.outlying,
@@ -159,6 +161,15 @@ pub(crate) fn serve(
     ctx.persist(writes);
     keep::prune(ctx, counts, &keeping)?;
     Ok(Ok(Reply::Served(ids)))
+}
+
+/// The answer as it is kept: what a language model wrote, else the likeliest label.
+fn said(release: &Release, written: Option<String>, probabilities: &[f32]) -> Option<String> {
+    match written {
+        Some(written) if text::is_free(release) => Some(text::kept(written)),
+        Some(label) => release.labels.contains(&label).then_some(label),
+        None => release.labels.get(draw::best(probabilities)?).cloned(),
+    }
 }
 
 /// The key of the draw, made once.
@@ -185,7 +196,14 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, label: String, local: b
             format!("release {} is not known here any more", kept.release.short()),
         );
     };
-    if !view.release.labels.contains(&label) {
+    if kept.is_free_text && label.len() > text::TEXT_BYTES_MAX {
+        let (found, most) = (label.len(), text::TEXT_BYTES_MAX);
+        return refuse(
+            "invalid",
+            format!("the truth has {found} bytes, at most {most} are kept"),
+        );
+    }
+    if !kept.is_free_text && !view.release.labels.contains(&label) {
         let known = &view.release.labels;
         return refuse(
             "invalid",

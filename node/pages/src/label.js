@@ -9,6 +9,14 @@
   const token = sessionStorage.getItem("fieldmark-token");
   let waiting = [];
   let skipped = new Set();
+  let shown = null;
+
+  // What can be told of free text.
+  const typed = () => at("correction").value.trim();
+  const VERDICTS = [
+    ["Right", () => ({ right: true })],
+    ["Wrong", () => (typed() ? { truth: typed() } : { right: false })],
+  ];
 
   const say = (text) => { at("message").textContent = text; };
   const order = () => (at("order-uncertain").checked ? "uncertain" : "field");
@@ -62,17 +70,23 @@
     at("why").textContent = order() === "uncertain"
       ? "For yourself only: this label is never reported."
       : next.counted ? "Counts for the field score." : "Does not count for the field score; it was not drawn.";
-    at("answer").textContent = next.answer;
-    at("certainty").textContent = (100 * Math.max(...next.probabilities)).toFixed(1) + "%";
+    const isFree = next.labels.length === 0;
+    at("said").hidden = isFree;
+    at("written").hidden = !isFree;
+    at(isFree ? "text" : "answer").textContent = next.answer;
+    at("certainty").textContent = next.probabilities.length === 0 ? ""
+      : " with certainty " + (100 * Math.max(...next.probabilities)).toFixed(1) + "%";
+    if (shown !== next.request_id) { at("correction").value = ""; }
+    shown = next.request_id;
     draw(next.input);
-    const labels = at("labels");
-    labels.replaceChildren(...next.labels.map((label, index) => {
+    const choices = isFree ? VERDICTS : next.labels.map((label) => [label, () => ({ truth: label })]);
+    at("labels").replaceChildren(...choices.map(([label, told], index) => {
       const button = document.createElement("button");
       button.type = "button";
       button.textContent = label;
       button.dataset.label = label;
       if (index < 10) { button.accessKey = String(index); }
-      button.addEventListener("click", () => tell(next, label));
+      button.addEventListener("click", () => tell(next, told()));
       return button;
     }));
   }
@@ -99,12 +113,12 @@
     } catch (error) { say("The node does not answer: " + error.message); }
   }
 
-  async function tell(kept, label) {
+  async function tell(kept, told) {
     at("labels").querySelectorAll("button").forEach((button) => { button.disabled = true; });
     try {
       const local = order() === "uncertain";
-      await ask("feedback", { method: "POST", body: JSON.stringify({ request_id: kept.request_id, truth: label, local }) });
-    } catch (error) { say(error.message); show(); return; }
+      await ask("feedback", { method: "POST", body: JSON.stringify({ request_id: kept.request_id, ...told, local }) });
+    } catch (error) { show(); say(error.message); return; }
     await load();
   }
 
@@ -116,6 +130,7 @@
   document.querySelectorAll("input[name=order]").forEach((input) =>
     input.addEventListener("change", () => { skipped = new Set(); load(); }));
   document.addEventListener("keydown", (event) => {
+    if (event.target === at("correction")) { return; }
     const buttons = at("labels").querySelectorAll("button");
     if (!event.ctrlKey && !event.metaKey && !event.altKey && /^[0-9]$/.test(event.key) && buttons.length <= 10) {
       const button = buttons[Number(event.key)];

@@ -39,7 +39,13 @@ pub fn label() -> Markup {
                         p #why {}
                         canvas #picture width="8" height="8" role="img" aria-label="the input" {}
                         pre #input {}
-                        p { "The model said " strong #answer {} " with certainty " span #certainty {} "." }
+                        p #said { "The model said " strong #answer {} span #certainty {} "." }
+                        div #written hidden {
+                            p { "The model wrote:" }
+                            pre #text {}
+                            label for="correction" { "If that is wrong, you may type the right answer:" }
+                            textarea #correction rows="3" {}
+                        }
                         div #labels role="group" aria-label="Labels" {}
                         p { button #skip type="button" { "Skip" } }
                     }

@@ -53,6 +53,7 @@ fn drawn() -> Vec<ServedId> {
         input: serde_json::json!({ "x": [[1.0, 2.0]] }),
         exact: Vec::new(),
         probabilities: vec![0.9, 0.1],
+        text: None,
         outlying: None,
     };
     let answers = vec![answer; 3];

@@ -8,6 +8,8 @@
 //! | more | `name.mean`, `name.deviation`, `name.least`, `name.most` |
 //! | texts | `name.bytes`, the text's length |
 //! | the first output, where the model has labels | also `confidence`, the highest probability, and `answer`, its class |
+//! | the texts that a language model is asked | also `name.language` |
+//! | its answers, where it has labels | also `answer`, the label's place; no `confidence` |
 //!
 //! Names are unique: the first feature of a name keeps it; a further one of the outputs begins with `output `, one of the
 //! inputs is left out.
@@ -18,9 +20,12 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use fieldmark_fl::drift::Collector;
 use fieldmark_fl::drift::reference::FEATURES_MAX;
 use fieldmark_prediction::Signature;
 use fieldmark_tensors::{Elements, Tensor, TensorSpec, numbers};
+
+use super::language;
 
 /// Most values of a row that are features of their own.
 const SINGLE_MAX: usize = 16;
@@ -30,7 +35,7 @@ const COPIED_MAX: usize = 8 << 20;
 const SUM_TOLERANCE: f64 = 1e-3;
 
 /// What one feature is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Kind {
     Value(usize),
     Mean,
@@ -40,6 +45,9 @@ enum Kind {
     Length,
     Confidence,
     Answer,
+    Language,
+    /// The place of a text among these labels.
+    Label(Vec<String>),
 }
 
 #[derive(Debug, Clone)]
@@ -66,6 +74,9 @@ impl Features {
     pub fn of(signature: &Signature) -> Self {
         let inputs: Vec<TensorSpec> = signature.inputs.iter().map(|input| input.spec()).collect();
         let outputs: Vec<TensorSpec> = signature.outputs.iter().map(|output| output.spec()).collect();
+        if signature.is_language {
+            return Self::of_language_model(&inputs, &outputs, &signature.labels);
+        }
         let mut features = Self::new(&inputs, &outputs, signature.labels.len());
         let mut names: BTreeSet<String> = features.names().into_iter().collect();
         for feature in features.list.iter_mut().filter(|feature| !feature.of_output) {
@@ -95,6 +106,35 @@ impl Features {
         Self {
             list: with_unique_names(list),
         }
+    }
+
+    /// Those of any texts, and what they are in. Such a model names its label, and has no scores.
+    fn of_language_model(inputs: &[TensorSpec], outputs: &[TensorSpec], labels: &[String]) -> Self {
+        let language =
+            |spec: &TensorSpec| Feature::new(spec, false, format!("{}.language", spec.name), Kind::Language);
+        let label = |spec| Feature::new(spec, true, "answer".to_owned(), Kind::Label(labels.to_vec()));
+        let mut list = Self::new(inputs, outputs, 0).list;
+        list.extend(inputs.first().map(language));
+        list.extend(outputs.first().filter(|_| labels.len() > 1).map(label));
+        Self {
+            list: with_unique_names(list),
+        }
+    }
+
+    /// What makes a reference of their rows.
+    #[must_use]
+    pub fn collector(&self) -> Collector {
+        let mut collector = Collector::new(self.names());
+        for feature in &self.list {
+            match &feature.kind {
+                Kind::Language => collector.categories(&feature.name, language::all()),
+                Kind::Label(labels) => {
+                    collector.categories(&feature.name, (0..).take(labels.len()).collect())
+                }
+                _ => {}
+            }
+        }
+        collector
     }
 
     /// Their names.
@@ -234,9 +274,9 @@ impl Feature {
             Some(first) if self.by_row => usize::try_from(*first).unwrap_or(0),
             _ => 1,
         };
-        if self.kind == Kind::Length {
+        if matches!(self.kind, Kind::Length | Kind::Language | Kind::Label(_)) {
             let texts = tensor.text_elements().iter().take(rows);
-            return texts.map(|text| text.len() as f64).collect();
+            return texts.map(|text| self.of_text(text)).collect();
         }
         let row_bytes = bytes.len().checked_div(total).unwrap_or(0);
         if row_bytes == 0 {
@@ -246,6 +286,17 @@ impl Feature {
         looked_at
             .map(|row| self.value(&numbers(tensor.datatype, row)))
             .collect()
+    }
+
+    fn of_text(&self, text: &[u8]) -> f64 {
+        match &self.kind {
+            Kind::Language => language::of(text).into(),
+            Kind::Label(labels) => {
+                let place = labels.iter().position(|label| label.as_bytes() == text);
+                place.map_or(f64::NAN, |place| place as f64)
+            }
+            _ => text.len() as f64,
+        }
     }
 
     fn value(&self, row: &[f64]) -> f64 {
@@ -274,7 +325,7 @@ impl Feature {
             }),
             Kind::Confidence => confidence(row),
             Kind::Answer => highest(row).map_or(f64::NAN, |(class, _)| class as f64),
-            Kind::Length => f64::NAN,
+            Kind::Length | Kind::Language | Kind::Label(_) => f64::NAN,
         }
     }
 }
@@ -353,6 +404,22 @@ mod tests {
         assert!((second(0) - 0.7).abs() < 1e-6 && second(1) == 1.0);
         assert!(second(4).is_nan() && second(6).is_nan() && second(8) == 0.0);
         assert_eq!(features.rows(&given, &answers, 1).len(), 1);
+    }
+
+    #[test]
+    fn a_language_model_has_lengths_a_language_and_its_label() {
+        let (inputs, outputs) = ([spec("text", "BYTES", &[-1])], [spec("answer", "BYTES", &[-1])]);
+        let free = Features::of_language_model(&inputs, &outputs, &[]);
+        assert_eq!(free.names(), ["text.bytes", "answer.bytes", "text.language"]);
+        let labelled = Features::of_language_model(&inputs, &outputs, &["no".into(), "yes".into()]);
+        let (asked, said) = (
+            Tensor::texts("text", [1], ["1234"]),
+            Tensor::texts("answer", [1], ["yes"]),
+        );
+        assert_eq!(
+            labelled.rows(&[asked], &[said], 10),
+            [[4.0, 3.0, 0.0, 1.0].map(Some)]
+        );
     }
 
     #[test]

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Source, Target};
 use fieldmark_prediction::{
     Classification, Classifier, Given, Preparation, Record, RecordError, Regressor, Request, Signature,
-    Unfit, meant,
+    Unfit, meant, written,
 };
 use fieldmark_serving::Model;
 use fieldmark_tensors::Tensor;
@@ -30,6 +31,8 @@ pub(super) enum Said {
     /// Scores by class, in the order of the candidate's.
     Class(Classification),
     Value(f64),
+    /// Free text.
+    Text(String),
 }
 
 /// What makes answers of outputs.
@@ -37,6 +40,8 @@ pub(super) enum Said {
 pub(super) enum Reader {
     Class(Classifier),
     Value(Regressor),
+    /// Of a language model without labels: the labels of the data are the answers that are expected.
+    Text,
 }
 
 impl Reader {
@@ -46,17 +51,21 @@ impl Reader {
         labels: &[String],
         question: &Question<'_>,
     ) -> Result<Self, Unfit> {
+        if signature.writes() && !question.raw_errors {
+            let measurable = text::measurable(question.extra).map(|()| Self::Text);
+            return measurable.map_err(|why| Unfit::Answer(why.to_string()));
+        }
         if question.wants_numbers() {
             return Regressor::new(signature).map(Self::Value);
         }
         Classifier::new(signature, labels).map(Self::Class)
     }
 
-    /// The classes of its answers; none for numbers.
+    /// The classes of its answers; none for numbers and free text.
     pub(super) fn classes(&self) -> &[String] {
         match self {
             Self::Class(classifier) => &classifier.classes,
-            Self::Value(_) => &[],
+            Self::Value(_) | Self::Text => &[],
         }
     }
 
@@ -64,6 +73,7 @@ impl Reader {
         Ok(match self {
             Self::Class(classifier) => classifier.read(outputs)?.into_iter().map(Said::Class).collect(),
             Self::Value(regressor) => regressor.read(outputs)?.into_iter().map(Said::Value).collect(),
+            Self::Text => written(outputs).into_iter().map(Said::Text).collect(),
         })
     }
 }
@@ -308,7 +318,7 @@ impl Asking {
         let views = slices.iter().filter_map(|slice| source.views.get(*slice));
         let words = &source.attributes;
         let records: Vec<Record<'_>> = views.map(|view| Record { view, words }).collect();
-        let requests = self.preparation.requests(&records);
+        let requests = self.preparation.requests_of_views(&records);
         requests.map(|request| Some(self.binned(request.ok()?))).collect()
     }
 

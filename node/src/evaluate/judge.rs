@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 
 use fieldmark_fl::schema::{Details, Preferred, RecordOutcome, ViewOutcome};
+use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Preference, Source, Target};
 use fieldmark_prediction::Named;
 use fieldmark_protocol::task::{Extra, ScoreKind};
@@ -83,6 +84,10 @@ impl Question<'_> {
                         ..ViewOutcome::default()
                     })
                     .ok_or_else(nan);
+            }
+            (Said::Text(answer), None) => {
+                let truth = target.class().ok_or("the dataset's labels are no texts")?;
+                return Ok(of_text(text::is_right(answer, truth)));
             }
             (Said::Class(answer), None) => answer,
             _ => return Err("it answers with something else than the task measures".to_owned()),
@@ -180,6 +185,16 @@ impl Question<'_> {
                 Preference::Tie => None,
             },
         })
+    }
+}
+
+/// An answer in free text, which is as certain as that of a model that names a class and no more.
+fn of_text(correct: bool) -> ViewOutcome {
+    ViewOutcome {
+        correct,
+        confidence: 1.0,
+        quality: f64::from(u8::from(correct)),
+        ..ViewOutcome::default()
     }
 }
 

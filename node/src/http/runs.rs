@@ -4,14 +4,19 @@
 use std::path::PathBuf;
 
 use axum::extract::State;
-use fieldmark_api::runs::{Evaluate, Evaluated, Infer, Inferred, Progress};
+use axum::response::sse::{Event, KeepAlive, Sse};
+use fieldmark_api::failure::Refusal;
+use fieldmark_api::runs::{Evaluate, Evaluated, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_prediction::{predictions, told};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::RELEASES_MAX;
-use fieldmark_tensors::values;
+use fieldmark_tensors::{Tensor, values};
+use futures::{Stream, StreamExt as _};
 use serde_json::{Map, Value};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::datasets;
 use super::extract::{Json, Path};
@@ -19,39 +24,113 @@ use super::failure::Failure;
 use crate::evaluate::{self, Entrant};
 use crate::handle::NodeHandle;
 
+/// Events of an answer that may wait for its reader.
+const EVENTS_MAX: usize = 256;
+
 /// Runs a release on one request.
 #[utoipa::path(post, path = "/infer", responses((status = OK, body = Inferred), Failure))]
 pub(super) async fn infer(
     State(handle): State<NodeHandle>,
     Json(infer): Json<Infer>,
 ) -> Result<Json<Inferred>, Failure> {
-    let Infer {
-        release,
-        inputs,
-        records,
-    } = infer;
-    let records = records.unwrap_or(usize::MAX);
-    let (id, view, tensors) = super::read(&handle, move |store| {
-        let id = catalogue::resolve(store, &release)?;
-        let view = catalogue::release(store, &id)?;
-        let view =
-            view.ok_or_else(|| Failure::not_found(format!("no release {} is known here", id.short())))?;
-        let tensors = values::read(&inputs, &view.release.inputs)?;
-        Ok((id, view, tensors))
-    })
-    .await?;
-    let inferred = handle.infer(id, tensors.clone()).await?;
-    let signature = handle.runners.signature(id)?;
-    let request_ids = super::served::keep(&handle, (id, &signature), (&tensors, records), &inferred).await?;
-    let mut predictions = predictions(&signature, &inferred.outputs);
-    predictions.truncate(records);
-    Ok(Json(Inferred {
-        release: Some(id),
-        name: view.label(),
-        outputs: told(&inferred.outputs)?,
-        predictions,
-        request_ids,
-    }))
+    let asked = Asked::read(&handle, infer).await?;
+    Ok(Json(asked.answer(&handle, None).await?))
+}
+
+/// Asks a language model one text, and tells the answer as it comes, in server-sent events.
+///
+/// The data of each is one JSON object. The model stops when the connection is closed, and nothing is kept then.
+#[utoipa::path(
+    post, path = "/infer/stream", responses((status = OK, body = Writing, content_type = "text/event-stream"), Failure)
+)]
+pub(super) async fn stream(
+    State(handle): State<NodeHandle>,
+    Json(infer): Json<Infer>,
+) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>> + Send>, Failure> {
+    let asked = Asked::read(&handle, infer).await?;
+    let is_one_text = matches!(asked.inputs.as_slice(), [texts] if texts.text_elements().len() == 1);
+    if !handle.runners.signature(asked.id)?.answers_in_words() || !is_one_text {
+        return Err(Failure::invalid(format!(
+            "{}: only the answer of a language model to one text comes in pieces; ask at /infer",
+            asked.name
+        )));
+    }
+    let (events, told) = mpsc::channel(EVENTS_MAX);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = Box::pin(asked.tell(&handle, &events)) => {}
+            () = events.closed() => {}
+        }
+    });
+    let told = ReceiverStream::new(told).map(|event| Event::default().json_data(event));
+    Ok(Sse::new(told).keep_alive(KeepAlive::default()))
+}
+
+/// A request to a release that is known here.
+struct Asked {
+    id: RecordId,
+    /// `name@version`.
+    name: String,
+    inputs: Vec<Tensor>,
+    /// How many of the records count.
+    records: usize,
+}
+
+impl Asked {
+    async fn read(handle: &NodeHandle, infer: Infer) -> Result<Self, Failure> {
+        super::read(handle, move |store| {
+            let id = catalogue::resolve(store, &infer.release)?;
+            let view = catalogue::release(store, &id)?;
+            let view =
+                view.ok_or_else(|| Failure::not_found(format!("no release {} is known here", id.short())))?;
+            Ok(Self {
+                id,
+                name: view.label(),
+                inputs: values::read(&infer.inputs, &view.release.inputs)?,
+                records: infer.records.unwrap_or(usize::MAX),
+            })
+        })
+        .await
+    }
+
+    /// Runs the release, and keeps its predictions.
+    async fn answer(
+        self,
+        handle: &NodeHandle,
+        pieces: Option<mpsc::Sender<String>>,
+    ) -> Result<Inferred, Failure> {
+        let (id, asked) = (self.id, (self.inputs.as_slice(), self.records));
+        let inferred = handle.runners.answer(id, self.inputs.clone(), pieces).await?;
+        let signature = handle.runners.signature(id)?;
+        let request_ids = super::served::keep(handle, (id, &signature), asked, &inferred).await?;
+        let mut predictions = predictions(&signature, &inferred.outputs);
+        predictions.truncate(self.records);
+        Ok(Inferred {
+            release: Some(id),
+            name: self.name,
+            outputs: told(&inferred.outputs)?,
+            predictions,
+            request_ids,
+        })
+    }
+
+    /// Sends the pieces of the answer, then all of it. Whether anybody still listens is the caller's to see.
+    async fn tell(self, handle: &NodeHandle, events: &mpsc::Sender<Writing>) {
+        let (pieces, mut written) = mpsc::channel(1);
+        let passing_on = async {
+            while let Some(piece) = written.recv().await {
+                let _ = events.send(Writing::Piece(piece)).await;
+            }
+        };
+        let (answer, ()) = tokio::join!(self.answer(handle, Some(pieces)), passing_on);
+        let refused = |failure: Failure| {
+            Writing::Error(Refusal {
+                code: failure.code.to_owned(),
+                message: failure.message,
+            })
+        };
+        let _ = events.send(answer.map_or_else(refused, Writing::Answer)).await;
+    }
 }
 
 /// How far an evaluation is that is running.

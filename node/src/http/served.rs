@@ -11,9 +11,9 @@ use fieldmark_api::feedback::{
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{Command, Reply};
 use fieldmark_node_core::served::view;
-use fieldmark_node_core::served::{INPUT_BYTES_MAX, NewPrediction, Prediction};
+use fieldmark_node_core::served::{self, INPUT_BYTES_MAX, NewPrediction, Prediction};
 use fieldmark_pages as pages;
-use fieldmark_prediction::{Classifier, Signature};
+use fieldmark_prediction::{Classifier, Signature, written};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_tensors::{Datatype, Tensor, packed};
@@ -30,7 +30,8 @@ const LIMIT: usize = 50;
 /// Most predictions of one answer.
 const LIMIT_MAX: usize = 1_000;
 
-/// Keeps the answers of a classifier about the first `records` rows and returns their ids; none for other models.
+/// Keeps the answers of a classifier or a language model about the first `records` rows and returns their ids; none for other
+/// models.
 pub(super) async fn keep(
     handle: &NodeHandle,
     (id, signature): (RecordId, &Signature),
@@ -49,25 +50,29 @@ pub(super) async fn keep(
     }
 }
 
-/// One answer for each row; `None` when the model gave no probability for each of its labels.
+/// One answer for each row; `None` when the model gave neither words nor a probability for each of its labels.
 fn answers(signature: &Signature, inputs: &[Tensor], inferred: &Inferred) -> Option<Vec<NewPrediction>> {
-    let classifier = Classifier::new(signature, &[]).ok()?;
-    if signature.labels.is_empty() || !classifier.has_scores() {
-        return None;
-    }
-    let read = classifier.read(&inferred.outputs).ok()?;
-    let rows = read.len();
-    let probabilities: Vec<Vec<f32>> = read
-        .iter()
-        .map(|answer| answer.probabilities())
-        .collect::<Option<_>>()?;
-    let answer = |(row, probabilities)| NewPrediction {
+    let said: Vec<(Vec<f32>, Option<String>)> = if signature.answers_in_words() {
+        let texts = written(&inferred.outputs).into_iter();
+        texts.map(|text| (Vec::new(), Some(text))).collect()
+    } else {
+        let classifier = Classifier::new(signature, &[]).ok()?;
+        if signature.labels.is_empty() || !classifier.has_scores() {
+            return None;
+        }
+        let read = classifier.read(&inferred.outputs).ok()?;
+        let scored = read.iter().map(|answer| Some((answer.probabilities()?, None)));
+        scored.collect::<Option<_>>()?
+    };
+    let rows = said.len();
+    let answer = |(row, (probabilities, text))| NewPrediction {
         input: input_of(inputs, row, rows),
         exact: packed::encode(&record(inputs, row, rows)).unwrap_or_default(),
         probabilities,
+        text,
         outlying: inferred.bins.get(row).copied().flatten(),
     };
-    Some(probabilities.into_iter().enumerate().map(answer).collect())
+    Some(said.into_iter().enumerate().map(answer).collect())
 }
 
 /// The inputs of one record: its row of those that have one for each.
@@ -120,14 +125,36 @@ pub(super) async fn feedback(
     State(handle): State<NodeHandle>,
     Json(feedback): Json<GiveTruth>,
 ) -> Result<Json<ServedPrediction>, Failure> {
+    let request_id = feedback.request_id;
+    let label = match (feedback.right, feedback.truth.is_empty()) {
+        (None, false) => feedback.truth,
+        (Some(right), true) => super::read(&handle, move |store| judged(store, &request_id, right)).await?,
+        _ => {
+            return Err(Failure::invalid(
+                "tell either the truth, or whether the answer was right",
+            ));
+        }
+    };
     let command = Command::Label {
-        request_id: feedback.request_id,
-        label: feedback.truth,
+        request_id,
+        label,
         local: feedback.local,
     };
     match handle.command(command).await? {
         Reply::Labelled(kept) => Ok(Json(shown(*kept))),
         _ => Err(super::models::unexpected()),
+    }
+}
+
+/// The truth that stands for an answer being right or wrong.
+fn judged(store: &dyn Read, id: &ServedId, is_right: bool) -> Result<String, Failure> {
+    match served::prediction(store, id)? {
+        Some(kept) if is_right => Ok(kept.answer),
+        Some(kept) if !kept.is_free_text => Err(Failure::invalid(format!(
+            "the model of prediction {id} has labels; tell the one that is right"
+        ))),
+        // The core tells of a prediction that is not kept.
+        _ => Ok(String::new()),
     }
 }
 

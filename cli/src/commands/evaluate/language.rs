@@ -1,10 +1,12 @@
-//! Language models that servers run, asked about the records of a table. Nothing leaves this machine unless the user says where to.
+//! Language models that servers or this command run, asked about the records of a table. Nothing leaves this machine unless the user
+//! says where to.
 
 mod answers;
 pub(super) mod cost;
 mod data;
 mod judged;
 mod models;
+mod own;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -67,7 +69,7 @@ pub(super) fn compared(global: &Global, args: &Evaluate, out: &Output) -> anyhow
             return Ok(Outcome::default());
         }
     }
-    let mut models = Models::find(args, data.task.judge())?;
+    let mut models = Models::find(global, args, data.task.judge(), out)?;
     let questions = data.questions(args.language.repeat)?;
     let prices = cost::Prices::parse(&args.language.price, &args.references)?;
     prices.tell(&models.contestants, &questions, out);

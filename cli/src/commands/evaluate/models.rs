@@ -14,7 +14,8 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::RELEASES_MAX;
-use fieldmark_serving::Model;
+use fieldmark_serving::{Model, Servable};
+use fieldmark_supervisor::Device;
 use indicatif::ProgressBar;
 use tempfile::TempDir;
 
@@ -22,7 +23,7 @@ use crate::args::Global;
 use crate::args::models::RunnerArgs;
 use crate::client::Client;
 use crate::commands::servables::is_path;
-use crate::commands::{absolute, block_on, packages, pull, releases};
+use crate::commands::{absolute, block_on, fit, packages, pull, releases};
 use crate::failure::{Exit, Failure, classify};
 use crate::output::Output;
 
@@ -30,6 +31,8 @@ use crate::output::Output;
 pub(in crate::commands) struct Models {
     builder: RunnerBuilder,
     found: Vec<Found>,
+    /// Who is told where models run, if that is chosen.
+    told: Option<Output>,
     /// Packages that were made of models' files; removed in the end.
     _made: TempDir,
 }
@@ -69,7 +72,7 @@ impl Models {
                 (Some(id), folder)
             };
             let package = Package::read(&folder)?;
-            let release = package.hash()?;
+            let release = releases::hashed(&package)?;
             let mut signature = Signature::new(&release, Some(package.manifest()));
             if id.is_none() {
                 signature.title = shown(&release.name, named, &found);
@@ -86,8 +89,30 @@ impl Models {
         Ok(Self {
             builder,
             found,
+            told: None,
             _made: made,
         })
+    }
+
+    /// Has those whose device nobody names run on a GPU, where one takes them.
+    pub(super) fn on_gpus(mut self, out: &Output) -> Self {
+        self.builder.config.limits.device = Device::Auto;
+        self.told = Some(out.clone());
+        self
+    }
+
+    /// Starts one, and says where.
+    async fn start(&self, servable: Servable) -> anyhow::Result<Model> {
+        let model = Model::load(servable).await?;
+        if let Some(out) = &self.told {
+            let runners = model.status();
+            fit::tell_choices(
+                &model.servable().name,
+                runners.iter().map(|runner| &runner.choice),
+                out,
+            );
+        }
+        Ok(model)
     }
 
     pub(in crate::commands) fn signatures(&self) -> Vec<&Signature> {
@@ -113,18 +138,22 @@ impl Models {
         }))?
     }
 
+    /// One of them, by its place, ready to be started.
+    pub(super) async fn servable(&self, at: usize) -> anyhow::Result<Servable> {
+        let found = self.found.get(at).context("there is no such model")?;
+        let source = Source::Folder(&found.folder);
+        Ok(self.builder.servable(&found.release, source).await?)
+    }
+
     /// Starts them all.
     async fn load(&self) -> anyhow::Result<Vec<Entrant>> {
         let mut entrants = Vec::with_capacity(self.found.len());
-        for found in &self.found {
-            let servable = self
-                .builder
-                .servable(&found.release, Source::Folder(&found.folder))
-                .await?;
+        for (at, found) in self.found.iter().enumerate() {
+            let servable = self.servable(at).await?;
             entrants.push(Entrant {
                 release: found.id,
                 signature: Arc::clone(&found.signature),
-                model: Model::load(servable).await?,
+                model: self.start(servable).await?,
                 reference: found.reference.clone(),
             });
         }
@@ -192,7 +221,7 @@ fn packaged(path: &Path, into: &Path, builder: &RunnerBuilder, out: &Output) -> 
     let start = Start {
         from: path.to_owned(),
         into: Some(into.join(name)),
-        columns_of: None,
+        ..Start::default()
     };
     let mut config = builder.config.clone();
     builder.asked.apply(&mut config.limits);

@@ -18,7 +18,7 @@ use fieldmark_protocol::{PublicKey, RecordId, SecretKey};
 use super::measures::target_range;
 use super::{ChallengeSpec, Draft, Mistake, SliceSpec, SpecError, feedback, identity_of};
 use crate::spec_file::{Checks, Refused, Spec};
-use crate::{author, lifecycle};
+use crate::{author, lifecycle, served};
 
 impl Spec for ChallengeSpec {
     const WHAT: &'static str = "challenge";
@@ -211,6 +211,7 @@ impl Draft<'_> {
             let release = catalogue::resolve(store, text).map_err(SpecError::from)?;
             Ok(vec![release.to_vec()])
         })?;
+        self.check_free_text(store, &mut checks)?;
         checks.known_committee(store, &self.committee)?;
         let identity = |text: &str| identity_of(store, text).map(|key| vec![key.to_vec()]);
         for (key, people) in [("eligible", &self.eligible), ("endorsed_by", &self.endorsed_by)] {
@@ -218,6 +219,22 @@ impl Draft<'_> {
         }
         checks.0.extend(self.taken(store, operator, now_ms)?);
         Ok(checks.0)
+    }
+
+    /// That models which answer with free text are asked for nothing that it does not have.
+    fn check_free_text(&self, store: &dyn Read, checks: &mut Checks) -> Result<(), StoreError> {
+        let Ok(Err(why)) = self.extra().map(|extra| served::text::measurable(&extra)) else {
+            return Ok(());
+        };
+        for (at, named) in self.models.iter().enumerate() {
+            let Ok(id) = catalogue::resolve(store, named) else {
+                continue;
+            };
+            if catalogue::release(store, &id)?.is_some_and(|view| served::text::is_free(&view.release)) {
+                checks.say("models", Some(at), format!("'{named}': {why}"));
+            }
+        }
+        Ok(())
     }
 
     /// The records that the operator's node signs at `now_ms`.

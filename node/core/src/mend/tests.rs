@@ -123,6 +123,7 @@ fn command(node: &Node, (text, more, n, number): (&str, &str, usize, f64)) -> Ve
                 exact: more.as_bytes().to_vec(),
                 #[expect(clippy::cast_possible_truncation, reason = "any number will do")]
                 probabilities: vec![number as f32, 0.5],
+                text: None,
                 outlying: None,
             }],
         },

@@ -54,7 +54,13 @@ pub(super) fn prune(ctx: &mut Context<'_>, mut counts: Counts, keeping: &Keeping
     if inputs == 0 && whole == 0 {
         return Ok(());
     }
+    let waits = |kept: &Prediction| kept.enters.as_ref().is_some_and(|entry| entry.closes_at_ms > now);
     look(ctx, INPUTS, inputs, |writes, at, mut kept| {
+        // Free text is as large as its input and may repeat it, so both go together.
+        if kept.is_free_text && !waits(&kept) {
+            counts.remove(writes, at, &kept);
+            return kept.input.is_some();
+        }
         if kept.input.take().is_none() {
             return false;
         }
@@ -63,7 +69,7 @@ pub(super) fn prune(ctx: &mut Context<'_>, mut counts: Counts, keeping: &Keeping
         true
     })?;
     look(ctx, WHOLE, whole, |writes, at, kept| {
-        let waits = kept.enters.as_ref().is_some_and(|entry| entry.closes_at_ms > now);
+        let waits = waits(&kept);
         if !waits {
             counts.remove(writes, at, &kept);
         }

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::draw::Rate;
 use super::entry::Entry;
+use super::text;
 
 /// What the owner decided about served predictions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub struct NewPrediction {
     pub exact: Vec<u8>,
     /// Probability of each label of the release, in its order.
     pub probabilities: Vec<f32>,
+    /// What a language model answered, in the place of probabilities: a label, or free text.
+    pub text: Option<String>,
     /// The bin of the release's reference that the outlyingness of the input falls into, where there is one.
     pub outlying: Option<u16>,
 }
@@ -42,7 +45,7 @@ pub struct NewPrediction {
 /// The truth about a prediction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Truth {
-    /// A label of the release.
+    /// A label of the release. Of free text the right answer; empty where it is only known that the model's was wrong.
     pub label: String,
     /// When it was given, in milliseconds since 1970.
     pub at_ms: u64,
@@ -59,9 +62,12 @@ pub struct Prediction {
     pub release: RecordId,
     /// When, in milliseconds since 1970.
     pub at_ms: u64,
-    /// The label it gave.
+    /// The label it gave, or the text that it wrote.
     pub answer: String,
-    /// Probability of each label of the release, in its order.
+    /// Whether the answer is no label.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_free_text: bool,
+    /// Probability of each label of the release, in its order; none of a language model.
     pub probabilities: Vec<f32>,
     /// What was asked; absent once pruned or where it was too large.
     pub input: Option<serde_json::Value>,
@@ -96,6 +102,9 @@ impl Prediction {
     /// Whether the answer is the truth; `None` without one.
     #[must_use]
     pub fn correct(&self) -> Option<bool> {
-        self.truth.as_ref().map(|truth| truth.label == self.answer)
+        self.truth.as_ref().map(|truth| match self.is_free_text {
+            true => text::is_right(&self.answer, &truth.label),
+            false => truth.label == self.answer,
+        })
     }
 }

@@ -80,6 +80,7 @@ fn what_is_kept_is_bounded_and_can_be_off() {
         input: json!(1),
         exact: Vec::new(),
         probabilities: vec![0.9, 0.1],
+        text: None,
         outlying: None,
     };
     let served = off.command(Command::Serve {
@@ -103,6 +104,7 @@ fn bad_feedback_is_refused_by_name() {
             input: json!(null),
             exact: Vec::new(),
             probabilities,
+            text: None,
             outlying: None,
         };
         let release = node.release;
@@ -115,4 +117,41 @@ fn bad_feedback_is_refused_by_name() {
     node.label(id, "dog", false).unwrap();
     node.label(id, "cat", false).unwrap();
     assert_eq!(node.label(id, "cat", true).unwrap_err().code, "conflict");
+}
+
+#[test]
+fn free_text_is_right_wrong_or_corrected_and_goes_with_its_input() {
+    let mut node = Node::keeping(3, 1_000_000);
+    let mut release = Release::example().with_labels(&[]);
+    (release.name, release.runtime) = ("writer".to_owned(), fieldmark_protocol::Runtime::Gguf);
+    release.outputs.truncate(1);
+    release.outputs[0].datatype = "BYTES".to_owned();
+    let Reply::Recorded(records) = node.command(Command::Publish(release)).unwrap() else {
+        panic!("a release is a record")
+    };
+    let release = records[0];
+    let serve = |node: &mut Node| {
+        let answers = vec![NewPrediction {
+            input: json!({ "text": "The capital of France?" }),
+            exact: Vec::new(),
+            probabilities: Vec::new(),
+            text: Some("Paris".to_owned()),
+            outlying: None,
+        }];
+        match node.command(Command::Serve { release, answers }).unwrap() {
+            Reply::Served(ids) => ids[0],
+            other => panic!("{other:?}"),
+        }
+    };
+    let ids = [(); 3].map(|()| serve(&mut node));
+    for (id, truth) in ids.into_iter().zip(["Paris\n", "", "Lyon"]) {
+        node.label(id, truth, false).unwrap();
+    }
+    let tally = tallies(node.store()).unwrap()[&release];
+    assert_eq!((tally.labelled, tally.correct), (3, 1));
+    let long = "a".repeat(text::TEXT_BYTES_MAX + 1);
+    assert_eq!(node.label(ids[0], &long, false).unwrap_err().code, "invalid");
+    serve(&mut node);
+    assert_eq!(prediction(node.store(), &ids[0]).unwrap(), None);
+    assert_eq!(tallies(node.store()).unwrap()[&release].served, 3);
 }

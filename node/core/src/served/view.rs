@@ -54,7 +54,11 @@ pub fn waiting(
     // Stable: equals stay oldest first.
     match order {
         LabelOrder::Field => found.sort_by_key(|kept| !kept.counted),
-        LabelOrder::Uncertain => found.sort_by(|a, b| a.certainty().total_cmp(&b.certainty())),
+        LabelOrder::Uncertain => {
+            found.sort_by(|a, b| a.certainty().total_cmp(&b.certainty()));
+            // Language models do not tell how certain they are.
+            found.sort_by_key(|kept| kept.probabilities.is_empty());
+        }
     }
     let mut open = Vec::new();
     for kept in found {
@@ -81,9 +85,9 @@ pub fn tallies(store: &dyn Read) -> Result<BTreeMap<RecordId, Tally>, StoreError
         if kept.counted {
             tally.counted += 1;
             match kept.reported_truth() {
-                Some(truth) => {
+                Some(_) => {
                     tally.labelled += 1;
-                    tally.correct += u64::from(truth.label == kept.answer);
+                    tally.correct += u64::from(kept.correct() == Some(true));
                 }
                 None => tally.unlabelled += 1,
             }

@@ -30,4 +30,9 @@ pub use scenario::{Options, SEED, Scenario, run};
 pub trait System: Send + Sync + 'static {
     /// Answers one sample; an error is a line for a person.
     fn ask(&self) -> impl Future<Output = Result<(), String>> + Send;
+
+    /// Tokens that it has written since its start, if it is a language model that tells them.
+    fn tokens_written(&self) -> Option<u64> {
+        None
+    }
 }

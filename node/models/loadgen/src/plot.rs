@@ -138,6 +138,7 @@ mod tests {
             failure: None,
             seconds: 1.0,
             samples_per_second: 3.0,
+            tokens_per_second: None,
             latency_ms: vec![(0.0, 0.5), (50.0, 1.0), (99.0, 20.0), (100.0, 30.0)],
             joules_per_sample: None,
         };

@@ -98,6 +98,9 @@ pub struct Report {
     pub seconds: f64,
     /// Samples answered by second.
     pub samples_per_second: f64,
+    /// Tokens that a language model wrote by second, in all answers together.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tokens_per_second: Option<f64>,
     /// Percent and milliseconds.
     pub latency_ms: Vec<(f64, f64)>,
     /// Energy of all processors by sample, in joules, where the machine tells.

@@ -133,6 +133,7 @@ struct Tally {
     failure: Option<String>,
     seconds: f64,
     microjoules: Option<u64>,
+    tokens: Option<u64>,
 }
 
 impl Tally {
@@ -178,6 +179,7 @@ impl Tally {
 /// Streams that ask again as soon as they are answered.
 async fn closed<S: System>(system: &Arc<S>, streams: usize, samples: usize, length: Duration) -> Tally {
     let (energy, started) = (energy_microjoules(), Instant::now());
+    let tokens = system.tokens_written();
     let mut tasks = JoinSet::new();
     for _ in 0..streams {
         let system = Arc::clone(system);
@@ -205,9 +207,8 @@ async fn closed<S: System>(system: &Arc<S>, streams: usize, samples: usize, leng
         }
     }
     all.seconds = started.elapsed().as_secs_f64();
-    all.microjoules = energy
-        .zip(energy_microjoules())
-        .and_then(|(a, b)| b.checked_sub(a));
+    all.microjoules = grown(energy, energy_microjoules());
+    all.tokens = grown(tokens, system.tokens_written());
     all
 }
 
@@ -216,6 +217,7 @@ async fn closed<S: System>(system: &Arc<S>, streams: usize, samples: usize, leng
 async fn open<S: System>(system: &Arc<S>, rate: f64, options: &Options, length: Duration) -> Tally {
     let patience = options.bound * PATIENCE;
     let (energy, started) = (energy_microjoules(), tokio::time::Instant::now());
+    let tokens = system.tokens_written();
     let mut tasks = JoinSet::new();
     let mut all = Tally::default();
     let behind = Arc::new(AtomicBool::new(false));
@@ -244,10 +246,14 @@ async fn open<S: System>(system: &Arc<S>, rate: f64, options: &Options, length: 
         take_one(&mut all, joined);
     }
     all.seconds = started.elapsed().as_secs_f64();
-    all.microjoules = energy
-        .zip(energy_microjoules())
-        .and_then(|(a, b)| b.checked_sub(a));
+    all.microjoules = grown(energy, energy_microjoules());
+    all.tokens = grown(tokens, system.tokens_written());
     all
+}
+
+/// By how much a counter grew; nothing if it began anew.
+fn grown(before: Option<u64>, after: Option<u64>) -> Option<u64> {
+    after?.checked_sub(before?)
 }
 
 /// Waits to the point, so that latency is the system's and not the timer's.
@@ -343,6 +349,7 @@ fn report(scenario: Scenario, options: &Options, samples: usize, figure: Figure,
         failure: tally.failure.clone(),
         seconds: tally.seconds,
         samples_per_second: answered / tally.seconds.max(1e-9),
+        tokens_per_second: tally.tokens.map(|tokens| tokens as f64 / tally.seconds.max(1e-9)),
         latency_ms: tally.latency.curve(),
         joules_per_sample: tally
             .microjoules

@@ -32,7 +32,7 @@ pub use error::{RecordError, Unfit};
 pub use given::{Given, PixelRange, Record};
 pub use independent::Independent;
 pub use labels::meant;
-pub use prediction::{predictions, told};
+pub use prediction::{predictions, told, written};
 pub use preparation::{Preparation, Request};
 pub use regressor::Regressor;
 pub use signature::Signature;

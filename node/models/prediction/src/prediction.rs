@@ -1,5 +1,5 @@
-//! What a model says of each record of a request, in words that need no manifest: a label with its probability, or a
-//! number. A score is never shown for a probability.
+//! What a model says of each record of a request, in words that need no manifest: a label with its probability, a
+//! number, or a text. A score is never shown for a probability.
 
 use fieldmark_api::runs::{Answered, LabelProbability, OutputTensor};
 use fieldmark_tensors::Tensor;
@@ -23,9 +23,16 @@ pub fn told(outputs: &[Tensor]) -> Result<Vec<OutputTensor>, ValueError> {
     outputs.iter().map(output).collect()
 }
 
-/// One for each record that outputs are about; none for a model whose outputs are neither classes nor numbers.
+/// One for each record that outputs are about; none for a model whose outputs are neither classes, numbers nor free text.
 #[must_use]
 pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Answered> {
+    if signature.writes() {
+        let text = |text| Answered {
+            text: Some(text),
+            ..Answered::default()
+        };
+        return written(outputs).into_iter().map(text).collect();
+    }
     if let Some(independent) = Independent::new(signature) {
         return several(&independent, outputs);
     }
@@ -43,6 +50,15 @@ pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Answered> {
     };
     let values = regressor.read(outputs).unwrap_or_default();
     values.into_iter().map(value).collect()
+}
+
+/// What a language model answered to each text.
+#[must_use]
+pub fn written(outputs: &[Tensor]) -> Vec<String> {
+    let texts = outputs.iter().take(1).flat_map(Tensor::text_elements);
+    texts
+        .map(|text| String::from_utf8_lossy(text).into_owned())
+        .collect()
 }
 
 fn classes(classifier: &Classifier, outputs: &[Tensor]) -> Vec<Answered> {

@@ -13,6 +13,8 @@ use crate::{Given, Record, RecordError, Signature, Unfit};
 
 /// Bytes of inputs from which on a request takes no further record.
 const BYTES_MAX: usize = 16 << 20;
+/// Most records of a request to a language model: each takes seconds, and the request has one time limit.
+const WRITTEN_MAX: usize = 8;
 
 /// A request to a model.
 #[derive(Debug, Clone, PartialEq)]
@@ -55,6 +57,8 @@ pub struct Preparation {
     rows: Rows,
     /// Most records of a request.
     rows_max: usize,
+    /// The same where they are the views of one record.
+    views_max: usize,
 }
 
 impl Preparation {
@@ -77,10 +81,16 @@ impl Preparation {
                 .map(|input| format!("{} {:?}", input.name, input.shape));
             return Err(Unfit::Rows(shapes.collect::<Vec<_>>().join(", ")));
         }
+        let most = rows.most(given.kind);
         Ok(Self {
             inputs,
             rows,
-            rows_max: rows.most(given.kind),
+            rows_max: if signature.is_language {
+                most.min(WRITTEN_MAX)
+            } else {
+                most
+            },
+            views_max: most,
         })
     }
 
@@ -106,9 +116,13 @@ impl Preparation {
     /// How many of the first records make one request: as many as the model takes, of one size, and not too large.
     #[must_use]
     pub fn together(&self, records: &[Record<'_>]) -> usize {
+        self.fitting(records, self.rows_max)
+    }
+
+    fn fitting(&self, records: &[Record<'_>], most: usize) -> usize {
         let Some(first) = records.first() else { return 1 };
         let mut all = 0_usize;
-        let fits = records.iter().take(self.rows_max).take_while(|record| {
+        let fits = records.iter().take(most).take_while(|record| {
             let mut alike = true;
             for (_, _, feed) in &self.inputs {
                 let bytes = match (feed, record.view, first.view) {
@@ -130,12 +144,28 @@ impl Preparation {
         &'r self,
         records: &'r [Record<'r>],
     ) -> impl Iterator<Item = Result<Request, RecordError>> + 'r {
+        self.divided(records, self.rows_max)
+    }
+
+    /// The same for the views of one record, which are as few requests as the model allows: private tasks plan their time by that.
+    pub fn requests_of_views<'r>(
+        &'r self,
+        views: &'r [Record<'r>],
+    ) -> impl Iterator<Item = Result<Request, RecordError>> + 'r {
+        self.divided(views, self.views_max)
+    }
+
+    fn divided<'r>(
+        &'r self,
+        records: &'r [Record<'r>],
+        most: usize,
+    ) -> impl Iterator<Item = Result<Request, RecordError>> + 'r {
         let mut left = records;
         std::iter::from_fn(move || {
             if left.is_empty() {
                 return None;
             }
-            let (now, later) = left.split_at(self.together(left));
+            let (now, later) = left.split_at(self.fitting(left, most));
             left = later;
             let rows = match self.rows {
                 Rows::Fixed(rows) => rows,

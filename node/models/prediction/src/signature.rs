@@ -1,5 +1,6 @@
 //! What a model takes and returns, as its release and manifest say.
 
+use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::{Input, Manifest, Output, Role};
 use fieldmark_protocol::release::{Release, TensorSpec};
 
@@ -14,6 +15,8 @@ pub struct Signature {
     pub outputs: Vec<Output>,
     /// Its classes, in the order of its scores; empty where none are stated.
     pub labels: Vec<String>,
+    /// Whether it is a language model, which answers each text with a text or a vector.
+    pub is_language: bool,
 }
 
 impl Signature {
@@ -49,6 +52,7 @@ impl Signature {
             inputs: release.inputs.iter().map(input).collect(),
             outputs: release.outputs.iter().map(output).collect(),
             labels: release.labels.clone(),
+            is_language: release.runtime == Runtime::Gguf,
         }
     }
 
@@ -58,6 +62,18 @@ impl Signature {
         let mut shapes = (self.inputs.iter().map(|input| &input.shape))
             .chain(self.outputs.iter().map(|output| &output.shape));
         shapes.all(|shape| shape.first() == Some(&-1))
+    }
+
+    /// Whether it is a language model that answers with texts: its labels, or without those any.
+    #[must_use]
+    pub fn answers_in_words(&self) -> bool {
+        self.is_language && matches!(self.outputs.as_slice(), [output] if output.datatype == "BYTES")
+    }
+
+    /// Whether it is a language model that answers with free text.
+    #[must_use]
+    pub fn writes(&self) -> bool {
+        self.answers_in_words() && self.labels.is_empty()
     }
 
     /// The columns of tables that it takes by name.
@@ -79,6 +95,7 @@ impl Signature {
             inputs: manifest.inputs.clone(),
             outputs: manifest.outputs.iter().map(output).collect(),
             labels: manifest.model.labels.clone(),
+            is_language: manifest.model.runtime == Runtime::Gguf,
         }
     }
 }

@@ -23,6 +23,7 @@ fn signature(labels: &[&str], tables: &str) -> Signature {
         inputs: manifest.inputs,
         outputs: manifest.outputs,
         labels: manifest.model.labels,
+        is_language: false,
     }
 }
 

@@ -107,7 +107,7 @@ impl Served {
         set(&mut body, "messages", json!(question.messages));
         set(&mut body, "stream", json!(false));
         match self.server.engine {
-            Engine::LlamaCpp | Engine::LmStudio => set(&mut body, "repeat_penalty", json!(1)),
+            Engine::LlamaCpp | Engine::Own | Engine::LmStudio => set(&mut body, "repeat_penalty", json!(1)),
             Engine::Vllm => set(&mut body, "repetition_penalty", json!(1)),
             // Others may refuse what OpenAI's API does not have.
             Engine::Ollama | Engine::Other => {}

@@ -27,6 +27,8 @@ pub enum Engine {
     LmStudio,
     LlamaCpp,
     Vllm,
+    /// llama.cpp, isolated by this process, which serves it to itself.
+    Own,
     /// Anything else that speaks OpenAI's API.
     Other,
 }
@@ -40,6 +42,7 @@ impl Engine {
             Self::LmStudio => "LM Studio",
             Self::LlamaCpp => "llama.cpp",
             Self::Vllm => "vLLM",
+            Self::Own => "Fieldmark with llama-server",
             Self::Other => "a server",
         }
     }
@@ -168,6 +171,10 @@ impl Server {
     /// Engine and address, as in "Ollama at 127.0.0.1:11434".
     #[must_use]
     pub fn title(&self) -> String {
+        if self.engine == Engine::Own {
+            // Its port is another in every run, and of no use to anybody.
+            return self.engine.name().to_owned();
+        }
         let url = self.url();
         let place = url.split_once("://").map_or(url, |(_, place)| place);
         format!("{} at {place}", self.engine.name())

@@ -215,3 +215,22 @@ fn raw_errors_are_for_this_node_alone() {
     assert_eq!(view(true).unwrap().error, 900.0);
     assert!(view(false).is_err());
 }
+
+#[test]
+fn free_text_is_compared_with_its_own_truth() {
+    let (extra, slices) = (Extra::default(), ["clean".to_owned()]);
+    let question = Question {
+        slices: &slices,
+        extra: &extra,
+        raw_errors: false,
+    };
+    let view = |truth: &str| {
+        let (truth, said) = (Target::Class(truth.to_owned()), Said::Text("Paris".to_owned()));
+        question.view(&[], &truth, &said).unwrap()
+    };
+    assert_eq!(
+        ["Paris", "Lyon", ""].map(|truth| view(truth).correct),
+        [true, false, false]
+    );
+    assert!(view("Paris").quality > view("Lyon").quality);
+}

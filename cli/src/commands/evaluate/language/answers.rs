@@ -72,6 +72,21 @@ impl<'o> Asking<'o> {
         limits: &[Option<u32>],
         says_enough: &dyn Fn(usize, &Reply) -> bool,
     ) -> anyhow::Result<Replies> {
+        let replies = self.asked(model, questions, limits, says_enough);
+        // To unload waits for answers under way, which whoever stops the command does not.
+        if let Some(own) = model.own.as_ref().filter(|_| !self.is_over()) {
+            own.unload();
+        }
+        replies
+    }
+
+    fn asked(
+        &self,
+        model: &Asked,
+        questions: &[Question],
+        limits: &[Option<u32>],
+        says_enough: &dyn Fn(usize, &Reply) -> bool,
+    ) -> anyhow::Result<Replies> {
         let first = model.served.first().context("no server has the model")?;
         let kept = Kept::open(&self.kept, first);
         let kept = kept.with_context(|| format!("{}: cannot keep answers there", self.kept.display()))?;
@@ -142,6 +157,9 @@ impl Run<'_> {
             .filter(|at| replies.get(*at).is_some_and(Option::is_none))
             .collect();
         let left: Arc<[Question]> = open.iter().filter_map(|at| questions.get(*at)).cloned().collect();
+        if let Some(own) = model.own.as_ref().filter(|_| !left.is_empty()) {
+            own.load(asking.out)?;
+        }
         let mut progress = Progress::new(asking.out, &model.name, left.len());
         let effort = Effort {
             at_once: asking.at_once,

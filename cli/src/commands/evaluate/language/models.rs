@@ -1,23 +1,27 @@
-//! Which models are behind servers, and which servers are asked.
+//! Which models are asked with prompts, and which servers are asked.
 
 use std::path::Path;
 
 use fieldmark_api::runs::Answering;
 use fieldmark_prompts::Judge;
-use fieldmark_servers::{NoModel, Served, Server, that_have};
+use fieldmark_servers::{Engine, NoModel, Served, Server, that_have};
 
+use super::own::{self, Own};
 use crate::args::language::Language;
 use crate::args::{Evaluate, Global};
 use crate::commands::evaluate::models::is_model_file;
 use crate::commands::releases;
 use crate::commands::servables::is_path;
 use crate::failure::{Exit, Failure};
+use crate::output::Output;
 
 /// A model with the servers that share its questions.
 pub(super) struct Asked {
     /// As the user wrote it.
     pub(super) name: String,
     pub(super) served: Vec<Served>,
+    /// Where this command runs it: what must be loaded before it is asked.
+    pub(super) own: Option<Own>,
 }
 
 /// All that are asked.
@@ -27,13 +31,21 @@ pub(super) struct Models {
     pub(super) notes: Vec<String>,
 }
 
-/// Whether the models are behind servers: what is neither a path nor a release that is known here.
+/// Whether the models are asked with prompts: those that write free text, and those behind servers, which is what is neither a path nor
+/// a release that is known here.
 pub(in crate::commands::evaluate) fn are_served(global: &Global, args: &Evaluate) -> anyhow::Result<bool> {
     let (served, packages): (Vec<&String>, Vec<&String>) = args
         .references
         .iter()
-        .partition(|named| !is_package(global, named));
+        .partition(|named| !is_package(global, named) || own::writes(global, named));
     match (served.first(), packages.first()) {
+        (Some(own), Some(package)) if is_package(global, own) => {
+            let message = format!(
+                "'{own}' writes free text and is asked with prompts, '{package}' is not: they cannot be compared in one run. Compare \
+                 each kind by itself, or make a classifier of '{own}': a package with labels in [model] and an instruction in [language]"
+            );
+            Err(Failure::usage(message).into())
+        }
         (Some(served), Some(package)) => {
             let message = format!(
                 "'{package}' is run by Fieldmark, and '{served}' would be asked of a server: they cannot be compared in one run yet. \
@@ -47,7 +59,7 @@ pub(in crate::commands::evaluate) fn are_served(global: &Global, args: &Evaluate
             match stated.iter().find(|(_, is_stated)| *is_stated) {
                 Some((option, _)) => {
                     let message = format!(
-                        "{option} is for language models behind servers, and '{package}' is run by Fieldmark"
+                        "{option} is for language models behind servers and those that write free text, and '{package}' is neither; leave it out"
                     );
                     Err(Failure::usage(message).into())
                 }
@@ -68,7 +80,12 @@ fn is_package(global: &Global, named: &str) -> bool {
 
 impl Models {
     /// Finds servers and what they have; nothing of the data is sent.
-    pub(super) fn find(args: &Evaluate, judge: Option<&Judge>) -> anyhow::Result<Self> {
+    pub(super) fn find(
+        global: &Global,
+        args: &Evaluate,
+        judge: Option<&Judge>,
+        out: &Output,
+    ) -> anyhow::Result<Self> {
         if let Some((at, twice)) = args
             .references
             .iter()
@@ -81,9 +98,34 @@ impl Models {
             ))
             .into());
         }
-        let servers = servers(&args.language)?;
+        let judge = judge.map(|judge| judge.model().to_owned());
+        let is_own = |named: &String| is_package(global, named) && own::writes(global, named);
+        let (own, others): (Vec<String>, Vec<String>) =
+            args.references.iter().chain(&judge).cloned().partition(is_own);
+        if others.is_empty() && !args.language.endpoint.is_empty() {
+            let message = "--endpoint is for models behind servers, and all that are named are run by Fieldmark; leave it out";
+            return Err(Failure::usage(message).into());
+        }
+        let servers = if others.is_empty() {
+            Vec::new()
+        } else {
+            servers(&args.language)?
+        };
+        let found = if own.is_empty() {
+            Vec::new()
+        } else {
+            Own::find(global, args, &own, out)?
+        };
+        let mut own = own.iter().zip(found).peekable();
         let mut notes = Vec::new();
         let mut asked = |named: &String| {
+            if let Some((_, (own, served))) = own.next_if(|(next, _)| *next == named) {
+                return Ok(Asked {
+                    name: named.clone(),
+                    served: vec![served],
+                    own: Some(own),
+                });
+            }
             let found = that_have(named, &servers).map_err(|error| unknown(named, &error))?;
             for other in &found.others {
                 notes.push(format!(
@@ -94,10 +136,11 @@ impl Models {
             Ok::<_, Failure>(Asked {
                 name: named.clone(),
                 served: found.served,
+                own: None,
             })
         };
         let contestants = args.references.iter().map(&mut asked).collect::<Result<_, _>>()?;
-        let judge = judge.map(|judge| asked(&judge.model().to_owned())).transpose()?;
+        let judge = judge.as_ref().map(asked).transpose()?;
         Ok(Self {
             contestants,
             judge,
@@ -160,6 +203,7 @@ impl Asked {
 fn titled(server: &Server) -> String {
     let title = server.title();
     match &server.version {
+        Some(version) if server.engine == Engine::Own => format!("{title} {version}"),
         Some(version) => title.replacen(" at ", &format!(" {version} at "), 1),
         None => title,
     }

@@ -1,0 +1,184 @@
+//! Language models that this command runs itself, isolated as all models are. It serves them to itself on a port of this machine,
+//! with a token that nobody else gets, and asks them as it asks those of any server.
+//!
+//! One is in memory at a time, and only if it has questions that no earlier run has an answer to.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_node::home::Endpoint;
+use fieldmark_package::Package;
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::Runtime;
+use fieldmark_protocol::manifest::MANIFEST_FILE;
+use fieldmark_protocol::release::Release;
+use fieldmark_servers::{Engine, Listed, Served, Server};
+use fieldmark_serving::{Repository, ServerOptions, Stop, rest, serve};
+use fieldmark_supervisor::LlamaServer;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+
+use crate::args::{Evaluate, Global};
+use crate::client::{Client, data_dir, encoded};
+use crate::commands::evaluate::models::{Models as Packages, is_model_file};
+use crate::commands::servables::is_path;
+use crate::commands::{fit, releases};
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// Whether a model's file, a folder or a release answers with free text, as far as that is told without fetching or running it.
+pub(super) fn writes(global: &Global, named: &str) -> bool {
+    let of_package =
+        |folder: &Path| Package::read(folder).is_ok_and(|package| Signature::of(package.manifest()).writes());
+    let is_gguf = |path: &Path| path.extension().is_some_and(|ending| ending == "gguf");
+    if !is_path(named) && !is_model_file(named) {
+        let held = || releases::laid_out(global, named).is_ok_and(|folder| of_package(&folder));
+        return known_to_write(global, named).unwrap_or_else(held);
+    }
+    let path = Path::new(named);
+    if path.join(MANIFEST_FILE).is_file() {
+        return of_package(path);
+    }
+    let mut files = path.read_dir().into_iter().flatten().flatten();
+    is_gguf(path) || files.any(|file| is_gguf(&file.path()))
+}
+
+/// What a running node says of that; it knows releases whose files are not here yet.
+fn known_to_write(global: &Global, named: &str) -> Option<bool> {
+    let data = data_dir(global).ok()?;
+    let client = Client::new(Endpoint::find(&data).ok()?, &data);
+    let release = client
+        .get::<ReleaseDetail>(&format!("releases/{}", encoded(named)))
+        .ok()?;
+    let are_texts = release.outputs.iter().all(|output| output.datatype == "BYTES");
+    Some(release.row.runtime == Runtime::Gguf.to_string() && release.labels.is_empty() && are_texts)
+}
+
+/// A model of this command's own.
+pub(super) struct Own {
+    host: Rc<Host>,
+    /// Its place among the host's packages.
+    at: usize,
+    /// What the server calls it.
+    name: String,
+}
+
+impl Own {
+    /// Finds these models, fetching what is missing, and starts the server without any of them.
+    pub(super) fn find(
+        global: &Global,
+        args: &Evaluate,
+        named: &[String],
+        out: &Output,
+    ) -> anyhow::Result<Vec<(Self, Served)>> {
+        let version = LlamaServer::find()?.version();
+        let spinner = out.spinner("reading the models");
+        let packages = Packages::find(global, named, &args.runner, out, &spinner)?.on_gpus(out);
+        spinner.finish_and_clear();
+        let mut described = named.iter().zip(packages.signatures());
+        if let Some((named, _)) = described.find(|(_, signature)| !signature.writes()) {
+            let message =
+                format!("'{named}' writes no answers, so it cannot be asked about records; leave it out");
+            return Err(Failure::usage(message).into());
+        }
+        let (host, mut server) = Host::start(packages)?;
+        (server.engine, server.version) = (Engine::Own, version);
+        let host = Rc::new(host);
+        let own = |(at, release): (usize, &Release)| {
+            let (host, name, server) = (Rc::clone(&host), release.name.clone(), server.clone());
+            let model = listed(release);
+            (Self { host, at, name }, Served { server, model })
+        };
+        Ok(host.packages.releases().enumerate().map(own).collect())
+    }
+
+    /// Starts it, unless it runs.
+    pub(super) fn load(&self, out: &Output) -> anyhow::Result<()> {
+        let host = &self.host;
+        if host.repository.describe(&self.name, None).is_ok() {
+            return Ok(());
+        }
+        let spinner = out.spinner(&format!("loading {}", self.name));
+        let loaded = host.runtime.block_on(Box::pin(async {
+            let servable = host.packages.servable(self.at).await?;
+            Ok(host.repository.load(servable).await?)
+        }));
+        spinner.finish_and_clear();
+        fit::tell_loaded(&host.repository, out);
+        loaded
+    }
+
+    /// Frees its memory for the next one.
+    pub(super) fn unload(&self) {
+        // That it was never loaded is as good.
+        let _ = self
+            .host
+            .runtime
+            .block_on(self.host.repository.unload(&self.name));
+    }
+}
+
+/// What is known of a release; answers are kept under the hashes of its files.
+fn listed(release: &Release) -> Listed {
+    let mut hasher = blake3::Hasher::new();
+    for artifact in &release.artifacts {
+        hasher.update(format!("{} {}\n", artifact.blake3, artifact.path).as_bytes());
+    }
+    Listed {
+        name: format!("{}@{}", release.name, release.version),
+        digest: Some(hasher.finalize().to_hex().to_string()),
+        ..Listed::default()
+    }
+}
+
+/// The server, and what it may load. Its models end with it.
+struct Host {
+    packages: Packages,
+    repository: Repository,
+    stop: Stop,
+    serving: JoinHandle<()>,
+    runtime: tokio::runtime::Runtime,
+}
+
+impl Host {
+    fn start(packages: Packages) -> anyhow::Result<(Self, Server)> {
+        let runtime = tokio::runtime::Runtime::new().context("cannot start threads")?;
+        let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
+        let listener = listener.context("cannot listen on a port of this machine")?;
+        let address = listener.local_addr()?;
+        let mut secret = [0; 32];
+        getrandom::fill(&mut secret).context("the operating system gives no randomness")?;
+        let token = Some(hex::encode(secret));
+        let options = ServerOptions {
+            token: token.clone(),
+            ..ServerOptions::default()
+        };
+        let (repository, stop) = (Repository::new(None), Stop::default());
+        let (face, told) = (rest::face(&repository, &options), stop.clone());
+        let serving =
+            runtime.spawn(async move { serve(listener, face, &options, told, Duration::ZERO).await });
+        let host = Self {
+            packages,
+            repository,
+            stop,
+            serving,
+            runtime,
+        };
+        // Whose port it is needs no look.
+        let server = Server::at(&address.to_string(), token, &[address.ip().to_string()])?;
+        Ok((host, server))
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        // Connections end first, so that no answer is waited for.
+        self.stop.stop();
+        let _ = self.runtime.block_on(&mut self.serving);
+        self.runtime.block_on(self.repository.stop());
+    }
+}
