@@ -10,6 +10,7 @@ pub(crate) mod doctor;
 pub(crate) mod endorse;
 pub(crate) mod evaluate;
 pub(crate) mod feedback;
+mod fit;
 pub(crate) mod held;
 pub(crate) mod home;
 pub(crate) mod identity;

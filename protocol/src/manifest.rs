@@ -6,8 +6,10 @@ use crate::card::{Card, CardError};
 use crate::release::{Artifact, Release, ReleaseError};
 use crate::{RecordId, Runtime};
 
+mod language;
 mod tensors;
 
+pub use language::{ANSWER_TOKENS, Language};
 pub use tensors::{
     Colour, DESCRIPTION_VERSION, DescriptionError, Filter, Input, Output, Picture, Resize, Role, Rounding,
     SIDE_MAX, TEXT_PAIR, Tokenizer,
@@ -63,6 +65,8 @@ pub struct Manifest {
     pub outputs: Vec<Output>,
     /// `[tokenizer]`: how texts become what the model takes.
     pub tokenizer: Option<Tokenizer>,
+    /// `[language]`: how a language model is run and asked.
+    pub language: Option<Language>,
     /// `[sample]`, used by `check` and for public latency figures.
     pub sample: Option<Sample>,
     /// `[drift]`: how inputs and answers were distributed when the release was made.
@@ -132,6 +136,7 @@ impl Manifest {
         manifest.model.check_python()?;
         manifest.inputs.iter().try_for_each(Input::check)?;
         manifest.check_tokenizer()?;
+        manifest.check_language()?;
         Ok(manifest)
     }
 
@@ -171,6 +176,7 @@ impl Manifest {
             measured_from: self.measured_from(),
         };
         release.check()?;
+        self.check_adapters(&release)?;
         Ok(release)
     }
 
@@ -178,7 +184,8 @@ impl Manifest {
     #[must_use]
     pub fn is_described(&self) -> bool {
         let roles = self.outputs.iter().any(|output| output.role.is_some());
-        self.tokenizer.is_some() || roles || self.inputs.iter().any(Input::is_described)
+        let is_language = self.model.runtime == Runtime::Gguf;
+        self.tokenizer.is_some() || is_language || roles || self.inputs.iter().any(Input::is_described)
     }
 
     /// The least version of tasks that measure what the release's other fields do not tell.

@@ -14,6 +14,7 @@ pub enum Runtime {
     TorchScript,
     Onnx,
     Python,
+    Gguf,
     /// A name that this version does not know. Nothing is taken for granted of such releases, and none is run.
     Unknown(String),
 }
@@ -48,12 +49,15 @@ pub enum Artifact {
     File(&'static str),
     /// A file of this name that uses others of the package: the runner sees the whole folder.
     Folder(&'static str),
+    /// Files with this ending that a program of the user's maps into its memory where they lie: they are too large to be sent
+    /// or copied.
+    Weights(&'static str),
 }
 
 /// What a package in Python starts with.
 pub const PYTHON_ENTRY: &str = "predict.py";
 
-static TABLE: [Facts; 3] = [
+static TABLE: [Facts; 4] = [
     Facts {
         runtime: Runtime::TorchScript,
         name: "torchscript",
@@ -73,6 +77,17 @@ static TABLE: [Facts; 3] = [
         is_private: true,
         artifact: Artifact::File("onnx"),
         runner: "fieldmark-runner-onnx",
+        library: "",
+        has_gradients: false,
+    },
+    Facts {
+        runtime: Runtime::Gguf,
+        name: "gguf",
+        title: "GGUF",
+        is_code: false,
+        is_private: true,
+        artifact: Artifact::Weights("gguf"),
+        runner: "fieldmark-runner-gguf",
         library: "",
         has_gradients: false,
     },

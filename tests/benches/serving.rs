@@ -31,6 +31,8 @@ mod json_requests;
 mod load;
 #[path = "serving/ready.rs"]
 mod ready;
+#[path = "serving/tokens.rs"]
+mod tokens;
 #[path = "serving/upload.rs"]
 mod upload;
 
@@ -93,12 +95,13 @@ impl Row {
 /// One of the benches, by the name that `--only` selects.
 type Bench = (&'static str, fn(&Options) -> Result<Vec<Row>>);
 
-const BENCHES: [Bench; 5] = [
+const BENCHES: [Bench; 6] = [
     ("ready", ready::rows),
     ("json", json_requests::rows),
     ("upload", upload::rows),
     ("batching", batching::rows),
     ("idle", idle::rows),
+    ("tokens", tokens::rows),
 ];
 
 fn main() -> ExitCode {

@@ -20,11 +20,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
-use crate::until;
+use crate::{Programs, until};
 
 /// Names the prepared folder.
 pub const LANGUAGE_MODELS: &str = "FIELDMARK_LANGUAGE_MODELS";
@@ -59,12 +59,20 @@ impl LanguageServer {
     /// # Errors
     /// When it does not start.
     pub fn llama() -> Result<Option<Self>> {
+        Self::llama_with(&["--ctx-size", "4096", "--parallel", "2"])
+    }
+
+    /// The same with other settings.
+    ///
+    /// # Errors
+    /// When it does not start.
+    pub fn llama_with(settings: &[&str]) -> Result<Option<Self>> {
         let start = |folder: PathBuf| {
             let model = folder.join(SMOL_Q4).with_extension("gguf");
             Self::start(&folder.join("llama/bin/llama-server"), |command, port| {
                 command.arg("--model").arg(&model).args(["--alias", SMOL_Q4]);
                 command.args(["--host", "127.0.0.1", "--port", &port.to_string()]);
-                command.args(["--ctx-size", "4096", "--parallel", "2", "--offline"]);
+                command.args(settings).arg("--offline");
             })
         };
         prepared().map(start).transpose()
@@ -131,6 +139,33 @@ impl Drop for LanguageServer {
         }
         let _ = self.child.wait();
     }
+}
+
+/// The GGUF file of [`SMOL_Q4`]; `None`, said on standard error, where it is not prepared.
+#[must_use]
+pub fn smol_weights() -> Option<PathBuf> {
+    prepared().map(|folder| folder.join(SMOL_Q4).with_extension("gguf"))
+}
+
+/// Makes a package of those weights in `folder`, after which it is named, with further options of `import`.
+///
+/// # Errors
+/// When `import` fails.
+pub fn smol_package(programs: &Programs, folder: &Path, options: &[&str]) -> Result<Option<PathBuf>> {
+    let Some(weights) = smol_weights() else {
+        return Ok(None);
+    };
+    let mut import = programs.fieldmark();
+    import
+        .args(["import", "--license", "apache-2.0", "--from"])
+        .arg(weights);
+    let done = import
+        .arg(folder)
+        .args(options)
+        .output()
+        .context("cannot start fieldmark")?;
+    ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    Ok(Some(folder.to_owned()))
 }
 
 fn prepared() -> Option<PathBuf> {

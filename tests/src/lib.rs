@@ -13,7 +13,7 @@ pub use fieldmark_demo::{
     Random, Ready, SIDE, SLICES, Spec, answer, together, until,
 };
 pub use hosts::{Home, Host, Hosts, Line, Running, Traffic, or_skip};
-pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL, SMOL_Q4};
+pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL, SMOL_Q4, smol_package, smol_weights};
 pub use models::{MODELS, Packages, packages, user_cache};
 pub use server::{ProcessUsage, Server, descendants};
 pub use torchscript::torchscript;

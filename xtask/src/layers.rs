@@ -45,6 +45,7 @@ const ACCOUNTING: &str = "fieldmark-accounting";
 const RUNNER: &str = "fieldmark-runner";
 const SANDBOX: &str = "fieldmark-sandbox";
 const PYTHON_RUNNER: &str = "fieldmark-runner-python";
+const GGUF_RUNNER: &str = "fieldmark-runner-gguf";
 const ONNX: &str = "fieldmark-runner-onnx";
 const LAUNCHER: &str = "fieldmark-launcher";
 const NODE: &str = "fieldmark-node";
@@ -59,6 +60,7 @@ const LOADGEN: &str = "fieldmark-loadgen";
 const SERVERS: &str = "fieldmark-servers";
 const SERVING: &str = "fieldmark-serving";
 const TENSORS: &str = "fieldmark-tensors";
+const GPUS: &str = "fieldmark-gpus";
 const PICTURES: &str = "fieldmark-pictures";
 const PREDICTION: &str = "fieldmark-prediction";
 const TABLES: &str = "fieldmark-tables";
@@ -95,7 +97,7 @@ const LAYERS: &[Layer] = &[
     layer(
         SANDBOX,
         "node/models/runners/sandbox",
-        &[&[PROTO, PROTOCOL, TENSORS]],
+        &[&[PROTO, PROTOCOL, TENSORS, GPUS]],
     ),
     layer(
         PYTHON_RUNNER,
@@ -112,6 +114,11 @@ const LAYERS: &[Layer] = &[
         "node/models/runners/onnx",
         &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]],
     ),
+    layer(
+        GGUF_RUNNER,
+        "node/models/runners/gguf",
+        &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]],
+    ),
     layer(LAUNCHER, "node/models/runners/launcher", &[]),
     layer(CORE, "node/core", &[BELOW_CORE]),
     layer(DATA, "node/data", &[&[PROTO, PROTOCOL, API, FL, PICTURES]]),
@@ -122,6 +129,7 @@ const LAYERS: &[Layer] = &[
         &[&[PROTO, PROTOCOL, API, FL, DATA, PICTURES, TENSORS]],
     ),
     layer(TENSORS, "node/models/tensors", &[&[PROTO, PROTOCOL]]),
+    layer(GPUS, "node/models/gpus", &[]),
     layer(LOADGEN, "node/models/loadgen", &[]),
     layer(SERVERS, "node/models/servers", &[&[PROMPTS]]),
     layer(
@@ -129,7 +137,7 @@ const LAYERS: &[Layer] = &[
         "node/models/serving",
         &[&[PROTO, PROTOCOL, TENSORS, SUPERVISOR]],
     ),
-    layer(SUPERVISOR, "node/models/supervisor", &[BELOW_ROOMS, &[TENSORS]]),
+    layer(SUPERVISOR, "node/models/supervisor", &[BELOW_ROOMS, &[TENSORS, GPUS]]),
     layer(NET, "node/network/libp2p", &[BELOW_ROOMS]),
     layer(BLOBS, "node/network/blobs", &[BELOW_ROOMS, &[NET]]),
     layer(

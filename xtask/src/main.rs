@@ -55,7 +55,7 @@ enum Command {
     Sim(sim::Options),
     /// Give the decoders mutated bytes
     Fuzz(fuzz::Options),
-    /// Try models on this machine's NVIDIA GPU and print figures; skipped where there is none
+    /// Try every runtime on this machine's GPU and processor, and print a table
     Gpu,
     /// Make the Python wheel with all programs
     Package(package::Options),

@@ -22,12 +22,13 @@ use crate::portable::Folders;
 use crate::workspace::Workspace;
 use crate::{process, setup};
 
-const PROGRAMS: [&str; 6] = [
+const PROGRAMS: [&str; 7] = [
     "fieldmark",
     "fieldmark-launcher",
     "fieldmark-runner",
     "fieldmark-runner-onnx",
     "fieldmark-runner-python",
+    "fieldmark-runner-gguf",
     "fieldmark-leash",
 ];
 const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -7,7 +7,7 @@ use std::process::{ExitCode, ExitStatus};
 
 use anyhow::Result;
 use clap::Args;
-use fieldmark_tests::{Browser, LANGUAGE_MODELS};
+use fieldmark_tests::Browser;
 
 use crate::layers;
 use crate::process::{self, Stages, seconds};
@@ -47,9 +47,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
             let folder = stages.stage(packages.prefix, || packages.ensure(workspace))?;
             tests.env(packages.variable, folder);
         }
-        if let Some(folder) = stages.stage("language models", language_models::ensure)? {
-            tests.env(LANGUAGE_MODELS, folder);
-        }
+        tests.envs(stages.stage("language models", language_models::variables)?);
         stages.stage("build", || {
             workspace.build(if everything { TESTED } else { PROGRAMS })
         })?;

@@ -62,7 +62,7 @@ pub(crate) enum ModelAction {
     Run(RunPackage),
     /// Run a release, or a package folder, on one input; a release is fetched if need be
     #[command(
-        after_help = "Examples:\n  fieldmark infer digits-cnn\n  fieldmark infer digits-cnn --input image.json\n  fieldmark infer models/digits-cnn --input images.npy"
+        after_help = "Examples:\n  fieldmark infer digits-cnn\n  fieldmark infer digits-cnn --input image.json\n  fieldmark infer models/digits-cnn --input images.npy\n  fieldmark infer qwen3-8b-q4 \"Why is the sky blue?\""
     )]
     Infer(Infer),
     /// Serve models behind the Open Inference Protocol, from package folders or the data folder; needs no node
@@ -112,6 +112,9 @@ pub(crate) struct Infer {
     /// A release, or a package folder written as a path such as ./digits (which needs no node)
     #[arg(value_name = "REF|DIR")]
     pub(crate) reference: String,
+    /// What a model of texts is asked; a language model's answer is printed as it comes
+    #[arg(value_name = "TEXT", conflicts_with = "input")]
+    pub(crate) text: Option<String>,
     #[command(flatten)]
     pub(crate) question: Question,
 }
@@ -140,18 +143,24 @@ pub(crate) struct RunnerArgs {
     /// Whether the model runs isolated; `off` lets it do whatever you can do
     #[arg(long, value_enum, default_value = "required")]
     pub(crate) isolation: IsolationArg,
-    /// Most memory of one runner, such as 512MiB or 4GiB [default: 2GiB]
+    /// Most memory of one runner, such as 512MiB or 4GiB [default: 2GiB; for a language model, what it needs]
     #[arg(long, value_name = "SIZE")]
     pub(crate) memory: Option<Bytes>,
-    /// Threads within one operation of a model [default: 1]
+    /// Threads within one operation of a model [default: 1; for a language model, one for each core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256))]
     pub(crate) threads: Option<u32>,
-    /// Where models compute: cpu, cuda:0, … [default: cpu]
+    /// Where models compute: auto, cpu, cuda:0, amd:0, intel:0, … [default: auto for serve and evaluate, else cpu]
     #[arg(long, value_name = "DEVICE")]
     pub(crate) device: Option<ComputeDevice>,
     /// Most memory of the GPU for one runner, such as 4GiB [default: all there is]
     #[arg(long, value_name = "SIZE")]
     pub(crate) gpu_memory: Option<Bytes>,
+    /// Tokens of all requests that a language model works on at once [default: 8192, or what it was trained for]
+    #[arg(long, value_name = "TOKENS", value_parser = clap::value_parser!(u32).range(1..=1 << 24))]
+    pub(crate) context: Option<u32>,
+    /// Requests that a language model works on at once [default: 8]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64))]
+    pub(crate) slots: Option<u32>,
 }
 
 impl Default for RunnerArgs {
@@ -163,6 +172,8 @@ impl Default for RunnerArgs {
             threads: None,
             device: None,
             gpu_memory: None,
+            context: None,
+            slots: None,
         }
     }
 }
@@ -179,6 +190,8 @@ impl RunnerArgs {
     pub(crate) fn allowance(&self) -> Allowance {
         Allowance {
             memory: self.memory,
+            context: self.context,
+            slots: self.slots,
             threads: self.threads,
             device: self.device,
             gpu_memory: self.gpu_memory,
@@ -189,7 +202,7 @@ impl RunnerArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
-    /// TorchScript file, ONNX file, folder with predict.py, or a model's folder as downloaded from a hub
+    /// TorchScript, ONNX or GGUF file, folder with predict.py, or a model's folder as downloaded from a hub
     #[arg(long, value_name = "PATH")]
     pub(crate) from: PathBuf,
     /// Folder to start [default: one of the model's name here, or the folder with predict.py itself]
@@ -198,6 +211,18 @@ pub(crate) struct Import {
     /// their names, and with the categories that stand for 0, 1, …: [{"name": "region", "categories": ["north", "south"]}]
     #[arg(long, value_name = "FILE.csv")]
     pub(crate) columns_of: Option<PathBuf>,
+    /// Under which terms others may use it, such as apache-2.0 [default: what the model's file or card says]
+    #[arg(long, value_name = "NAME", alias = "licence")]
+    pub(crate) license: Option<String>,
+    /// Of a GGUF model: a LoRA adapter that is applied to it; may be given several times
+    #[arg(long, value_name = "FILE.gguf")]
+    pub(crate) lora: Vec<PathBuf>,
+    /// Of a GGUF model: the answers that it may give, which make it a classifier of texts
+    #[arg(long, value_name = "A,B,…", value_delimiter = ',')]
+    pub(crate) labels: Vec<String>,
+    /// Of a GGUF model: what it is told before each text that comes alone
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) instruction: Option<String>,
     /// Only read the artifact; run nothing to find out shapes
     #[arg(long)]
     pub(crate) no_run: bool,

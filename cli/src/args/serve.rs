@@ -34,6 +34,9 @@ pub(crate) struct Serve {
     /// Serve other machines without a token; models are then loaded and unloaded by nobody
     #[arg(long)]
     pub(crate) allow_anyone: bool,
+    /// Let a chat page of this origin, such as https://chat.example.org, ask language models from a browser
+    #[arg(long, value_name = "URL", value_parser = origin)]
+    pub(crate) allow_origin: Vec<String>,
     /// Runner processes of each model
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) replicas: u16,
@@ -46,7 +49,7 @@ pub(crate) struct Serve {
     /// Requests that may wait for each model; one more is refused
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) queue_max: u32,
-    /// Longest time for one request, waiting included, in seconds [default: 30, or what config.toml says]
+    /// Longest time for one request, waiting included, in seconds [default: 30, for a language model 600, or what config.toml says]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: Option<u64>,
     /// Longest request, such as 64MiB
@@ -63,4 +66,15 @@ pub(crate) struct Serve {
     /// File to which the addresses are written once the server is ready
     #[arg(long, value_name = "FILE")]
     pub(crate) ready_file: Option<PathBuf>,
+}
+
+/// The origin of a page as browsers send it.
+fn origin(text: &str) -> Result<String, String> {
+    let page: ureq::http::Uri = text.to_lowercase().parse().unwrap_or_default();
+    match (page.scheme_str(), page.host(), page.port_u16()) {
+        (Some("http"), Some(host), None | Some(80)) => Ok(format!("http://{host}")),
+        (Some("https"), Some(host), None | Some(443)) => Ok(format!("https://{host}")),
+        (Some(scheme @ ("http" | "https")), Some(host), Some(port)) => Ok(format!("{scheme}://{host}:{port}")),
+        _ => Err("the address of a page is expected, such as http://localhost:3000".to_owned()),
+    }
 }

@@ -8,12 +8,14 @@ use fieldmark_api::node::Event;
 use fieldmark_api::releases::{
     CancelledPull, Holder, Holders, Pull as Ask, Pulled, ReleaseDetail, ReleaseRow,
 };
+use fieldmark_supervisor::Machine;
 use indicatif::ProgressBar;
 use serde::{Deserialize as _, Serialize};
 use serde_json::json;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
+use super::fit::Fits;
 use super::releases;
 use crate::answer::Answer;
 use crate::args::Global;
@@ -36,6 +38,10 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
     let client = Client::connect(global)?;
     let path = format!("releases/{}?newest=true", encoded(&args.reference));
     let release = client.get::<ReleaseDetail>(&path)?;
+    let fits = Fits::of(&Machine::here(), &release.row);
+    if let Some(fits) = &fits {
+        out.note(&format!("{} {}.", title(&release.row), fits.told()));
+    }
     let pulled = fetch(&client, &release.row, out, true)?;
     let copied = args.out.as_ref().map(|folder| {
         let spinner = out.spinner("copying the files");
@@ -48,6 +54,7 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
     out.result(
         &json!(Copied {
             pulled: &pulled,
+            fits,
             out: copied
         }),
         || {
@@ -69,6 +76,7 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
 struct Copied<'p> {
     #[serde(flatten)]
     pulled: &'p Answer<Pulled>,
+    fits: Option<Fits>,
     #[serde(skip_serializing_if = "Option::is_none")]
     out: Option<PathBuf>,
 }

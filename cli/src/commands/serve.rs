@@ -1,4 +1,4 @@
-//! `serve`: models behind the Open Inference Protocol, from package folders or from the data folder.
+//! `serve`: models behind the Open Inference Protocol and that of OpenAI, from package folders or from the data folder.
 
 mod page;
 mod traces;
@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use fieldmark_serving::{
-    Catalog, Face, PoolOptions, Repository, ServerOptions, Snapshot, Stop, grpc, rest, serve as listen,
+    Catalog, Face, Lease, PoolOptions, Repository, ServerOptions, Snapshot, Stop, grpc, rest, serve as listen,
 };
-use fieldmark_supervisor::SupervisorConfig;
+use fieldmark_supervisor::{Device, SupervisorConfig};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -50,6 +50,7 @@ pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Resu
     let spinner = out.spinner("reading the models");
     let mut builder = super::packages::builder(global, &args.runner, spinner.clone())?;
     limit(args, &mut builder.config);
+    builder.config.limits.device = Device::Auto;
     builder.asked.request_seconds = args.timeout;
     let servables = Servables {
         global: global.clone(),
@@ -103,6 +104,7 @@ fn server_options(args: &Serve) -> anyhow::Result<ServerOptions> {
     Ok(ServerOptions {
         token: args.token.clone(),
         local_only: remote.is_none(),
+        origins: args.allow_origin.clone(),
         control: remote.is_none() || args.token.is_some(),
         page: Some(page::page()),
         body_bytes_max,
@@ -204,6 +206,7 @@ async fn load(repository: &Repository, models: &Models, out: &Output) -> anyhow:
         spinner.finish_and_clear();
         loaded.map_err(|failure| anyhow::anyhow!("{failure}"))?;
     }
+    super::fit::tell_loaded(repository, out);
     Ok(())
 }
 
@@ -271,6 +274,7 @@ fn described(snapshot: &Snapshot) -> Vec<Value> {
             "name": version.name, "version": version.version, "platform": version.platform,
             "isolated": version.isolated, "layers": layers, "replicas": version.replicas.len(),
             "batch_max": version.batch_max, "memory_bytes_max": version.memory_bytes_max,
+            "device": version.device, "choice": version.replicas.first().and_then(|replica| replica.choice.as_ref()),
         })
     };
     snapshot.versions.iter().map(model).collect()
@@ -303,19 +307,28 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
     let mut lines = text::table(&head, &rows);
     lines.push_str("\n\n");
     let grpc = ready.grpc.clone().unwrap_or_else(|| "off".to_owned());
-    lines.push_str(&text::fields(&[
-        ("REST", format!("http://{}/v2", ready.http)),
+    let base = format!("http://{}", ready.http);
+    let leased = |model: &Value| repository.lease(&text::string(model, "name"), None).ok();
+    let leases: Vec<Lease> = ready.models.iter().filter_map(leased).collect();
+    let has_language = leases.iter().any(|lease| lease.model().is_language_model());
+    let mut places = Vec::from_iter(has_language.then(|| ("OpenAI", format!("{base}/v1"))));
+    places.extend([
+        ("REST", format!("{base}/v2")),
         ("gRPC", grpc),
-        ("metrics", format!("http://{}/metrics", ready.http)),
-        ("page", format!("http://{}/", ready.http)),
-    ]));
-    let first = ready
-        .models
-        .first()
-        .map(|model| text::string(model, "name"))
-        .unwrap_or_default();
-    if let Ok((_, servable)) = repository.describe(&first, None) {
-        let line = curl(&format!("http://{}", ready.http), &servable);
+        ("metrics", format!("{base}/metrics")),
+        ("page", format!("{base}/")),
+    ]);
+    lines.push_str(&text::fields(&places));
+    if let Some(model) = leases.first().map(Lease::model) {
+        let servable = model.servable();
+        let writes = model.is_language_model() && servable.outputs.iter().all(|output| output.datatype == "BYTES");
+        let line = match writes {
+            true => {
+                let body = json!({ "model": servable.name, "messages": [{ "role": "user", "content": "Hello" }] });
+                format!("curl -H 'Content-Type: application/json' -d '{body}' {base}/v1/chat/completions")
+            }
+            false => curl(&base, servable),
+        };
         lines.push_str(&format!("\n\nTry it:\n  {line}"));
     }
     lines.push_str("\n\nCtrl-C or SIGTERM ends the server, SIGHUP loads packages that have changed.");

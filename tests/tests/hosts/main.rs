@@ -15,6 +15,7 @@ use fieldmark_tests::{Host, Participant, Running};
 use serde_json::{Value, json};
 
 mod challenge;
+mod language;
 mod reach;
 mod released;
 mod routers;

@@ -13,6 +13,7 @@ use fieldmark_tests::{Digits, MODELS, People, Programs, Random, packages, togeth
 
 mod campaign;
 mod challenge;
+mod language;
 mod victim;
 
 const LEADER: &str = "northgate";

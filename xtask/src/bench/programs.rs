@@ -7,6 +7,7 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::process;
+use crate::setup::language_models;
 use crate::setup::packages::EVALUATION;
 use crate::workspace::{PROGRAMS, Workspace};
 
@@ -79,7 +80,8 @@ pub(super) fn serving(workspace: &Workspace, options: &Options) -> Result<ExitCo
         json: options.json,
         arguments,
     };
-    run(workspace, &SERVING, &options)
+    let mut command = bench(workspace, &SERVING);
+    run_command(command.envs(language_models::variables()?), &options)
 }
 
 /// Builds the runners and measures them.

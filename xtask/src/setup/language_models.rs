@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-use fieldmark_tests::{LanguageServer, SMOL, SMOL_Q4};
+use fieldmark_tests::{LANGUAGE_MODELS, LanguageServer, SMOL, SMOL_Q4};
 use serde_json::Value;
 
 use super::{Download, install};
@@ -31,7 +31,17 @@ const FILES: [&str; 6] = [
 
 struct LanguageModels;
 
-/// The folder with servers and models; `None` where it can neither be found nor made, which is said.
+/// The environment in which tests and benches find them, and Fieldmark its `llama-server`; empty where they can neither be found
+/// nor made, which is said.
+pub(crate) fn variables() -> Result<Vec<(&'static str, PathBuf)>> {
+    let both = |folder: PathBuf| {
+        let server = folder.join("llama/bin/llama-server");
+        vec![(LANGUAGE_MODELS, folder), ("FIELDMARK_LLAMA_SERVER", server)]
+    };
+    Ok(ensure()?.map(both).unwrap_or_default())
+}
+
+/// The folder with servers and models.
 pub(crate) fn ensure() -> Result<Option<PathBuf>> {
     let cache = Cache::locate()?;
     if !LanguageModels.ready(&cache) {

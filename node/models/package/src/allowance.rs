@@ -14,6 +14,9 @@ pub const EVERY: &str = "*";
 const THREADS_MAX: u32 = 256;
 /// Longest time for a request, in seconds.
 const SECONDS_MAX: u64 = 86_400;
+/// Most tokens of a language model's context, and most of its slots.
+const CONTEXT_MAX: u64 = 1 << 24;
+const SLOTS_MAX: u64 = 64;
 
 /// By [`EVERY`], `NAME` or `NAME@VERSION`: the closer name goes before the wider one.
 pub type Allowances = BTreeMap<String, Allowance>;
@@ -40,6 +43,12 @@ pub struct Allowance {
     /// Longest time for one request, in seconds, 1 to 86,400.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request_seconds: Option<u64>,
+    /// Of a language model: tokens of all requests that run at once.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub context: Option<u32>,
+    /// Of a language model: requests that run at once, 1 to 64.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slots: Option<u32>,
 }
 
 impl Allowance {
@@ -55,6 +64,8 @@ impl Allowance {
             _ => Ok(()),
         };
         within("threads", self.threads.map(u64::from), u64::from(THREADS_MAX))?;
+        within("context", self.context.map(u64::from), CONTEXT_MAX)?;
+        within("slots", self.slots.map(u64::from), SLOTS_MAX)?;
         within("cpu_seconds", self.cpu_seconds, u64::from(u32::MAX))?;
         within("request_seconds", self.request_seconds, SECONDS_MAX)
     }
@@ -82,11 +93,17 @@ impl Allowance {
     }
 }
 
-/// Puts into limits what is said of a release of this name and version.
-pub(crate) fn apply(allowances: &Allowances, name: &str, version: &str, limits: &mut Limits) {
+/// What is said of a release of this name and version; the later goes before the earlier.
+pub(crate) fn of<'a>(allowances: &'a Allowances, name: &str, version: &str) -> Vec<&'a Allowance> {
     let title = format!("{name}@{version}");
     let said = [EVERY, name, &title].map(|name| allowances.get(name));
-    said.into_iter().flatten().for_each(|said| said.apply(limits));
+    said.into_iter().flatten().collect()
+}
+
+/// These limits with what is said.
+pub(crate) fn applied(said: &[&Allowance], mut limits: Limits) -> Limits {
+    said.iter().for_each(|said| said.apply(&mut limits));
+    limits
 }
 
 /// So many bytes, above 0; written with or without KiB, MiB or GiB.
@@ -203,18 +220,17 @@ mod tests {
             ("net".to_owned(), on_gpu),
             ("net@2".to_owned(), memory("4GiB")),
         ]);
-        let of = |name: &str, version: &str| {
-            let mut limits = Limits::default();
-            apply(&said, name, version, &mut limits);
+        let given = |name: &str, version: &str| {
+            let limits = applied(&of(&said, name, version), Limits::default());
             (
                 limits.memory_bytes_max >> 30,
                 limits.device,
                 limits.gpu_memory_bytes_max,
             )
         };
-        assert_eq!(of("other", "1"), (1, Device::Cpu, None));
-        assert_eq!(of("net", "1"), (3, Device::Cuda(1), Some(8 << 30)));
-        assert_eq!(of("net", "2"), (4, Device::Cuda(1), Some(8 << 30)));
+        assert_eq!(given("other", "1"), (1, Device::Cpu, None));
+        assert_eq!(given("net", "1"), (3, Device::Cuda(1), Some(8 << 30)));
+        assert_eq!(given("net", "2"), (4, Device::Cuda(1), Some(8 << 30)));
     }
 
     #[test]

@@ -2,7 +2,9 @@
 //!
 //! TorchScript and ONNX need one file, which the supervisor streams to the runner. Python needs a folder with the
 //! package's files, an interpreter and, where there are requirements, an environment; all three are made ready here,
-//! in folders that can be deleted at any time and are then made again.
+//! in folders that can be deleted at any time and are then made again. Weights in GGUF are read where they lie.
+
+mod language;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -86,7 +88,10 @@ impl RunnerBuilder {
         let entry = release.entry_artifact().ok_or_else(|| PackageError::Lost {
             path: release.entry.clone().into(),
         })?;
+        let mut said = allowance::of(&self.allowed, &release.name, &release.version);
+        said.push(&self.asked);
         let spec = match &release.runtime {
+            Runtime::Gguf => language::spec(title, release, source, &said, &self.config.limits)?,
             runtime @ (Runtime::TorchScript | Runtime::Onnx) => RunnerSpec {
                 tokenizer: tokenizer(release, source)?,
                 ..RunnerSpec::new(title, runtime.clone(), source.path(entry)?)
@@ -98,11 +103,9 @@ impl RunnerBuilder {
                 });
             }
         };
-        let mut limits = self.config.limits.clone();
-        allowance::apply(&self.allowed, &release.name, &release.version, &mut limits);
-        self.asked.apply(&mut limits);
+        let usual = spec.limits.as_ref().unwrap_or(&self.config.limits).clone();
         Ok(spec
-            .limits(limits)
+            .limits(allowance::applied(&said, usual))
             .inputs(release.inputs.iter().map(|input| input.name.clone()))
             .outputs(release.outputs.iter().map(|output| output.name.clone())))
     }

@@ -1,12 +1,13 @@
 //! What answers a model's requests behind its pool: isolated processes, or whatever else takes tensors and returns some.
 //!
-//! The pool queues, batches, limits and counts. An [`Instance`] answers one request at a time, and each replica has its own.
+//! The pool queues, batches, limits and counts. Each replica has an [`Instance`] of its own, which answers one request at a time
+//! unless it has slots.
 
 use std::fmt;
 use std::pin::Pin;
 use std::time::Duration;
 
-use fieldmark_supervisor::{InferError, Runner, RunnerSpec, RunnerStatus, SupervisorConfig};
+use fieldmark_supervisor::{InferError, Listener, Runner, RunnerSpec, RunnerStatus, SupervisorConfig};
 use fieldmark_tensors::{Arena, Tensor};
 
 use crate::Failure;
@@ -28,10 +29,24 @@ pub trait Backend: fmt::Debug + Send + Sync {
     fn start(&self, arena: Option<Arena>) -> Doing<'_, Result<Box<dyn Instance>, Failure>>;
 }
 
-/// Answers requests, one at a time.
+/// Answers requests.
 pub trait Instance: fmt::Debug + Send + Sync {
     /// Runs the model once.
     fn ask(&self, inputs: Vec<Tensor>) -> Doing<'_, Result<Vec<Tensor>, Refusal>>;
+
+    /// How many requests it works on at once, as language models do; each is broken off when nobody waits for it any more.
+    /// Default: none, for one request at a time, which is run to its end.
+    fn slots(&self) -> Option<usize> {
+        None
+    }
+
+    /// Runs a language model once, with somebody who hears the answer while it is made. Default: refused.
+    fn tell(&self, _inputs: Vec<Tensor>, _listener: Listener) -> Doing<'_, Result<Vec<Tensor>, Refusal>> {
+        Box::pin(std::future::ready(Err(Refusal {
+            failure: Failure::invalid("this is no language model"),
+            remedy: Remedy::Nothing,
+        })))
+    }
 
     /// What it is doing; what does not apply to it has its default.
     fn status(&self) -> RunnerStatus;
@@ -67,9 +82,10 @@ pub struct Processes {
 }
 
 impl Backend for Processes {
-    /// Addresses, which take no memory until they are used. A private record shares none with others.
+    /// Addresses, which take no memory until they are used. A private record shares none with others, and a language
+    /// model reads no tensors.
     fn arena(&self) -> Option<Arena> {
-        if self.spec.private.is_some() {
+        if self.spec.private.is_some() || self.spec.language.is_some() {
             return None;
         }
         if let Some(arena) = &self.spec.arena {
@@ -99,6 +115,14 @@ impl Backend for Processes {
 impl Instance for Runner {
     fn ask(&self, inputs: Vec<Tensor>) -> Doing<'_, Result<Vec<Tensor>, Refusal>> {
         Box::pin(async move { Ok(self.infer(inputs).await?) })
+    }
+
+    fn slots(&self) -> Option<usize> {
+        Self::slots(self)
+    }
+
+    fn tell(&self, inputs: Vec<Tensor>, listener: Listener) -> Doing<'_, Result<Vec<Tensor>, Refusal>> {
+        Box::pin(async move { Ok(Self::tell(self, inputs, listener).await?) })
     }
 
     fn status(&self) -> RunnerStatus {

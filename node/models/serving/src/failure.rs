@@ -202,7 +202,7 @@ impl From<InferError> for Failure {
                 message,
             ),
             InferError::TooLarge { .. } => Self::new(Kind::TooLarge, message),
-            InferError::TimedOut { .. } => Self::new(Kind::TimedOut, message),
+            InferError::TimedOut { .. } | InferError::TooSlow { .. } => Self::new(Kind::TimedOut, message),
             InferError::BackingOff { retry_in, .. } => Self::unavailable(message, retry_in),
             InferError::Restart { .. } => Self::unavailable(message, QUEUE_PAUSE),
             InferError::Stopped { .. } | InferError::Gone { .. } => Self::unavailable(message, QUEUE_PAUSE),

@@ -1,16 +1,22 @@
 //! Who may use a server: whoever has the token, where there is one; and no web page of another origin.
 //!
 //! As the node's private API does (its `http/guard.rs`): tokens are compared by their hashes, in constant
-//! time; `Origin`, which browsers add, must be the server itself. Where only this machine is served and there is no token,
+//! time; `Origin`, which browsers add, must be the server itself, or for `/v1` one that the owner names. Where only this machine is served and there is no token,
 //! `Host` must name it: a page whose name was rebound to loopback is refused by that alone, while with a token it could not
 //! know it. Probes are answered whoever asks, under whatever name: they tell nothing worth guarding.
 
+use std::sync::Arc;
+
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, HOST, ORIGIN};
-use axum::http::{HeaderMap, HeaderValue, Method, Uri};
+use axum::http::header::{
+    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
+    ACCESS_CONTROL_REQUEST_HEADERS, AUTHORIZATION, HOST, ORIGIN, VARY,
+};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use crate::rest::openai::refusal_at;
 use crate::{Failure, Kind, ServerOptions};
 
 /// Longest part of a `Host` that is repeated.
@@ -21,6 +27,8 @@ const HOST_SHOWN_MAX: usize = 80;
 pub(crate) struct Guard {
     token: Option<blake3::Hash>,
     local_only: bool,
+    /// Other origins, whose pages may use `/v1`.
+    origins: Arc<[String]>,
     /// Whether failures are said as gRPC does.
     grpc: bool,
 }
@@ -30,8 +38,18 @@ impl Guard {
         Self {
             token: options.token.as_ref().map(|token| blake3::hash(token.as_bytes())),
             local_only: options.local_only,
+            origins: options.origins.clone().into(),
             grpc,
         }
+    }
+
+    /// The origin of a request, if it is another one and its pages may ask this.
+    fn welcomed(&self, uri: &Uri, headers: &HeaderMap) -> Option<HeaderValue> {
+        let origin = headers.get(ORIGIN).filter(|_| uri.path().starts_with("/v1/"))?;
+        self.origins
+            .iter()
+            .any(|known| origin == known)
+            .then(|| origin.clone())
     }
 
     fn admits(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Failure> {
@@ -52,8 +70,8 @@ impl Guard {
             let own = |scheme: &str| {
                 host.is_some_and(|host| origin.as_bytes() == format!("{scheme}://{host}").as_bytes())
             };
-            if !own("http") && !own("https") {
-                let message = "the request comes from a web page of another origin";
+            if !own("http") && !own("https") && self.welcomed(uri, headers).is_none() {
+                let message = "the request comes from a web page of another origin; --allow-origin lets a chat page use /v1";
                 return Err(Failure::new(Kind::Forbidden, message));
             }
         }
@@ -75,11 +93,33 @@ impl Guard {
 
 /// Middleware that lets a request through or answers it.
 pub(crate) async fn check(State(guard): State<Guard>, request: Request, next: Next) -> Response {
-    match guard.admits(request.method(), request.uri(), request.headers()) {
+    let origin = guard.welcomed(request.uri(), request.headers());
+    let mut response = match guard.admits(request.method(), request.uri(), request.headers()) {
+        // A browser asks without the token whether it may send one.
+        _ if origin.is_some() && request.method() == Method::OPTIONS => preflight(request.headers()),
         Ok(()) => next.run(request).await,
         Err(failure) if guard.grpc => tonic::Status::from(failure).into_http::<axum::body::Body>(),
-        Err(failure) => failure.into_response(),
+        Err(failure) => refusal_at(request.uri().path(), failure),
+    };
+    if let Some(origin) = origin {
+        response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        response.headers_mut().insert(VARY, ORIGIN.into());
     }
+    response
+}
+
+fn preflight(asked: &HeaderMap) -> Response {
+    let mut response = (
+        StatusCode::NO_CONTENT,
+        [(ACCESS_CONTROL_ALLOW_METHODS, "GET, POST")],
+    )
+        .into_response();
+    if let Some(headers) = asked.get(ACCESS_CONTROL_REQUEST_HEADERS) {
+        response
+            .headers_mut()
+            .insert(ACCESS_CONTROL_ALLOW_HEADERS, headers.clone());
+    }
+    response
 }
 
 /// Whether all that is asked is if the server, or a model, can be asked.

@@ -99,6 +99,24 @@ const FAMILIES: &[Family] = &[
         "Runner processes started after the first of each replica",
         |v| v.replicas.iter().map(|replica| replica.restarts).sum(),
     ),
+    counter(
+        "fieldmark_prompt_tokens",
+        "Tokens that a language model read",
+        |v| {
+            v.replicas
+                .iter()
+                .fold(0, |sum, replica| sum.saturating_add(replica.tokens_read))
+        },
+    ),
+    counter(
+        "fieldmark_generated_tokens",
+        "Tokens that a language model wrote",
+        |v| {
+            v.replicas
+                .iter()
+                .fold(0, |sum, replica| sum.saturating_add(replica.tokens_written))
+        },
+    ),
     gauge("fieldmark_model_ready", "Whether the model can be asked", |v| {
         u64::from(v.state == "READY")
     }),

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fieldmark_supervisor::RunnerStatus;
+use fieldmark_supervisor::{Listener, RunnerStatus};
 use fieldmark_tensors::{Arena, Parameters, Tensor};
+use tokio::sync::mpsc;
 
 use crate::pool::Pool;
 use crate::request::{InferResponse, Request, arrange, check_wanted, select};
@@ -58,13 +59,58 @@ impl Model {
         Ok(answer.outputs.into_iter().map(Tensor::unshare).collect())
     }
 
+    /// As [`Model::infer`] for a language model, which sends the pieces of its answer as they come.
+    ///
+    /// # Errors
+    /// [`Failure`] of any kind; of kind invalid if it is no language model.
+    pub async fn write(
+        &self,
+        inputs: Vec<Tensor>,
+        pieces: mpsc::Sender<String>,
+    ) -> Result<Vec<Tensor>, Failure> {
+        Box::pin(self.tell(inputs, Listener::Text(pieces))).await
+    }
+
+    /// Runs a language model with somebody who hears its answer while it is made. The observer is told of `inputs`.
+    pub(crate) async fn tell(&self, inputs: Vec<Tensor>, listener: Listener) -> Result<Vec<Tensor>, Failure> {
+        if !self.is_language_model() {
+            let name = &self.servable.name;
+            return Err(Failure::invalid(format_args!(
+                "model '{name}' is no language model; ask it at /v2/models/{name}/infer"
+            )));
+        }
+        let request = Request {
+            inputs,
+            ..Request::default()
+        };
+        Ok(self
+            .counted(request, Instant::now(), Some(listener))
+            .await?
+            .outputs)
+    }
+
+    /// Whether it is a language model, which answers several requests at once.
+    #[must_use]
+    pub fn is_language_model(&self) -> bool {
+        self.pool.has_slots()
+    }
+
     /// Answers a request that arrived then. Large outputs lie in the memory that the model shares with its runners.
     ///
     /// # Errors
     /// [`Failure`] of any kind.
     pub async fn answer(&self, request: Request, arrived: Instant) -> Result<InferResponse, Failure> {
+        self.counted(request, arrived, None).await
+    }
+
+    async fn counted(
+        &self,
+        request: Request,
+        arrived: Instant,
+        listener: Option<Listener>,
+    ) -> Result<InferResponse, Failure> {
         let leaving = Leaving(Some(self));
-        let outcome = self.run(request, arrived).await;
+        let outcome = self.run(request, arrived, listener).await;
         leaving.stayed();
         if let Err(failure) = &outcome {
             if failure.kind == Kind::TimedOut {
@@ -75,26 +121,37 @@ impl Model {
         outcome
     }
 
-    async fn run(&self, request: Request, arrived: Instant) -> Result<InferResponse, Failure> {
+    async fn run(
+        &self,
+        request: Request,
+        arrived: Instant,
+        listener: Option<Listener>,
+    ) -> Result<InferResponse, Failure> {
         let servable = &self.servable;
         check_wanted(servable, &request.outputs)?;
         let inputs = arrange(servable, request.inputs)?;
         let seen = servable.observer.as_ref().map(|_| inputs.clone());
         let limit = time_left(servable, &request.parameters, arrived)?;
-        let waiting = self.pool.submit(inputs)?;
+        let waiting = self.pool.submit(inputs, listener)?;
         let ran = match tokio::time::timeout(limit, waiting).await {
             Ok(Ok(reply)) => reply?,
             Ok(Err(_)) => return Err(Failure::unavailable("the model was unloaded", UNLOADED_PAUSE)),
             Err(_) => {
                 let title = servable.title();
                 let waited = limit.as_secs_f32();
-                let message =
-                    format!("release {title}: no answer after {waited} s; requests wait, or it hangs");
+                let cause = match self.is_language_model() {
+                    true => {
+                        "requests wait, or the answer is long: ask for fewer tokens, or allow more with --timeout"
+                    }
+                    false => "requests wait, or it hangs",
+                };
+                let message = format!("release {title}: no answer after {waited} s; {cause}");
                 return Err(Failure::new(Kind::TimedOut, message));
             }
         };
         let latency = arrived.elapsed();
-        if let (Some(observer), Some(inputs)) = (&servable.observer, seen) {
+        // The vectors that a client gets of a language model are no outputs.
+        if let (Some(observer), Some(inputs), [_, ..]) = (&servable.observer, seen, ran.outputs.as_slice()) {
             observer.answered(&inputs, &ran.outputs);
         }
         let (rows, timing, wanted) = (ran.rows, ran.timing, request.outputs);

@@ -16,6 +16,8 @@ pub struct ServerOptions {
     /// Whether `Host` must name this machine, which keeps web pages out whose name was rebound to it; with a token, any is
     /// taken. Default: yes; for servers that other machines reach, no.
     pub local_only: bool,
+    /// Origins of web pages that may ask language models from a browser, such as `https://chat.example.org`. Default: none.
+    pub origins: Vec<String>,
     /// Whether models may be loaded and unloaded by request. Default: yes.
     pub control: bool,
     /// What is shown under `/` where models may be loaded by request, which is where only the owner asks. Default:
@@ -39,6 +41,7 @@ impl Default for ServerOptions {
         Self {
             token: None,
             local_only: true,
+            origins: Vec::new(),
             control: true,
             page: None,
             body_bytes_max: 64 << 20,

@@ -2,7 +2,8 @@
 //!
 //! Each runner has a task that takes what waits, puts it together where that is allowed, and hands it over.
 //! Where nothing is put together, a second task per runner has the next request ready when the first comes
-//! back. A request whose client left is dropped while it waits; one that runs is run to its end.
+//! back. A request whose client left is dropped while it waits; one that runs is run to its end. A
+//! language model has a task for each of its slots instead, and stops when its client leaves.
 //!
 //! Requests run together only when the owner asks for it and every input and output has -1 first: that multiplies the
 //! throughput, and is wrong for models that mix records (batch normalisation in training mode, a sequence whose first size
@@ -16,7 +17,7 @@ mod replica;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
-use fieldmark_supervisor::RunnerStatus;
+use fieldmark_supervisor::{Listener, RunnerStatus};
 use fieldmark_tensors::{Arena, Tensor};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -68,7 +69,7 @@ impl Pool {
         let mut tasks = Vec::new();
         for instance in &instances {
             let replica = Replica::new(Arc::clone(instance), servable, &queue, statistics);
-            for _ in 0..tasks_each {
+            for _ in 0..instance.slots().unwrap_or(tasks_each) {
                 tasks.push(tokio::spawn(Arc::clone(&replica).run()));
             }
         }
@@ -85,7 +86,11 @@ impl Pool {
     ///
     /// # Errors
     /// If the queue is full.
-    pub(crate) fn submit(&self, inputs: Vec<Tensor>) -> Result<oneshot::Receiver<Reply>, Failure> {
+    pub(crate) fn submit(
+        &self,
+        inputs: Vec<Tensor>,
+        listener: Option<Listener>,
+    ) -> Result<oneshot::Receiver<Reply>, Failure> {
         let (reply, answer) = oneshot::channel();
         let inputs = inputs
             .into_iter()
@@ -94,7 +99,8 @@ impl Pool {
                 None => input,
             })
             .collect();
-        self.queue.push(Pending::new(inputs, self.by_record, reply))?;
+        let pending = Pending::new(inputs, self.by_record && listener.is_none(), reply);
+        self.queue.push(Pending { listener, ..pending })?;
         Ok(answer)
     }
 
@@ -106,6 +112,11 @@ impl Pool {
     /// Memory that all runners of the model share with the server, for large tensors.
     pub(crate) fn arena(&self) -> Option<&Arena> {
         self.arena.as_ref()
+    }
+
+    /// Whether its runners are those of a language model.
+    pub(crate) fn has_slots(&self) -> bool {
+        self.instances.iter().all(|instance| instance.slots().is_some())
     }
 
     /// Requests that wait.

@@ -1,14 +1,15 @@
-//! The REST face: every path of the protocol, metrics, the OpenAPI document, and the state of the models.
+//! The REST face: every path of the protocol, those of language models, metrics, the OpenAPI document, and the state of the models.
 
 mod answer;
 mod body;
 mod infer;
 mod meta;
+pub(crate) mod openai;
 
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
@@ -33,7 +34,10 @@ pub fn face(repository: &Repository, options: &ServerOptions) -> Face {
         routes = routes.route("/", get(show));
     }
     let router = routes
-        .fallback(|| async { Failure::not_found("there is nothing under this path; see /v2/openapi.json") })
+        .fallback(async |uri: Uri| {
+            let failure = Failure::not_found("there is nothing under this path; see /v2/openapi.json");
+            openai::refusal_at(uri.path(), failure)
+        })
         .layer(middleware::map_response(method_not_allowed))
         .layer(middleware::from_fn_with_state(guard, check))
         .with_state(shared);
@@ -66,6 +70,11 @@ fn routes() -> Router<Shared> {
         .route("/v2/repository/index", post(meta::index))
         .route("/v2/repository/models/{model}/load", post(meta::load))
         .route("/v2/repository/models/{model}/unload", post(meta::unload))
+        .route("/v1/models", get(openai::models))
+        .route("/v1/models/{model}", get(openai::model))
+        .route("/v1/chat/completions", post(openai::chat))
+        .route("/v1/completions", post(openai::completions))
+        .route("/v1/embeddings", post(openai::embeddings))
         .route("/v2/openapi.json", get(openapi))
         .route("/fieldmark/ps", get(processes))
         .route("/metrics", get(prometheus))

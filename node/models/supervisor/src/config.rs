@@ -1,16 +1,19 @@
 //! Where the binaries are, what a runner may use, and which release it loads.
 
 use crate::error::ConfigError;
-use crate::{Device, Limits};
+use crate::{Device, LanguageRelease, Limits};
 use fieldmark_protocol::Runtime;
 use fieldmark_tensors::{Arena, Tensor};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 const LAUNCHER: &str = "fieldmark-launcher";
 /// Longest request and response about a private record, which never lies in shared memory.
 const RECORD_BYTES_MAX: u32 = 1 << 30;
+/// Most tokens of a private record and the answer about it: memory for all of them is cleared at each start.
+const RECORD_TOKENS_MAX: u32 = 2048;
 
 /// Whether a release may run without isolation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -97,6 +100,9 @@ impl SupervisorConfig {
         let mut limits = spec.limits.clone().unwrap_or_else(|| self.limits.clone());
         if spec.private.is_some() {
             config.frame_bytes_max = RECORD_BYTES_MAX;
+            if let Some(release) = &spec.language {
+                limits = release.private_limits.clone();
+            }
             limits = Limits {
                 threads: 1,
                 device: Device::Cpu,
@@ -130,6 +136,8 @@ pub struct RunnerSpec {
     pub artifact: PathBuf,
     /// What a release in Python has in place of an artifact.
     pub python: Option<PythonRelease>,
+    /// What a release in GGUF has in place of it.
+    pub language: Option<Arc<LanguageRelease>>,
     /// Names of the inputs in the order in which `forward` takes them; empty: in the order of each request.
     pub inputs: Vec<String>,
     /// Names of the outputs in the order in which `forward` returns them; empty: `output_0`, `output_1`, …
@@ -190,6 +198,7 @@ impl RunnerSpec {
             runtime,
             artifact: artifact.into(),
             python: None,
+            language: None,
             inputs: Vec::new(),
             outputs: Vec::new(),
             limits: None,
@@ -209,10 +218,26 @@ impl RunnerSpec {
         }
     }
 
+    /// A release in GGUF.
+    pub fn language(name: impl Into<String>, release: LanguageRelease) -> Self {
+        Self {
+            language: Some(Arc::new(release)),
+            ..Self::new(name, Runtime::Gguf, PathBuf::new())
+        }
+    }
+
+    /// The name of the first output.
+    pub(crate) fn output(&self) -> &str {
+        self.outputs.first().map_or("output_0", String::as_str)
+    }
+
     /// For private records, with a public sample: see [`RunnerSpec::private`].
     #[must_use]
     pub fn private(mut self, sample: Vec<Tensor>) -> Self {
         self.private = Some(sample);
+        if let Some(release) = self.language.as_mut().map(Arc::make_mut) {
+            (release.slots, release.context) = (1, release.context.min(RECORD_TOKENS_MAX));
+        }
         self
     }
 

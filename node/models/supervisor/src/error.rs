@@ -127,6 +127,13 @@ pub enum InferError {
     /// The process was killed because the request took too long. The next request starts a new one.
     #[error("release {name}: no answer after {} s, so its process was killed", after.as_secs_f32())]
     TimedOut { name: String, after: Duration },
+    /// A language model took too long, and was told to stop. Its other requests go on.
+    #[error(
+        "release {name}: its answer was not done after {} s; ask for fewer tokens, or allow more time with --timeout or \
+         request_seconds in config.toml",
+        after.as_secs_f32()
+    )]
+    TooSlow { name: String, after: Duration },
     /// The process whose forks answer private records has ended, which no record can cause. Another one would be in another
     /// state, so all records have to be asked about again.
     #[error("release {name}: the process that answers private records has ended: {cause}")]

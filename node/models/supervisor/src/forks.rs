@@ -42,7 +42,7 @@ const WAITING_LEAST: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: u32 = 64 << 20;
 
 /// Held by whoever has a fork work, for whichever task: several would slow each other.
-static TURN: Mutex<()> = Mutex::const_new(());
+pub(crate) static TURN: Mutex<()> = Mutex::const_new(());
 /// How much later that is noticed: by the fork itself, and by the kernel for an interpreter, which does not look.
 const LOOK: Duration = Duration::from_micros(500);
 const TICK: Duration = Duration::from_millis(10);
@@ -52,16 +52,31 @@ const KERNEL_FIRST: Duration = Duration::from_secs(1);
 /// What one answer may take.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
-    processor: Duration,
+    pub(crate) processor: Duration,
     /// In all, where a fork waits or the machine is busy with other things.
-    whole: Duration,
+    pub(crate) whole: Duration,
 }
 
 /// What forks took on the sample, at their quickest.
 #[derive(Clone, Copy, Debug)]
-struct Quickest {
-    processor: Duration,
-    whole: Duration,
+pub(crate) struct Quickest {
+    pub(crate) processor: Duration,
+    pub(crate) whole: Duration,
+}
+
+impl Pace {
+    /// What a record may take after such a sample, and how long one then takes at most on a machine that does nothing else. That
+    /// its time is over is `noticed` so much later.
+    pub(crate) fn after(quickest: Quickest, noticed: Duration, room: Duration) -> (Self, Duration) {
+        // On a busy machine even the quickest waited for its turn.
+        let around = quickest.whole.saturating_sub(quickest.processor);
+        let around = around.min(quickest.processor / 4 + AROUND) + noticed;
+        let least = quickest.processor.mul_f64(MARGIN) + OTHERS;
+        let most = quickest.processor.mul_f64(MARGIN_MOST) + OTHERS_MOST;
+        let processor = room.saturating_sub(around).clamp(least, most);
+        let whole = processor * WAITING + WAITING_LEAST;
+        (Self { processor, whole }, processor + around)
+    }
 }
 
 impl Process {
@@ -114,17 +129,7 @@ impl Process {
             ),
         })?;
         let noticed = if spec.python.is_some() { TICK } else { LOOK };
-        // On a busy machine even the quickest waited for its turn.
-        let around = quickest.whole.saturating_sub(quickest.processor);
-        let around = around.min(quickest.processor / 4 + AROUND) + noticed;
-        let least = quickest.processor.mul_f64(MARGIN) + OTHERS;
-        let most = quickest.processor.mul_f64(MARGIN_MOST) + OTHERS_MOST;
-        let processor = spec.record_room.saturating_sub(around).clamp(least, most);
-        let pace = Pace {
-            processor,
-            whole: processor * WAITING + WAITING_LEAST,
-        };
-        Ok((pace, processor + around))
+        Ok(Pace::after(quickest, noticed, spec.record_room))
     }
 
     /// Has forks answer the sample.

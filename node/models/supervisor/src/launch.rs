@@ -78,6 +78,9 @@ impl Facts {
             Some(End::Unknown) | None => "the launcher is gone".to_owned(),
         };
         let last = self.last_words.lines().rfind(|line| !line.trim().is_empty());
+        // llama-server says why first, and then several times that it ends.
+        let why = self.last_words.lines().find_map(|line| line.split_once("error loading model: "));
+        let last = why.map(|(_, why)| why).or(last);
         // The words of the loader, before any of a model.
         let is_unloaded = self.end == Some(End::Exited(LOADER_FAILED));
         match last {
@@ -109,7 +112,8 @@ pub(crate) struct Launched {
     pub(crate) facts: watch::Receiver<Facts>,
 }
 
-/// Executes the launcher with one end of a new socket. `runner` is the binary of the spec's runtime.
+/// Executes the launcher with one end of a new socket. `runner` is the binary of the spec's runtime, and `further` what only
+/// that one is told.
 ///
 /// It works in the root folder, not in that of this process: libraries ask for theirs while they load, and ours may
 /// have been removed since. So every path it is given is made absolute.
@@ -118,6 +122,7 @@ pub(crate) fn launch(
     runner: &Path,
     spec: &RunnerSpec,
     limits: &Limits,
+    further: Vec<std::ffi::OsString>,
 ) -> std::io::Result<Launched> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
     let mut command = Command::new(absolute(&config.launcher)?);
@@ -159,6 +164,7 @@ pub(crate) fn launch(
         }
     }
     let child = command
+        .args(further)
         .stdin(Stdio::from(OwnedFd::from(theirs)))
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

@@ -26,12 +26,14 @@
 
 mod backoff;
 mod cgroup;
+mod choice;
 mod config;
 #[doc(hidden)]
 pub mod decoders;
 mod error;
 mod forks;
 mod frame;
+mod language;
 mod launch;
 mod layer;
 mod limits;
@@ -44,13 +46,16 @@ mod watch;
 mod wire;
 mod worker;
 
+pub use choice::Fit;
 pub use config::{Isolation, Loss, PythonRelease, RunnerSpec, SupervisorConfig, TokenizerFile, Training};
 pub use error::{ConfigError, InferError, ProbeError, StartError};
+pub use fieldmark_gpus::{Device, Gpu, Machine, Memory, NoDevice, WSL_NODE};
 pub use fieldmark_proto::v1::RunnerFailureCode as FailureCode;
 pub use fieldmark_protocol::Runtime;
+pub use language::{Answers, Endpoint, LanguageRelease, Listener, LlamaServer, NoLlamaServer};
 pub use layer::LayerProbe;
-pub use limits::{Device, Limits, NoDevice};
-pub use probe::{probe_isolation, probe_runtime};
+pub use limits::Limits;
+pub use probe::{probe_gpu, probe_isolation, probe_runtime};
 pub use runner::Runner;
 pub use status::{EscapeCheck, Pause, RunnerState, RunnerStatus};
 pub use worker::ForwardResult;

@@ -1,5 +1,9 @@
 //! One runner process: started, loaded, asked, ended. Every wait has a deadline.
 
+mod serving;
+
+pub(crate) use serving::{Serving, Template};
+
 use crate::forks::{self, Pace};
 use crate::frame::{self, Broken, Channel};
 use crate::launch::{End, Facts, Launched, launch};
@@ -54,6 +58,8 @@ pub(crate) struct Process {
     signs: Arc<Signs>,
     /// What an answer may take of a process that forks.
     pace: Option<Pace>,
+    /// What requests go to where the process is a server.
+    serving: Option<Arc<Serving>>,
 }
 
 impl Process {
@@ -64,27 +70,47 @@ impl Process {
         limits: &Limits,
         shared_status: &SharedStatus,
     ) -> Result<Self, StartError> {
+        Self::start_with(config, spec, limits, shared_status, Template::Own).await
+    }
+
+    /// The same, and says what a language model does with its chat template.
+    pub(crate) async fn start_with(
+        config: &SupervisorConfig,
+        spec: &RunnerSpec,
+        limits: &Limits,
+        shared_status: &SharedStatus,
+        template: Template,
+    ) -> Result<Self, StartError> {
         let started = Instant::now();
         let runner = runner(config, spec)?;
         let (artifact, tokenizer) = (open_artifact(spec).await?, read_tokenizer(spec).await?);
-        let launched = launch(config, runner, spec, limits).map_err(|error| StartError::Spawn {
+        let unstarted = |error: std::io::Error| StartError::Spawn {
             name: spec.name.clone(),
             program: config.launcher.clone(),
             cause: error.to_string(),
-        })?;
+        };
+        let scratch = serving::scratch(config, spec).map_err(unstarted)?;
+        let scratch = scratch.as_ref().map(tempfile::TempDir::path);
+        let further = serving::arguments(spec, template, scratch).map_err(unstarted)?;
+        let launched = launch(config, runner, spec, limits, further).map_err(unstarted)?;
         let mut process = Self::of(launched, config, spec.arena.clone(), limits, shared_status);
         let deadline = started + limits.load_timeout;
         process.signs.begin();
         let outcome = process
-            .before(deadline, async |process| {
-                process.load(spec, (artifact, tokenizer), shared_status).await
+            .before(deadline, async |process| match &spec.language {
+                Some(release) => {
+                    process
+                        .load_server((release, template), scratch, shared_status)
+                        .await
+                }
+                None => process.load(spec, (artifact, tokenizer), shared_status).await,
             })
             .await;
         process.signs.finish();
         match outcome {
             Ok(Response::Loaded(_)) => {
                 shared_status.update(|status| status.load_time = started.elapsed());
-                match &spec.private {
+                match spec.private.as_ref().filter(|_| spec.language.is_none()) {
                     Some(sample) => process.prepare(spec, sample, limits, shared_status).await,
                     None => Ok(process),
                 }
@@ -124,6 +150,7 @@ impl Process {
             facts: launched.facts,
             signs,
             pace: None,
+            serving: None,
         }
     }
 
@@ -303,7 +330,8 @@ impl Process {
 
     /// Whether it is better replaced before the next request.
     pub(crate) fn worn(&self) -> bool {
-        self.signs.worn()
+        let is_in_use = |serving: &Arc<Serving>| Arc::strong_count(serving) > 1;
+        self.signs.worn() && !self.serving().is_some_and(is_in_use)
     }
 
     /// Asks the process to leave, then ends it.
@@ -311,11 +339,14 @@ impl Process {
         let request = frame::encode(Request::Shutdown(RunnerShutdown {}));
         // Success is a closed socket, so there is no answer to look at.
         self.signs.begin();
-        let leave = async {
-            self.channel.write(&request).await?;
-            self.channel.read().await.map(drop)
-        };
-        let _ = timeout_at(deadline, leave).await;
+        // A server reads no frames, and has nothing to put away.
+        if self.serving.is_none() {
+            let leave = async {
+                self.channel.write(&request).await?;
+                self.channel.read().await.map(drop)
+            };
+            let _ = timeout_at(deadline, leave).await;
+        }
         self.end().await;
     }
 
@@ -387,7 +418,7 @@ fn runner<'a>(config: &'a SupervisorConfig, spec: &RunnerSpec) -> Result<&'a Pat
 
 /// The artifact and its length; none for a runtime that reads folders.
 async fn open_artifact(spec: &RunnerSpec) -> Result<Option<(File, u64)>, StartError> {
-    if spec.python.is_some() {
+    if spec.python.is_some() || spec.language.is_some() {
         return Ok(None);
     }
     let fail = |cause: String| StartError::Artifact {

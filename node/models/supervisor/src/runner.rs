@@ -7,10 +7,12 @@
 use crate::status::SharedStatus;
 use crate::worker::{ForwardResult, Worker};
 use crate::{EscapeCheck, InferError, RunnerSpec, RunnerStatus, StartError, SupervisorConfig};
+use crate::{FailureCode, LanguageRelease, Listener};
 use fieldmark_tensors::Tensor;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -19,6 +21,8 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 pub struct Runner {
     worker: Arc<Mutex<Worker>>,
     shared_status: SharedStatus,
+    /// Of a language model whose process answers several requests at once.
+    shared: Option<Arc<LanguageRelease>>,
 }
 
 impl Runner {
@@ -33,10 +37,12 @@ impl Runner {
             limits: limits.clone(),
             ..RunnerStatus::default()
         });
-        let worker = Box::pin(Worker::start(config, spec, limits, shared_status.clone())).await?;
+        let shared = spec.language.clone().filter(|_| spec.private.is_none());
+        let worker = Box::pin(Worker::start_chosen(config, spec, limits, shared_status.clone())).await?;
         Ok(Self {
             worker: Arc::new(Mutex::new(worker)),
             shared_status,
+            shared,
         })
     }
 
@@ -53,8 +59,49 @@ impl Runner {
     /// # Errors
     /// As [`Runner::infer`]; also if a shared part is not of this release's arena.
     pub async fn forward(&self, inputs: Vec<Tensor>) -> Result<ForwardResult, InferError> {
+        if let Some(release) = &self.shared {
+            let started = Instant::now();
+            let outputs = Box::pin(self.beside_others(release, inputs, None)).await?;
+            let forward = started.elapsed();
+            return Ok(ForwardResult { outputs, forward });
+        }
         let mut worker = self.turn().await;
-        to_the_end(async move { worker.infer(inputs).await }).await
+        to_the_end(async move { worker.infer_chosen(inputs).await }).await
+    }
+
+    /// How many requests its process works on at once, if it is a language model's. Those are broken off when they are dropped.
+    pub fn slots(&self) -> Option<usize> {
+        usize::try_from(self.shared.as_ref()?.slots).ok()
+    }
+
+    /// As [`Runner::infer`], with somebody who hears the answer while it is made.
+    ///
+    /// # Errors
+    /// As [`Runner::infer`]; also if it has no [`Runner::slots`].
+    pub async fn tell(&self, inputs: Vec<Tensor>, listener: Listener) -> Result<Vec<Tensor>, InferError> {
+        let release = self.shared.as_ref().ok_or_else(|| InferError::Rejected {
+            name: self.status().name,
+            code: FailureCode::Input,
+            message: "it is no language model".to_owned(),
+        })?;
+        Box::pin(self.beside_others(release, inputs, Some(listener))).await
+    }
+
+    /// Holds the worker only to get the process, and to tell it of trouble.
+    async fn beside_others(
+        &self,
+        release: &Arc<LanguageRelease>,
+        inputs: Vec<Tensor>,
+        listener: Option<Listener>,
+    ) -> Result<Vec<Tensor>, InferError> {
+        let (mut worker, release) = (self.turn().await, Arc::clone(release));
+        let lent = to_the_end(async move { worker.lend(release).await }).await?;
+        let trouble = match lent.ask(&inputs, listener).await {
+            Ok(outputs) => return Ok(outputs),
+            Err(trouble) => trouble,
+        };
+        let mut worker = self.turn().await;
+        Err(to_the_end(async move { worker.troubled(&lent, trouble).await }).await)
     }
 
     /// Lets the isolated process try to break out in every way it knows, and reports each attempt.

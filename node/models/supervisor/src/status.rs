@@ -43,6 +43,9 @@ pub struct RunnerStatus {
     pub threads: u32,
     /// Where it computes, as the runner says: `cpu`, `cuda:0`, …
     pub device: String,
+    /// Where it was put and why, if its device was left to the supervisor on a machine with a GPU: `on cuda:0 (NVIDIA L4)`, `on the
+    /// processor: …`.
+    pub choice: Option<String>,
     /// What each of its processes may use.
     pub limits: Limits,
     /// What keeps its memory within the limit besides the kernel's resource limit: a control group's path, or
@@ -63,6 +66,9 @@ pub struct RunnerStatus {
     pub cpu_time: Duration,
     /// Requests handed to a process.
     pub requests: u64,
+    /// Tokens of a language model's questions and answers, in all its processes.
+    pub tokens_read: u64,
+    pub tokens_written: u64,
     /// The latest failure of a process.
     pub last_failure: Option<String>,
     /// Set while it fails again and again.

@@ -15,7 +15,7 @@ use crate::status::{RunnerState, SharedStatus};
 use fieldmark_tensors::Arena;
 use rustix::net::Shutdown;
 use std::os::fd::AsFd;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::net::UnixStream;
@@ -67,7 +67,8 @@ impl IdleCpu {
 /// What watch and process tell each other.
 #[derive(Debug, Default)]
 pub(crate) struct Signs {
-    busy: AtomicBool,
+    /// Requests under way.
+    busy: AtomicU32,
     used: AtomicBool,
     worn: AtomicBool,
     verdict: AtomicU8,
@@ -76,16 +77,21 @@ pub(crate) struct Signs {
 impl Signs {
     pub(crate) fn begin(&self) {
         self.used.store(true, Ordering::Relaxed);
-        self.busy.store(true, Ordering::Relaxed);
+        self.busy.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(crate) fn finish(&self) {
-        self.busy.store(false, Ordering::Relaxed);
+    /// Says whether this was the last request under way.
+    pub(crate) fn finish(&self) -> bool {
+        self.busy.fetch_sub(1, Ordering::Relaxed) == 1
+    }
+
+    fn is_busy(&self) -> bool {
+        self.busy.load(Ordering::Relaxed) > 0
     }
 
     /// Whether it is busy, or has been since this was last asked.
     fn take_used(&self) -> bool {
-        self.used.swap(false, Ordering::Relaxed) || self.busy.load(Ordering::Relaxed)
+        self.used.swap(false, Ordering::Relaxed) || self.is_busy()
     }
 
     /// Whether it is better replaced before the next request.
@@ -189,7 +195,7 @@ impl Watch {
 
     /// An end in the middle of a request is told by the request.
     fn note_end(&self) {
-        if self.signs.busy.load(Ordering::Relaxed) || self.socket.strong_count() == 0 {
+        if self.signs.is_busy() || self.socket.strong_count() == 0 {
             return;
         }
         let (pid, cause) = {

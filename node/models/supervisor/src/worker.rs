@@ -3,7 +3,11 @@
 //! Whoever holds the worker makes the exchange. During it the process is out of the worker, so that an exchange
 //! that is broken off for good takes the process with it, and the next request starts another.
 
+mod chosen;
+mod shared;
+
 use crate::backoff::Backoff;
+use crate::language::fresh::{Fresh, Origin};
 use crate::launch::Facts;
 use crate::process::{Fault, Process};
 use crate::status::{EscapeCheck, Pause, RunnerState, SharedStatus};
@@ -43,6 +47,8 @@ pub(crate) struct Worker {
     limits: Limits,
     shared_status: SharedStatus,
     process: Option<Process>,
+    /// In place of it, for the private records of a language model.
+    fresh: Option<Fresh>,
     backoff: Backoff,
     requests: u64,
     stopped: bool,
@@ -56,22 +62,52 @@ impl Worker {
         limits: Limits,
         shared_status: SharedStatus,
     ) -> Result<Self, StartError> {
-        let process = Some(Process::start(&config, &spec, &limits, &shared_status).await?);
-        shared_status.update(|status| status.state = RunnerState::Ready);
-        Ok(Self {
+        let mut worker = Self {
             config,
             spec,
             limits,
             shared_status,
-            process,
+            process: None,
+            fresh: None,
             backoff: Backoff::default(),
             requests: 0,
             stopped: false,
+        };
+        if let (Some(origin), Some(sample)) = (worker.origin(), &worker.spec.private) {
+            worker.fresh = Some(Fresh::prepare(origin, sample).await?);
+        } else {
+            let Self {
+                config,
+                spec,
+                limits,
+                shared_status,
+                ..
+            } = &worker;
+            worker.process = Some(Process::start(config, spec, limits, shared_status).await?);
+        }
+        worker
+            .shared_status
+            .update(|status| status.state = RunnerState::Ready);
+        Ok(worker)
+    }
+
+    /// What servers of a language model are started from.
+    fn origin(&self) -> Option<Origin<'_>> {
+        Some(Origin {
+            config: &self.config,
+            spec: &self.spec,
+            release: self.spec.language.as_ref()?,
+            limits: &self.limits,
+            status: &self.shared_status,
         })
     }
 
     /// Runs the release once.
     pub(crate) async fn infer(&mut self, inputs: Vec<Tensor>) -> Result<ForwardResult, InferError> {
+        if let (Some(fresh), Some(origin)) = (&self.fresh, self.origin()) {
+            let (outputs, forward) = Box::pin(fresh.answer(origin, &inputs)).await?;
+            return Ok(ForwardResult { outputs, forward });
+        }
         let window = self.spec.arena.as_ref().and_then(window);
         let wired = self.to_wire(&inputs)?;
         let (id, request) = if self.spec.private.is_some() {
@@ -119,6 +155,13 @@ impl Worker {
 
     /// Lets the process try to break out.
     pub(crate) async fn self_test(&mut self) -> Result<Vec<EscapeCheck>, InferError> {
+        if self.spec.language.is_some() {
+            return Err(InferError::Rejected {
+                name: self.spec.name.clone(),
+                code: FailureCode::Protocol,
+                message: "llama-server has no test of its isolation".to_owned(),
+            });
+        }
         match self.ask(Request::SelfTest(RunnerSelfTest {})).await? {
             Response::SelfTested(answer) => Ok(answer
                 .checks
@@ -141,7 +184,7 @@ impl Worker {
 
     /// Ends the process for good.
     pub(crate) async fn stop(&mut self) {
-        self.stopped = true;
+        (self.stopped, self.fresh) = (true, None);
         self.discard().await;
         self.shared_status.update(|status| {
             status.state = RunnerState::Stopped;

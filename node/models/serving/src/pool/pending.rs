@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use fieldmark_supervisor::Listener;
 use fieldmark_tensors::Tensor;
 use tokio::sync::oneshot;
 
@@ -11,6 +12,8 @@ use super::Reply;
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) inputs: Vec<Tensor>,
+    /// Who hears the answer while it is made.
+    pub(super) listener: Option<Listener>,
     /// Records, if inputs and outputs have as many; 1 otherwise.
     pub(super) rows: usize,
     /// Whether it may run with others.
@@ -25,6 +28,7 @@ impl Pending {
         let rows = rows_of(&inputs).filter(|rows| by_record && *rows > 0);
         Self {
             inputs,
+            listener: None,
             rows: rows.unwrap_or(1),
             joinable: rows.is_some(),
             arrived: Instant::now(),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use fieldmark_tensors::Tensor;
-use tokio::sync::Mutex;
+use tokio::sync::Semaphore;
 
 use super::batch::{Batch, join, split};
 use super::pending::Pending;
@@ -22,8 +22,8 @@ const AWAY_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct Replica {
     instance: Arc<dyn Instance>,
-    /// Held while the instance works.
-    turn: Mutex<()>,
+    /// A permit is held while the instance works on a request.
+    turn: Semaphore,
     servable: Arc<Servable>,
     queue: Arc<Queue>,
     statistics: Arc<Statistics>,
@@ -38,8 +38,8 @@ impl Replica {
         statistics: &Arc<Statistics>,
     ) -> Arc<Self> {
         Arc::new(Self {
+            turn: Semaphore::new(instance.slots().unwrap_or(1)),
             instance,
-            turn: Mutex::new(()),
             servable: Arc::clone(servable),
             queue: Arc::clone(queue),
             statistics: Arc::clone(statistics),
@@ -65,13 +65,15 @@ impl Replica {
         let alternative = self.has_alternative();
         let kept = (requests.len() == 1 && alternative).then(|| inputs.clone());
         let joined = Instant::now();
-        let turn = self.turn.lock().await;
+        let turn = self.turn.acquire().await;
         if requests.iter().all(|request| request.reply.is_closed()) {
             // Everybody has left while the one before ran.
             return;
         }
         let begun = Instant::now();
-        let outcome = self.instance.ask(inputs).await;
+        let Some(outcome) = self.ask(inputs, &mut requests).await else {
+            return;
+        };
         drop(turn);
         let came = Instant::now();
         match outcome {
@@ -98,6 +100,25 @@ impl Replica {
                 tokio::time::sleep(pause.min(AWAY_MAX)).await;
             }
             Err(refusal) => self.failed(requests, refusal).await,
+        }
+    }
+
+    /// Nothing if it was broken off because its client left.
+    async fn ask(
+        &self,
+        inputs: Vec<Tensor>,
+        requests: &mut [Pending],
+    ) -> Option<Result<Vec<Tensor>, Refusal>> {
+        let ([one], Some(_)) = (requests, self.instance.slots()) else {
+            return Some(self.instance.ask(inputs).await);
+        };
+        let asked = match one.listener.clone() {
+            Some(listener) => self.instance.tell(inputs, listener),
+            None => self.instance.ask(inputs),
+        };
+        tokio::select! {
+            outcome = asked => Some(outcome),
+            () = one.reply.closed() => None,
         }
     }
 

@@ -87,12 +87,17 @@ pub struct ReplicaSnapshot {
     pub pause_ms: u64,
     /// Where it computes, as the runner says.
     pub device: String,
+    /// Why there, if the device was chosen for it.
+    pub choice: Option<String>,
     /// The control group that bounds its memory, where there is one.
     pub control_group: Option<String>,
     /// From starting its process to a loaded model, in milliseconds.
     pub load_ms: u64,
     /// CPU time of its process at the last look, in milliseconds.
     pub cpu_ms: u64,
+    /// Tokens of a language model's questions and answers.
+    pub tokens_read: u64,
+    pub tokens_written: u64,
 }
 
 impl Repository {
@@ -143,9 +148,12 @@ fn of_loaded(name: &str, version: &str, entry: &super::Entry, model: &Model) -> 
             millis(pause.until.saturating_duration_since(Instant::now()))
         }),
         device: status.device,
+        choice: status.choice,
         control_group: status.control_group,
         load_ms: millis(status.load_time),
         cpu_ms: millis(status.cpu_time),
+        tokens_read: status.tokens_read,
+        tokens_written: status.tokens_written,
     };
     VersionSnapshot {
         platform: servable.platform.clone(),

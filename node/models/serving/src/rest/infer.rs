@@ -102,7 +102,7 @@ fn traceparent(headers: &HeaderMap) -> &str {
 }
 
 /// Runs work here if it is small, else on a thread for it.
-async fn off_thread<T: Send + 'static>(
+pub(super) async fn off_thread<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {

@@ -30,7 +30,7 @@ def load(folder):
 
 
 def predict(cuda, inputs):
-    data = inputs["x"].tobytes()
+    data = inputs["x"].data.tobytes()
     if cuda is not None:
         size, there, back = ctypes.c_size_t(len(data)), ctypes.c_uint64(), ctypes.create_string_buffer(len(data))
         check(cuda.cuMemAlloc_v2(ctypes.byref(there), size))

@@ -7,14 +7,17 @@ use fieldmark_supervisor::{
 use fieldmark_tensors::Tensor;
 use std::path::Path;
 use std::process::Command;
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Names the weights of the language model.
 const WEIGHTS: &str = "FIELDMARK_GGUF";
 const QUESTION: &str = "Write a long story about a lighthouse.";
 const ANSWER_TOKENS: u32 = 64;
-const REQUESTS: u32 = 50;
-const ANSWERS: u32 = 3;
+/// A private record is answered with about a label.
+const RECORD_TOKENS: u32 = 2;
+/// Requests are repeated for so long.
+const MEASURED: Duration = Duration::from_secs(3);
 /// On a busy machine a private record may take too long.
 const RECORD_TRIES: usize = 5;
 
@@ -86,7 +89,7 @@ fn language() -> Result<RunnerSpec, String> {
         },
         context: 1024,
         slots: 1,
-        private_limits: Limits::default(),
+        private_limits: on(Device::Cpu),
     };
     Ok(RunnerSpec::language("tried", release))
 }
@@ -139,17 +142,15 @@ async fn measure(runner: &Runner, runtime: &Runtime) -> [String; 2] {
         "{:?}",
         before.layers
     );
-    for _ in 0..if *runtime == Runtime::Gguf {
-        ANSWERS
-    } else {
-        REQUESTS
-    } {
+    let mut requests = 0;
+    while started.elapsed() < MEASURED {
         runner.infer(inputs.clone()).await.unwrap();
+        requests += 1;
     }
     let seconds = started.elapsed().as_secs_f64();
     let speed = match runner.status().tokens_written - before.tokens_written {
-        0 => format!("{:.1} ms", seconds * 1e3 / f64::from(REQUESTS)),
-        tokens => format!("{:.0} tokens/s", tokens as f64 / seconds),
+        0 => format!("{:.1} ms", seconds * 1e3 / f64::from(requests)),
+        tokens => format!("{:.1} tokens/s", tokens as f64 / seconds),
     };
     [format!("{:.2} s", before.load_time.as_secs_f64()), speed]
 }
@@ -177,7 +178,13 @@ async fn same(cpu: &Runner, gpu: &Runner, runtime: &Runtime) {
 }
 
 /// A private record is answered on the processor, whichever device is asked for.
-async fn private(spec: RunnerSpec, runtime: &Runtime, device: Device) -> String {
+async fn private(mut spec: RunnerSpec, runtime: &Runtime, device: Device) -> String {
+    if let Some(release) = spec.language.as_mut().map(Arc::make_mut) {
+        release.private_limits.device = device;
+        if let Answers::Text { tokens_max, .. } = &mut release.answers {
+            *tokens_max = RECORD_TOKENS;
+        }
+    }
     let runner = try_start(spec.private(input(runtime)), on(device)).await.unwrap();
     assert_eq!(runner.status().device, "cpu");
     for _ in 0..RECORD_TRIES {

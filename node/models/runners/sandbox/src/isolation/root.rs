@@ -10,9 +10,9 @@
 
 use super::drivers::{self, SCRATCH_BYTES_MAX};
 use super::{Files, Grant, LayerError, Plan};
-use rustix::fs::{FileType, StatVfsMountFlags, stat, statvfs};
+use rustix::fs::{FileType, Mode, StatVfsMountFlags, stat, statvfs};
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_bind, mount_bind_recursive, unmount};
-use rustix::process::{chdir, pivot_root};
+use rustix::process::{chdir, pivot_root, umask};
 use std::collections::BTreeSet;
 use std::ffi::{CStr, CString, OsString};
 use std::os::unix::ffi::OsStrExt;
@@ -65,6 +65,8 @@ pub(super) fn replace(plan: &Plan<'_>) -> Result<String, LayerError> {
         c"size=1m,nr_inodes=4096,mode=0755"
     };
     let stage = stage(&mounts);
+    // The user that root becomes has to pass the folders that are made on the way to what is granted.
+    let usual = umask(Mode::from_raw_mode(0o022));
     mount("none", stage, "tmpfs", flags, Some(data)).map_err(fail("mounting a new file system"))?;
     if !devices.is_empty() {
         mount_processes(stage).map_err(|error| LayerError::new(layer, PROCESSES_STEP, error))?;
@@ -80,13 +82,15 @@ pub(super) fn replace(plan: &Plan<'_>) -> Result<String, LayerError> {
             .map_err(|error| LayerError::new(layer, "mounting a folder for sockets", error))?;
     }
     if let Some(program) = plan.program.filter(|_| devices.is_empty()) {
-        name_program(stage, program).map_err(|error| LayerError::new(layer, "making /proc/self/exe", error))?;
+        name_program(stage, program)
+            .map_err(|error| LayerError::new(layer, "making /proc/self/exe", error))?;
     }
     let scratch = drivers::scratch(devices);
     if let Some(folder) = scratch.and_then(|folder| staged(stage, folder)) {
         mount_scratch(&folder)
             .map_err(|error| LayerError::new(layer, "mounting a folder for ROCm", error))?;
     }
+    umask(usual);
     chdir(stage).map_err(fail("entering it"))?;
     // With both arguments the same, the old root ends up on top of the new one and is then detached.
     pivot_root(".", ".").map_err(fail("making it the root"))?;
@@ -99,7 +103,11 @@ pub(super) fn replace(plan: &Plan<'_>) -> Result<String, LayerError> {
     if !devices.is_empty() {
         verify_processes().map_err(|cause| LayerError::new(layer, "looking at the new /proc", cause))?;
     }
-    verify(&mounts, [sockets, scratch, plan.program.map(|_| Path::new("/proc"))], layer)?;
+    verify(
+        &mounts,
+        [sockets, scratch, plan.program.map(|_| Path::new("/proc"))],
+        layer,
+    )?;
     Ok(layer.to_owned())
 }
 

@@ -1,0 +1,269 @@
+//! `/v1`: language models in the words of the OpenAI protocol.
+//!
+//! A request goes through the queue, limits and statistics of its model, and then to `llama-server` as it came, so that it has
+//! whatever the installed version has. Only `model` and `stream` are read here, and the question for an observer.
+
+use std::convert::Infallible;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use fieldmark_supervisor::{Endpoint, Listener};
+use futures::future::{self, BoxFuture};
+use futures::{FutureExt as _, StreamExt as _, stream};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+
+use super::Target;
+use super::answer::Pieces;
+use super::body::{Reader, check_type};
+use super::infer::off_thread;
+use crate::options::Shared;
+use crate::{Failure, Kind, Lease, Repository, Tensor};
+
+/// Events that wait for a client that reads slowly; then the model waits.
+const EVENTS_MAX: usize = 256;
+/// Longest part of a model's name that is repeated, in characters.
+const NAME_SHOWN_MAX: usize = 80;
+
+/// What is read of a request.
+#[derive(Debug, Deserialize)]
+struct Asked {
+    model: Option<String>,
+    stream: Option<bool>,
+}
+
+/// The same for an observer.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+struct Question {
+    messages: Vec<Value>,
+    prompt: Value,
+}
+
+/// A failure as clients of this protocol read it.
+#[derive(Debug)]
+pub(super) struct Refused(Failure);
+
+/// `GET /v1/models`
+pub(super) async fn models(State(shared): State<Shared>) -> Json<Value> {
+    let models: Vec<Value> = names(&shared.repository)
+        .iter()
+        .map(|name| described(name))
+        .collect();
+    Json(json!({ "object": "list", "data": models }))
+}
+
+/// `GET /v1/models/{model}`
+pub(super) async fn model(State(shared): State<Shared>, target: Target) -> Result<Json<Value>, Refused> {
+    lease(&shared.repository, Some(&target.model))?;
+    Ok(Json(described(&target.model)))
+}
+
+/// `POST /v1/chat/completions`
+pub(super) async fn chat(State(shared): State<Shared>, request: Request) -> Result<Response, Refused> {
+    Box::pin(answer(shared, Endpoint::Chat, request)).await
+}
+
+/// `POST /v1/completions`
+pub(super) async fn completions(State(shared): State<Shared>, request: Request) -> Result<Response, Refused> {
+    Box::pin(answer(shared, Endpoint::Completions, request)).await
+}
+
+/// `POST /v1/embeddings`
+pub(super) async fn embeddings(State(shared): State<Shared>, request: Request) -> Result<Response, Refused> {
+    Box::pin(answer(shared, Endpoint::Embeddings, request)).await
+}
+
+/// A failure in the words of the protocol that a path belongs to.
+pub(crate) fn refusal_at(path: &str, failure: Failure) -> Response {
+    match path.starts_with("/v1/") {
+        true => Refused(failure).into_response(),
+        false => failure.into_response(),
+    }
+}
+
+async fn answer(shared: Shared, endpoint: Endpoint, request: Request) -> Result<Response, Refused> {
+    let (parts, body) = request.into_parts();
+    check_type(&parts.headers, &["application/json"])?;
+    let mut reader = Reader::new(&shared, &parts.headers, body)?;
+    let body = reader.rest().await?;
+    let json = body.clone();
+    let asked = off_thread(json.len(), move || serde_json::from_slice::<Asked>(&json)).await?;
+    let asked =
+        asked.map_err(|error| Failure::invalid(format_args!("the request cannot be read: {error}")))?;
+    let lease = lease(&shared.repository, asked.model.as_deref())?;
+    let servable = lease.model().servable();
+    let question = servable.observer.as_ref().map(|_| question(&body));
+    let input =
+        |spec: &crate::TensorSpec| Tensor::texts(&spec.name, [1], [question.as_deref().unwrap_or_default()]);
+    let inputs = servable.inputs.iter().map(input).collect();
+    let (answer, mut pieces) = mpsc::channel(EVENTS_MAX);
+    let listener = Listener::Client {
+        endpoint,
+        body,
+        answer,
+    };
+    let mut held = reader.lend();
+    if asked.stream == Some(true) && endpoint != Endpoint::Embeddings {
+        let work = async move {
+            let _held = held;
+            lease.model().tell(inputs, listener).await.map(drop)
+        };
+        return streamed(work.boxed(), pieces).await;
+    }
+    // An answer that is no stream is one piece, for which there is room.
+    lease.model().tell(inputs, listener).await?;
+    let whole = pieces.try_recv().unwrap_or_default();
+    held.set(whole.len())?;
+    Ok((
+        [(CONTENT_TYPE, "application/json")],
+        Body::new(Pieces::new([whole], held)),
+    )
+        .into_response())
+}
+
+/// Events as they come. What fails before the first is told by the status, and later by a last event.
+async fn streamed(
+    work: BoxFuture<'static, Result<(), Failure>>,
+    mut pieces: mpsc::Receiver<Bytes>,
+) -> Result<Response, Refused> {
+    // In a task, so that its time is over also for a client that stops reading. Dropping the handle ends it.
+    let (task, outcome) = work.remote_handle();
+    tokio::spawn(task);
+    let Some(first) = pieces.recv().await else {
+        outcome.await?;
+        return Err(Failure::new(Kind::Internal, "the model's server answered with nothing").into());
+    };
+    let last = |outcome: Result<(), Failure>| {
+        let event = outcome
+            .err()
+            .map(|failure| format!("data: {}\n\n", said(&failure)));
+        future::ready(event.map(Bytes::from))
+    };
+    let events = stream::iter([first])
+        .chain(stream::poll_fn(move |context| pieces.poll_recv(context)))
+        .chain(outcome.into_stream().filter_map(last));
+    let headers = [
+        (CONTENT_TYPE.as_str(), "text/event-stream"),
+        (CACHE_CONTROL.as_str(), "no-cache"),
+        // For nginx in front of this server, which would collect events.
+        ("x-accel-buffering", "no"),
+    ];
+    Ok((headers, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
+}
+
+/// The language model that a client means: `NAME`, `NAME@VERSION`, or the only one if it names none.
+fn lease(repository: &Repository, named: Option<&str>) -> Result<Lease, Failure> {
+    let named = match named.filter(|named| !named.is_empty()) {
+        Some(named) => named.to_owned(),
+        None => match <[String; 1]>::try_from(names(repository)) {
+            Ok([only]) => only,
+            Err(_) => {
+                return Err(Failure::invalid(format_args!(
+                    "say in \"model\" which is meant; {}",
+                    known(repository)
+                )));
+            }
+        },
+    };
+    let (name, version) = named.split_once('@').unwrap_or((&named, ""));
+    repository
+        .lease(name, Some(version))
+        .map_err(|failure| match failure.kind {
+            Kind::NotFound => {
+                let shown: String = named
+                    .chars()
+                    .filter(|c| !c.is_control())
+                    .take(NAME_SHOWN_MAX)
+                    .collect();
+                Failure::not_found(format!("no model '{shown}' is loaded; {}", known(repository)))
+            }
+            _ => failure,
+        })
+}
+
+/// The language models that are loaded.
+fn names(repository: &Repository) -> Vec<String> {
+    let mut names: Vec<String> = repository.index().into_iter().map(|listed| listed.name).collect();
+    names.dedup();
+    let is_one = |lease: Lease| lease.model().is_language_model();
+    names.retain(|name| repository.lease(name, None).is_ok_and(is_one));
+    names
+}
+
+fn known(repository: &Repository) -> String {
+    match names(repository).as_slice() {
+        [] => "this server has no language model".to_owned(),
+        names => format!("the language models here are {}", names.join(", ")),
+    }
+}
+
+fn described(name: &str) -> Value {
+    json!({ "id": name, "object": "model", "created": 0, "owned_by": crate::SERVER_NAME })
+}
+
+/// The text of the user's last message, or the prompt.
+fn question(body: &[u8]) -> String {
+    let Question { messages, prompt } = serde_json::from_slice(body).unwrap_or_default();
+    let is_users = |message: &&Value| message.get("role").is_some_and(|role| role == "user");
+    let last = messages
+        .iter()
+        .rfind(is_users)
+        .and_then(|message| message.get("content"));
+    match last.unwrap_or(&prompt) {
+        Value::String(text) => text.clone(),
+        Value::Array(parts) => {
+            let texts = parts
+                .iter()
+                .filter_map(|part| part.get("text").unwrap_or(part).as_str());
+            texts.collect::<Vec<_>>().join("\n")
+        }
+        _ => String::new(),
+    }
+}
+
+fn said(failure: &Failure) -> Value {
+    let kind = match failure.kind.status().is_client_error() {
+        true => "invalid_request_error",
+        false => "server_error",
+    };
+    json!({ "error": { "message": failure.message, "type": kind, "param": null, "code": failure.kind.word() } })
+}
+
+impl From<Failure> for Refused {
+    fn from(failure: Failure) -> Self {
+        Self(failure)
+    }
+}
+
+impl IntoResponse for Refused {
+    fn into_response(self) -> Response {
+        let body = Body::from(said(&self.0).to_string());
+        self.0.into_response().map(|_| body)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_question_is_what_the_user_said_last() {
+        let asked = |body: Value| question(body.to_string().as_bytes());
+        let parts = json!([{ "type": "text", "text": "this" }, { "type": "image_url" }, { "text": "too" }]);
+        let messages = [
+            ("user", json!("first")),
+            ("user", parts),
+            ("assistant", json!("no")),
+        ];
+        let messages = messages.map(|(role, content)| json!({ "role": role, "content": content }));
+        assert_eq!(asked(json!({ "messages": messages })), "this\ntoo");
+        assert_eq!(asked(json!({ "prompt": "Once" })), "Once");
+        assert_eq!(asked(json!({ "messages": 7 })), "");
+    }
+}

@@ -1,0 +1,249 @@
+//! Requests to a language model: texts that come alone, and those of clients.
+//!
+//! A chat template is a program of the release's author, which can read the clock. So it is run once, on a placeholder, and every
+//! text is put between the same two strings: the template never sees a record.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use fieldmark_tensors::Tensor;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::events::Reading;
+use super::server::{Server, Trouble};
+use super::{Answers, Endpoint, LanguageRelease, Listener};
+use crate::FailureCode;
+use crate::status::SharedStatus;
+
+/// Stands for the text in the template.
+const PLACEHOLDER: &str = "fieldmark7f3a9c1e";
+
+/// What stands before a text and after it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Prompt {
+    before: String,
+    after: String,
+}
+
+impl Prompt {
+    /// Has the model's template write a conversation of one question, to be answered without reasoning first.
+    pub(crate) async fn of(server: &Server, answers: &Answers) -> Result<Self, Trouble> {
+        let Answers::Text {
+            instruction, labels, ..
+        } = answers
+        else {
+            return Ok(Self::default());
+        };
+        let choice = format!(
+            "Answer with one of these labels and nothing else: {}",
+            labels.join(", ")
+        );
+        let told = [instruction.trim(), if labels.is_empty() { "" } else { &choice }].join("\n\n");
+        let told = Some(told.trim()).filter(|told| !told.is_empty());
+        let told = told.map(|told| json!({ "role": "system", "content": told }));
+        let messages: Vec<Value> = (told.into_iter())
+            .chain([json!({ "role": "user", "content": PLACEHOLDER })])
+            .collect();
+        let body = json!({ "messages": messages, "chat_template_kwargs": { "enable_thinking": false } });
+        let written = server
+            .post("/apply-template", body.to_string().into())
+            .await?
+            .whole()
+            .await?;
+        let written: Value = serde_json::from_slice(&written).unwrap_or_default();
+        let written = written.get("prompt").and_then(Value::as_str).unwrap_or_default();
+        let (before, after) = written.split_once(PLACEHOLDER).ok_or_else(|| {
+            let message = "its chat template leaves the question out".to_owned();
+            Trouble::Refused(FailureCode::Artifact, message)
+        })?;
+        Ok(Self {
+            before: before.to_owned(),
+            after: after.to_owned(),
+        })
+    }
+}
+
+/// A server, and what is needed to ask it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Asking<'a> {
+    pub(crate) server: &'a Server,
+    pub(crate) prompt: &'a Prompt,
+    pub(crate) release: &'a LanguageRelease,
+    /// The name of the one output.
+    pub(crate) output: &'a str,
+    /// Longest time for one text, or one request of a client.
+    pub(crate) time_max: Duration,
+    pub(crate) status: &'a SharedStatus,
+}
+
+#[derive(Debug, Deserialize)]
+struct Vectors {
+    data: [Vector; 1],
+}
+
+#[derive(Debug, Deserialize)]
+struct Vector {
+    embedding: Vec<f32>,
+}
+
+impl Asking<'_> {
+    /// The output for the texts of `inputs`; for a client the text that it got, if any.
+    pub(crate) async fn ask(
+        self,
+        inputs: &[Tensor],
+        listener: Option<Listener>,
+    ) -> Result<Vec<Tensor>, Trouble> {
+        let pieces = match listener {
+            Some(Listener::Client {
+                endpoint,
+                body,
+                answer,
+            }) => {
+                return self.in_time(self.pass_on(endpoint, body, answer)).await;
+            }
+            Some(Listener::Text(pieces)) => Some(pieces),
+            None => None,
+        };
+        let texts = texts(inputs)?;
+        let (rows, at_once) = (
+            count(texts.len()),
+            usize::try_from(self.release.slots).unwrap_or(1),
+        );
+        // In turn for a listener, whose pieces would mix.
+        let at_once = if pieces.is_some() { 1 } else { at_once.max(1) };
+        let texts = stream::iter(texts);
+        let Answers::Text {
+            labels, tokens_max, ..
+        } = &self.release.answers
+        else {
+            let vectors = texts.map(|text| self.in_time(self.embed(text))).buffered(at_once);
+            let vectors: Vec<Vec<f32>> = vectors.try_collect().await?;
+            let shape = [rows, count(vectors.first().map_or(0, Vec::len))];
+            let tensor = Tensor::fp32(self.output, shape, &vectors.concat());
+            return match tensor.check() {
+                Ok(()) => Ok(vec![tensor]),
+                Err(_) => Err(Trouble::Nonsense("its vectors differ in length".to_owned())),
+            };
+        };
+        let settings = json!({
+            "n_predict": tokens_max, "grammar": grammar(labels), "stream": true,
+            // The same text gets the same answer, whatever was asked before.
+            "temperature": 0, "seed": 0, "cache_prompt": false,
+        });
+        let write = |text| self.in_time(self.write(text, settings.clone(), pieces.as_ref()));
+        let answers: Vec<String> = texts.map(write).buffered(at_once).try_collect().await?;
+        Ok(vec![Tensor::texts(self.output, [rows], answers)])
+    }
+
+    async fn in_time<T>(self, work: impl Future<Output = Result<T, Trouble>>) -> Result<T, Trouble> {
+        timeout(self.time_max, work)
+            .await
+            .unwrap_or(Err(Trouble::TimedOut))
+    }
+
+    async fn write(
+        self,
+        text: String,
+        mut settings: Value,
+        pieces: Option<&mpsc::Sender<String>>,
+    ) -> Result<String, Trouble> {
+        let Prompt { before, after } = self.prompt;
+        if let Some(settings) = settings.as_object_mut() {
+            settings.insert("prompt".to_owned(), format!("{before}{text}{after}").into());
+        }
+        let reply = self
+            .server
+            .post("/completion", settings.to_string().into())
+            .await?;
+        let (mut reading, mut sent) = (Reading::new(reply, self.status), 0);
+        while reading.next().await?.is_some() {
+            let Some(pieces) = pieces else { continue };
+            // White space is held back until something follows it.
+            let piece = reading.text.trim().get(sent..).unwrap_or_default();
+            sent += piece.len();
+            if !piece.is_empty() && pieces.send(piece.to_owned()).await.is_err() {
+                return Err(left());
+            }
+        }
+        Ok(reading.text.trim().to_owned())
+    }
+
+    async fn embed(self, text: String) -> Result<Vec<f32>, Trouble> {
+        let body = json!({ "input": text }).to_string().into();
+        let reply = self.server.post(Endpoint::Embeddings.path(), body).await?;
+        let answer = Reading::new(reply, self.status).next().await?;
+        let Vectors { data: [vector] } = serde_json::from_slice(&answer.unwrap_or_default())
+            .map_err(|_| Trouble::Nonsense("it answered a text with no vector".to_owned()))?;
+        Ok(vector.embedding)
+    }
+
+    async fn pass_on(
+        self,
+        endpoint: Endpoint,
+        body: Bytes,
+        answer: mpsc::Sender<Bytes>,
+    ) -> Result<Vec<Tensor>, Trouble> {
+        let writes = endpoint != Endpoint::Embeddings;
+        if writes && self.release.answers == Answers::Vector {
+            let message = "it writes no text; ask it at /v1/embeddings".to_owned();
+            return Err(Trouble::Refused(FailureCode::Input, message));
+        }
+        let mut reading = Reading::new(self.server.post(endpoint.path(), body).await?, self.status);
+        while let Some(bytes) = reading.next().await? {
+            answer.send(bytes).await.map_err(|_| left())?;
+        }
+        let text = writes.then(|| Tensor::texts(self.output, [1], [reading.text.trim()]));
+        Ok(text.into_iter().collect())
+    }
+}
+
+fn left() -> Trouble {
+    Trouble::Refused(FailureCode::Input, "whoever asked has left".to_owned())
+}
+
+fn count(number: usize) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+fn texts(inputs: &[Tensor]) -> Result<Vec<String>, Trouble> {
+    let texts = inputs.iter().flat_map(Tensor::text_elements);
+    let text = |(bytes, number): (&Bytes, usize)| {
+        String::from_utf8(bytes.to_vec())
+            .map_err(|_| Trouble::Refused(FailureCode::Input, format!("text {number} is not UTF-8")))
+    };
+    texts.zip(1..).map(text).collect()
+}
+
+/// What lets a model write one of these labels and nothing else, in llama.cpp's GBNF; empty for none.
+fn grammar(labels: &[String]) -> String {
+    let quoted = |label: &String| {
+        let escaped = label.chars().map(|c| match c {
+            c if c.is_ascii_alphanumeric() || c == ' ' => c.to_string(),
+            c => format!("\\U{:08X}", u32::from(c)),
+        });
+        format!("\"{}\"", escaped.collect::<String>())
+    };
+    match labels {
+        [] => String::new(),
+        _ => format!(
+            "root ::= {}",
+            labels.iter().map(quoted).collect::<Vec<_>>().join(" | ")
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn labels_stay_text_in_a_grammar() {
+        let labels = ["no refund", "\"|ä"].map(String::from);
+        let expected = r#"root ::= "no refund" | "\U00000022\U0000007C\U000000E4""#;
+        assert_eq!((grammar(&labels).as_str(), grammar(&[]).as_str()), (expected, ""));
+    }
+}

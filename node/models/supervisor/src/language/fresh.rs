@@ -1,0 +1,176 @@
+//! Private records of a language model: each meets a server that is started for it alone, and killed after it.
+//!
+//! `llama-server` has threads, so it cannot be forked as other runners are. Nothing of the release runs in such a server but its
+//! weights and tokenizer: the chat template was run before, in another one, on no record. What a record may take, the start
+//! included, follows from the sample as it does for forks.
+
+use std::time::Duration;
+
+use fieldmark_tensors::Tensor;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::LanguageRelease;
+use super::asking::{Asking, Prompt};
+use super::server::Trouble;
+use crate::forks::{Pace, Quickest, TURN};
+use crate::process::{Process, Template};
+use crate::sample::sample;
+use crate::status::SharedStatus;
+use crate::{FailureCode, InferError, Limits, RunnerSpec, StartError, SupervisorConfig};
+
+/// Servers that try the sample.
+const TRIALS: usize = 2;
+/// How often the processor time of a server is looked at; the kernel tells it in such steps.
+const LOOK: Duration = Duration::from_millis(10);
+
+/// What servers are started from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Origin<'a> {
+    pub(crate) config: &'a SupervisorConfig,
+    pub(crate) spec: &'a RunnerSpec,
+    pub(crate) release: &'a LanguageRelease,
+    pub(crate) limits: &'a Limits,
+    pub(crate) status: &'a SharedStatus,
+}
+
+/// What is fixed before the first record.
+#[derive(Debug)]
+pub(crate) struct Fresh {
+    prompt: Prompt,
+    pace: Pace,
+}
+
+/// An answer or none, and the processor time that its server took.
+type Outcome = Result<(Vec<Tensor>, Duration), Trouble>;
+
+impl Fresh {
+    /// Takes the prompt from a first server, and times others on the sample.
+    pub(crate) async fn prepare(origin: Origin<'_>, sample: &[Tensor]) -> Result<Self, StartError> {
+        let Origin { spec, limits, .. } = origin;
+        let refused = |why: String| StartError::Rejected {
+            name: spec.name.clone(),
+            code: FailureCode::Model,
+            message: format!(
+                "it cannot answer private records, each of which needs a server of its own: {why}"
+            ),
+        };
+        let first = origin.start(Template::Own).await?;
+        let prompt = first.serving().map(|serving| serving.prompt.clone());
+        first.end().await;
+        let whole = limits.request_timeout;
+        let mut fresh = Self {
+            prompt: prompt.unwrap_or_default(),
+            pace: Pace {
+                processor: whole,
+                whole,
+            },
+        };
+        let mut quickest = Quickest {
+            processor: whole,
+            whole,
+        };
+        for _ in 0..TRIALS {
+            let (outcome, took) = fresh.ask(origin, sample).await?;
+            let (_, processor) = outcome.map_err(|trouble| match trouble {
+                Trouble::TimedOut => refused(format!(
+                    "to start one and answer the sample takes more than the {} s allowed, with one thread of the processor; take \
+                     a smaller model, or allow more with request_seconds under [limits.\"{}\"] in config.toml",
+                    whole.as_secs(),
+                    spec.name
+                )),
+                Trouble::Refused(_, why) | Trouble::Nonsense(why) => refused(format!("it fails on its sample: {why}")),
+                Trouble::Broken => refused("the server ends on its sample".to_owned()),
+            })?;
+            quickest.processor = quickest.processor.min(processor);
+            quickest.whole = quickest.whole.min(took);
+        }
+        let (pace, record_time) = Pace::after(quickest, 2 * LOOK, spec.record_room);
+        fresh.pace = pace;
+        origin
+            .status
+            .update(|status| status.record_time = Some(record_time));
+        Ok(fresh)
+    }
+
+    /// The answer about one record.
+    pub(crate) async fn answer(
+        &self,
+        origin: Origin<'_>,
+        inputs: &[Tensor],
+    ) -> Result<(Vec<Tensor>, Duration), InferError> {
+        let name = origin.spec.name.clone();
+        origin.status.update(|status| status.requests += 1);
+        match self.ask(origin, inputs).await {
+            Ok((Ok(answer), _)) => Ok(answer),
+            Ok((Err(Trouble::Refused(code, message)), _)) => {
+                Err(InferError::Rejected { name, code, message })
+            }
+            Ok((Err(_), _)) => Err(InferError::Crashed {
+                name,
+                cause: "it gave no answer in the time that one may take".to_owned(),
+            }),
+            // No record was sent yet.
+            Err(error) => Err(InferError::Gone {
+                name,
+                cause: error.to_string(),
+            }),
+        }
+    }
+
+    /// Starts a server, asks it, and returns when it is gone, with how long all that took.
+    async fn ask(&self, origin: Origin<'_>, inputs: &[Tensor]) -> Result<(Outcome, Duration), StartError> {
+        let _turn = TURN.lock().await;
+        let started = Instant::now();
+        let process = origin.start(Template::None).await?;
+        let left = self.pace.whole.saturating_sub(started.elapsed());
+        let outcome = timeout(left, process.busy(self.watched(origin, &process, inputs))).await;
+        process.end().await;
+        origin
+            .status
+            .update(|status| (status.pid, status.memory_bytes) = (None, 0));
+        Ok((outcome.unwrap_or(Err(Trouble::TimedOut)), started.elapsed()))
+    }
+
+    /// Asks until the processor time is used up.
+    async fn watched(&self, origin: Origin<'_>, process: &Process, inputs: &[Tensor]) -> Outcome {
+        let asking = Asking {
+            server: &process.serving().ok_or(Trouble::Broken)?.server,
+            prompt: &self.prompt,
+            release: origin.release,
+            output: origin.spec.output(),
+            time_max: self.pace.whole,
+            // The numbers of tokens of private records are told to nobody.
+            status: &SharedStatus::new(crate::RunnerStatus::default()),
+        };
+        let spent = || match process.pid().and_then(sample) {
+            Some(sample) if sample.cpu <= self.pace.processor => Ok(sample.cpu),
+            Some(_) => Err(Trouble::TimedOut),
+            None => Err(Trouble::Broken),
+        };
+        let used_up = async {
+            loop {
+                sleep(LOOK).await;
+                if let Err(trouble) = spent() {
+                    return trouble;
+                }
+            }
+        };
+        tokio::select! {
+            outputs = asking.ask(inputs, None) => Ok((outputs?, spent()?)),
+            trouble = used_up => Err(trouble),
+        }
+    }
+}
+
+impl Origin<'_> {
+    async fn start(self, template: Template) -> Result<Process, StartError> {
+        Box::pin(Process::start_with(
+            self.config,
+            self.spec,
+            self.limits,
+            self.status,
+            template,
+        ))
+        .await
+    }
+}

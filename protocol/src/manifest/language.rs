@@ -1,0 +1,112 @@
+//! `[language]` of a manifest: how a language model is run, and how a text that comes alone is put to it.
+//!
+//! Such a model has one input, its texts, and one output: its answers, or a vector for each text. With `labels` in `[model]` an
+//! answer is always one of them, so that the model classifies like any other.
+
+use serde::Deserialize;
+
+use super::{DescriptionError, Manifest, Role};
+use crate::Runtime;
+use crate::release::Release;
+
+/// Most tokens of an answer to a text that comes alone, unless the manifest says otherwise.
+pub const ANSWER_TOKENS: u32 = 512;
+/// Most tokens of a context or an answer.
+const TOKENS_MAX: u32 = 1 << 24;
+
+/// `[language]`; every key may be left out.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Language {
+    /// Most tokens of a question and its answer that the model was trained for.
+    pub context: Option<u32>,
+    /// Files of the package with `LoRA` adapters, all of which are applied.
+    pub adapters: Vec<String>,
+    /// What the model is told before a text that comes alone. Conversations bring their own.
+    pub instruction: String,
+    /// Most tokens of the answer to such a text. Default: [`ANSWER_TOKENS`].
+    pub answer_tokens_max: Option<u32>,
+}
+
+impl Manifest {
+    /// Whether it answers a text with a vector.
+    #[must_use]
+    pub fn embeds(&self) -> bool {
+        matches!(self.outputs.as_slice(), [output] if output.role == Some(Role::Embedding))
+    }
+
+    pub(super) fn check_language(&self) -> Result<(), DescriptionError> {
+        if self.model.runtime != Runtime::Gguf {
+            return match self.language {
+                Some(_) => Err(wrong("it is for the runtime 'gguf' only; remove it")),
+                None => Ok(()),
+            };
+        }
+        let takes_texts =
+            matches!(self.inputs.as_slice(), [input] if input.datatype == "BYTES" && input.shape == [-1]);
+        let answers = match self.outputs.as_slice() {
+            [output] if self.embeds() => output.datatype == "FP32" && matches!(output.shape[..], [-1, _]),
+            [output] => output.datatype == "BYTES" && output.shape == [-1],
+            _ => false,
+        };
+        if !takes_texts || !answers || self.tokenizer.is_some() {
+            return Err(wrong(
+                "a GGUF model has no [tokenizer], one [[input]], a BYTES of shape [-1], and one [[output]]: the same, or an FP32 \
+                 of shape [-1, N] with role = \"embedding\"",
+            ));
+        }
+        let counts = self.language.iter();
+        let mut counts = counts.flat_map(|language| [language.context, language.answer_tokens_max]);
+        match counts.find_map(|count| count.filter(|count| !(1..=TOKENS_MAX).contains(count))) {
+            Some(count) => Err(wrong(&format!("{count} tokens are not 1 to {TOKENS_MAX}"))),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn check_adapters(&self, release: &Release) -> Result<(), DescriptionError> {
+        let mut adapters = self.language.iter().flat_map(|language| &language.adapters);
+        match adapters.find(|path| !release.artifacts.iter().any(|file| file.path == **path)) {
+            Some(path) => Err(wrong(&format!("the adapter '{path}' is no file of the package"))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn wrong(problem: &str) -> DescriptionError {
+    DescriptionError {
+        of: "[language]".to_owned(),
+        problem: problem.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TEXTS: &str = "datatype = 'BYTES'\nshape = [-1]";
+
+    fn parsed(runtime: &str, output: &str, language: &str) -> Result<Manifest, String> {
+        let text = format!(
+            "[model]\nname = 'm'\nversion = '1.0.0'\nruntime = '{runtime}'\nartifact = 'm.gguf'\n\
+             [[input]]\nname = 'text'\n{TEXTS}\n[[output]]\nname = 'answer'\n{output}\n{language}"
+        );
+        Manifest::parse(&text).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_language_model_answers_texts_with_texts_or_vectors() {
+        assert!(!parsed("gguf", TEXTS, "").unwrap().embeds());
+        let vectors = "datatype = 'FP32'\nshape = [-1, 384]";
+        let embedding = format!("{vectors}\nrole = 'embedding'");
+        assert!(parsed("gguf", &embedding, "").unwrap().embeds());
+        assert!(parsed("gguf", vectors, "").unwrap_err().contains("one [[output]]"));
+    }
+
+    #[test]
+    fn its_table_is_refused_elsewhere_and_beyond_its_bounds() {
+        let error = parsed("onnx", TEXTS, "[language]").unwrap_err();
+        assert!(error.contains("for the runtime 'gguf' only"), "{error}");
+        let error = parsed("gguf", TEXTS, "[language]\ncontext = 0").unwrap_err();
+        assert!(error.contains("0 tokens"), "{error}");
+    }
+}
