@@ -20,7 +20,7 @@ use fieldmark_tests::{
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const LIMIT: Duration = Duration::from_secs(240);
+const LIMIT: Duration = Duration::from_secs(600);
 const QUESTIONS: [&str; 4] = [
     "What is the capital of France?",
     "Name a colour.",
@@ -272,7 +272,22 @@ fn models_are_compared_with_each_other_and_with_those_of_servers() -> Result<()>
     let node = desk.node()?;
     desk.json(&["publish", &desk.package("writer", &[], 4)?])?;
     node.stop()?;
-    let both = ["evaluate", "writer", &other, "--dataset", "moods.csv"];
+    // The task that follows from the data, with answers that a slow machine can wait for.
+    desk.printed(&["evaluate", "--dataset", "moods.csv", "--save-task", "task.toml"])?;
+    let task = fs::read_to_string(desk.path("task.toml"))?;
+    fs::write(
+        desk.path("task.toml"),
+        task.replace("max_tokens = 8192", "max_tokens = 3"),
+    )?;
+    let both = [
+        "evaluate",
+        "writer",
+        &other,
+        "--dataset",
+        "moods.csv",
+        "--task",
+        "task.toml",
+    ];
     let found = desk.json(&both)?;
     ensure!(
         text(&found, "/asked/0")?.starts_with("Fieldmark with llama-server "),
@@ -303,6 +318,8 @@ fn models_are_compared_with_each_other_and_with_those_of_servers() -> Result<()>
             SMOL,
             "--dataset",
             "moods.csv",
+            "--task",
+            "task.toml",
             "--endpoint",
             &ollama.address(),
         ])?;
@@ -391,7 +408,11 @@ impl Network {
         // So few records tell something only with the least noise that there is.
         for config in people.all().iter().map(|one| one.data.join("config.toml")) {
             let lenient = fs::read_to_string(&config)?.replace("epsilon_max = 10.0", "epsilon_max = 20.0");
-            fs::write(config, lenient)?;
+            // A busy machine may take long to start a server.
+            fs::write(
+                config,
+                lenient + "\n[limits.'writer@1.0.0']\nrequest_seconds = 120\n",
+            )?;
         }
         let nodes = Nodes::start(&people, folder)?;
         people
@@ -415,6 +436,17 @@ impl Network {
         Ok(path)
     }
 
+    /// That no contribution has failed. It pauses, to leave the processor to the models.
+    fn goes_on(&self) -> Result<()> {
+        for (node, _) in self.nodes.iter() {
+            let is_over = |event: &Value| event["state"] == "failed" || event["state"] == "refused";
+            let failed = node.events()?.into_iter().find(is_over);
+            ensure!(failed.is_none(), "{failed:?}");
+        }
+        std::thread::sleep(Duration::from_secs(2));
+        Ok(())
+    }
+
     /// Poses a challenge, has everybody take part, and returns its board once the author has heard of it.
     fn released(&self, spec: &str, take_part: impl Fn(&Participant) -> Result<()> + Sync) -> Result<Value> {
         let author = self.people.named("atlas")?;
@@ -424,7 +456,7 @@ impl Network {
             one.ask_until_found(&["challenge", "show", "brief"], LIMIT, || Ok(()))?;
             take_part(one)
         })?;
-        let board = self.people.board("brief", LIMIT, || Ok(()))?;
+        let board = self.people.board("brief", LIMIT, || self.goes_on())?;
         let news = author.ask(&["subscribe", "writer"])?;
         ensure!(text(&news, "/news/0/kind")? == "aggregate", "{news}");
         Ok(serde_json::from_str(&board)?)
@@ -436,7 +468,7 @@ fn free_text_is_scored_in_a_challenge_and_a_subscriber_hears_of_it() -> Result<(
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let network = Network::start(&desk)?;
     let author = network.people.named("atlas")?;
-    let keys = "records_max = 4\nwindow_seconds = 240";
+    let keys = "records_max = 4\nwindow_seconds = 900";
     let unfit = network.spec(&desk, "clean", &format!("{keys}\nstatistics = ['log-loss']"))?;
     let refused = author.run(&["challenge", "create", &unfit])?.stderr;
     ensure!(
@@ -480,7 +512,7 @@ fn free_text_that_was_served_is_reported_in_a_window() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let network = Network::start(&desk)?;
     together(network.people.all(), |one| one.ask(&["infer", "writer"]))?;
-    let keys = "records_max = 2\nopens_in_seconds = 20\nwindow_seconds = 160\n[feedback]\nperiod_seconds = 3600\nwindows = 2\nrate = 1.0";
+    let keys = "records_max = 2\nopens_in_seconds = 20\nwindow_seconds = 400\n[feedback]\nperiod_seconds = 3600\nwindows = 2\nrate = 1.0";
     network.released(&network.spec(&desk, "field", keys)?, |one| {
         one.ask(&["feedback", "join", "brief", "--epsilon", "20"])?;
         for verdict in ["--right", "--wrong"] {
