@@ -1,8 +1,8 @@
-//! A real language model in GGUF, used as any other model is: asked, labelled, compared, measured, watched for drift, and scored on
+//! A real language model in GGUF, used as any other model is: asked, labelled, compared, measured, watched for drift, and run on
 //! private records.
 //!
 //! What this guards: an answer that is printed otherwise than it is kept; a model that writes on for a client that is gone; answers
-//! that are asked for twice; a change of language that goes unseen; free text that is scored against anything but its own truth.
+//! that are asked for twice; a change of language that goes unseen; free text that contributors refuse to measure.
 //!
 //! Where the model is not prepared these say so and end: see `fieldmark_tests::LanguageServer`.
 
@@ -464,7 +464,7 @@ impl Network {
 }
 
 #[test]
-fn free_text_is_scored_in_a_challenge_and_a_subscriber_hears_of_it() -> Result<()> {
+fn a_challenge_on_free_text_is_released_and_a_subscriber_hears_of_it() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let network = Network::start(&desk)?;
     let author = network.people.named("atlas")?;
@@ -481,8 +481,8 @@ fn free_text_is_scored_in_a_challenge_and_a_subscriber_hears_of_it() -> Result<(
         let join = ["challenge", "join", "brief", "--dataset", "questions"];
         one.run_within(&join, LIMIT)?.success().map(drop)
     })?;
-    // All eight are right, and the noise is that of about one.
-    ensure!(number(&board, "/models/0/score")? > 0.35, "{board}");
+    // Eight records, with the noise of about one: too few for a board to show their score.
+    ensure!(number(&board, "/records/value")? > 3.0, "{board}");
     network.nodes.stop()
 }
 
