@@ -311,6 +311,10 @@ fn models_are_compared_with_each_other_and_with_those_of_servers() -> Result<()>
         &["evaluate", "writer", &sorter, "--dataset", "moods.csv"],
         "labels in [model]",
     )?;
+    compare_with_ollama(&desk)
+}
+
+fn compare_with_ollama(desk: &Desk) -> Result<()> {
     if let Some(ollama) = LanguageServer::ollama()? {
         let mixed = desk.json(&[
             "evaluate",
