@@ -28,9 +28,20 @@ stopped = ask(capital, stop=["Paris"]).choices[0]
 assert stopped.finish_reason == "stop" and "Paris" not in stopped.message.content, stopped
 assert "".join(pieces).startswith(stopped.message.content), stopped
 
-city = {"type": "object", "properties": {"city": {"enum": ["Paris", "Rome"]}}, "required": ["city"], "additionalProperties": False}
+city = {
+    "type": "object",
+    "properties": {"city": {"enum": ["Paris", "Rome"]}},
+    "required": ["city"],
+    "additionalProperties": False,
+}
 shaped = ask(capital, max_tokens=100, response_format={"type": "json_schema", "json_schema": {"name": "city", "schema": city}})
 assert json.loads(shaped.choices[0].message.content)["city"] in ["Paris", "Rome"], shaped
+
+# This model's template has no place for tools, so all that shows is that they reach its server.
+weather = {"type": "function", "function": {"name": "weather", "parameters": city}}
+assert ask(capital, max_tokens=1, tools=[weather]).usage.completion_tokens == 1
+with pytest.raises(openai.APIStatusError, match="tool"):
+    ask(capital, tools=[{"type": "function"}])
 
 completed = client.completions.create(model=model, prompt="1, 2, 3, 4,", max_tokens=4, temperature=0)
 assert "5" in completed.choices[0].text, completed

@@ -137,7 +137,11 @@ const LAYERS: &[Layer] = &[
         "node/models/serving",
         &[&[PROTO, PROTOCOL, TENSORS, SUPERVISOR]],
     ),
-    layer(SUPERVISOR, "node/models/supervisor", &[BELOW_ROOMS, &[TENSORS, GPUS]]),
+    layer(
+        SUPERVISOR,
+        "node/models/supervisor",
+        &[BELOW_ROOMS, &[TENSORS, GPUS]],
+    ),
     layer(NET, "node/network/libp2p", &[BELOW_ROOMS]),
     layer(BLOBS, "node/network/blobs", &[BELOW_ROOMS, &[NET]]),
     layer(

@@ -74,7 +74,9 @@ fn origin(text: &str) -> Result<String, String> {
     match (page.scheme_str(), page.host(), page.port_u16()) {
         (Some("http"), Some(host), None | Some(80)) => Ok(format!("http://{host}")),
         (Some("https"), Some(host), None | Some(443)) => Ok(format!("https://{host}")),
-        (Some(scheme @ ("http" | "https")), Some(host), Some(port)) => Ok(format!("{scheme}://{host}:{port}")),
+        (Some(scheme @ ("http" | "https")), Some(host), Some(port)) => {
+            Ok(format!("{scheme}://{host}:{port}"))
+        }
         _ => Err("the address of a page is expected, such as http://localhost:3000".to_owned()),
     }
 }

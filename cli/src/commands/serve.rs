@@ -321,10 +321,12 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
     lines.push_str(&text::fields(&places));
     if let Some(model) = leases.first().map(Lease::model) {
         let servable = model.servable();
-        let writes = model.is_language_model() && servable.outputs.iter().all(|output| output.datatype == "BYTES");
+        let writes =
+            model.is_language_model() && servable.outputs.iter().all(|output| output.datatype == "BYTES");
         let line = match writes {
             true => {
-                let body = json!({ "model": servable.name, "messages": [{ "role": "user", "content": "Hello" }] });
+                let body =
+                    json!({ "model": servable.name, "messages": [{ "role": "user", "content": "Hello" }] });
                 format!("curl -H 'Content-Type: application/json' -d '{body}' {base}/v1/chat/completions")
             }
             false => curl(&base, servable),

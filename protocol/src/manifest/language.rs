@@ -99,7 +99,11 @@ mod tests {
         let vectors = "datatype = 'FP32'\nshape = [-1, 384]";
         let embedding = format!("{vectors}\nrole = 'embedding'");
         assert!(parsed("gguf", &embedding, "").unwrap().embeds());
-        assert!(parsed("gguf", vectors, "").unwrap_err().contains("one [[output]]"));
+        assert!(
+            parsed("gguf", vectors, "")
+                .unwrap_err()
+                .contains("one [[output]]")
+        );
     }
 
     #[test]

@@ -14,46 +14,24 @@ use crate::workspace::{PROGRAMS, Workspace};
 /// A bench program.
 #[derive(Debug)]
 pub(super) struct Program {
-    package: &'static str,
     bench: &'static str,
 }
 
 /// Accountants and samplers.
-pub(super) const PRIVACY: Program = Program {
-    package: "fieldmark-accounting",
-    bench: "privacy",
-};
+pub(super) const PRIVACY: Program = Program { bench: "privacy" };
 /// A committee under load.
-pub(super) const AGGREGATION: Program = Program {
-    package: "fieldmark-node",
-    bench: "aggregation",
-};
+pub(super) const AGGREGATION: Program = Program { bench: "aggregation" };
 /// Private records, one at a time.
-const PRIVATE: Program = Program {
-    package: "fieldmark-node",
-    bench: "private",
-};
+const PRIVATE: Program = Program { bench: "private" };
 /// Campaigns on the demo's digits.
-pub(super) const TRAINING: Program = Program {
-    package: "fieldmark-node",
-    bench: "training",
-};
+pub(super) const TRAINING: Program = Program { bench: "training" };
 /// Rankings and boards.
-pub(super) const RANKING: Program = Program {
-    package: "fieldmark-fl",
-    bench: "ranking",
-};
+pub(super) const RANKING: Program = Program { bench: "ranking" };
 
 /// A server under load.
-pub(super) const SERVING: Program = Program {
-    package: "fieldmark-tests",
-    bench: "serving",
-};
+pub(super) const SERVING: Program = Program { bench: "serving" };
 /// A forward without a server.
-const FORWARD: Program = Program {
-    package: "fieldmark-runner",
-    bench: "forward",
-};
+const FORWARD: Program = Program { bench: "forward" };
 
 /// What a bench program is asked for.
 #[derive(Debug, Args)]
@@ -96,7 +74,8 @@ fn bench(workspace: &Workspace, program: &Program) -> Command {
     let mut command = workspace.cargo();
     command
         .args(["bench", "--quiet", "--locked", "--profile", "dev"])
-        .args(["--package", program.package, "--bench", program.bench, "--"]);
+        // With the features that everything is built with already.
+        .args(["--workspace", "--bench", program.bench, "--"]);
     command
 }
 

@@ -79,7 +79,10 @@ impl Facts {
         };
         let last = self.last_words.lines().rfind(|line| !line.trim().is_empty());
         // llama-server says why first, and then several times that it ends.
-        let why = self.last_words.lines().find_map(|line| line.split_once("error loading model: "));
+        let why = self
+            .last_words
+            .lines()
+            .find_map(|line| line.split_once("error loading model: "));
         let last = why.map(|(_, why)| why).or(last);
         // The words of the loader, before any of a model.
         let is_unloaded = self.end == Some(End::Exited(LOADER_FAILED));

@@ -71,7 +71,8 @@ fn main() -> ExitCode {
         Ok(mut server) => {
             let cause = server.exec();
             let program = arguments.program.display();
-            let message = format!("{program} cannot be executed: {cause}; it must be the program itself, not a script");
+            let message =
+                format!("{program} cannot be executed: {cause}; it must be the program itself, not a script");
             Failure::new(FailureCode::Device, message)
         }
         Err(failure) => failure,
@@ -91,14 +92,20 @@ fn prepare(arguments: &Arguments) -> Result<Command, Failure> {
     server.env_clear();
     server.env("LD_LIBRARY_PATH", program.library_path());
     server.envs(settings(arguments));
-    server.arg("--host").arg(scratch.unwrap_or(Path::new(SOCKETS)).join(SOCKET));
-    server.arg("--model").args(weights.first().map(|first| &first.inside));
+    server
+        .arg("--host")
+        .arg(scratch.unwrap_or(Path::new(SOCKETS)).join(SOCKET));
+    server
+        .arg("--model")
+        .args(weights.first().map(|first| &first.inside));
     if !adapters.is_empty() {
         let paths = adapters.iter().map(|file| file.inside.to_string_lossy());
         server.arg("--lora").arg(paths.collect::<Vec<_>>().join(","));
     }
     server.args(options.private.then_some("--no-warmup"));
-    server.envs(std::mem::take(&mut gpu.reach.variables)).args(gpu.arguments);
+    server
+        .envs(std::mem::take(&mut gpu.reach.variables))
+        .args(gpu.arguments);
     let files = [weights, adapters].concat();
     let layers = match scratch {
         Some(_) => files.iter().try_for_each(link).map(|()| Vec::new())?,
@@ -120,7 +127,8 @@ fn prepare(arguments: &Arguments) -> Result<Command, Failure> {
                 ..Plan::new(options)
             }
             .with(gpu.reach);
-            isolation::enter(&plan).map_err(|error| Failure::new(FailureCode::Isolation, error.to_string()))?
+            isolation::enter(&plan)
+                .map_err(|error| Failure::new(FailureCode::Isolation, error.to_string()))?
         }
     };
     handover::ready("gguf", layers, options)?;
@@ -136,7 +144,10 @@ fn named(arguments: &Arguments, folder: &Path) -> (Vec<Grant>, Vec<Grant>) {
         };
         files.iter().zip(1..).map(named).collect()
     };
-    (name(&arguments.weights, "model"), name(&arguments.adapter, "adapter"))
+    (
+        name(&arguments.weights, "model"),
+        name(&arguments.adapter, "adapter"),
+    )
 }
 
 fn link(file: &Grant) -> Result<(), Failure> {
@@ -151,7 +162,8 @@ fn readable_by_all(file: &Grant) -> Result<(), Failure> {
     let found = std::fs::metadata(&file.outside);
     if found.is_ok_and(|found| found.permissions().mode() & 0o004 == 0) {
         let path = file.outside.display();
-        let message = format!("only its owner may read {path}, and models do not run as root: `chmod a+r {path}`");
+        let message =
+            format!("only its owner may read {path}, and models do not run as root: `chmod a+r {path}`");
         return Err(Failure::new(FailureCode::Artifact, message));
     }
     Ok(())
@@ -159,7 +171,12 @@ fn readable_by_all(file: &Grant) -> Result<(), Failure> {
 
 /// The server's settings.
 fn settings(arguments: &Arguments) -> Vec<(String, String)> {
-    let Arguments { options, context, slots, .. } = arguments;
+    let Arguments {
+        options,
+        context,
+        slots,
+        ..
+    } = arguments;
     let mut settings = vec![
         ("ALIAS", arguments.alias.clone()),
         ("CTX_SIZE", context.to_string()),

@@ -69,7 +69,9 @@ impl Program {
     /// whole folder that it is in, which may be a person's downloads.
     pub(crate) fn grants(&self) -> Vec<Grant> {
         let prefix = self.folder().parent().filter(|_| self.folder().ends_with("bin"));
-        let of_prefix = prefix.into_iter().flat_map(|prefix| ["lib", "lib64"].map(|name| prefix.join(name)));
+        let of_prefix = prefix
+            .into_iter()
+            .flat_map(|prefix| ["lib", "lib64"].map(|name| prefix.join(name)));
         let beside = std::fs::read_dir(self.folder()).into_iter().flatten().flatten();
         let beside = beside.map(|entry| entry.path()).filter(|path| is_library(path));
         let all: BTreeSet<PathBuf> = (LIBRARIES.iter().map(PathBuf::from))
@@ -80,7 +82,10 @@ impl Program {
             .filter(|path| path.exists())
             .collect();
         let is_inside = |path: &Path| path.ancestors().skip(1).any(|above| all.contains(above));
-        all.iter().filter(|path| !is_inside(path)).map(Grant::in_place).collect()
+        all.iter()
+            .filter(|path| !is_inside(path))
+            .map(Grant::in_place)
+            .collect()
     }
 }
 
