@@ -62,7 +62,7 @@ pub(crate) enum ModelAction {
     Run(RunPackage),
     /// Run a release, or a package folder, on one input; a release is fetched if need be
     #[command(
-        after_help = "Examples:\n  fieldmark infer digits-cnn\n  fieldmark infer digits-cnn --input image.json\n  fieldmark infer models/digits-cnn --input images.npy\n  fieldmark infer qwen3-8b-q4 \"Why is the sky blue?\""
+        after_help = "Examples:\n  fieldmark infer digits-cnn\n  fieldmark infer digits-cnn --input image.json\n  fieldmark infer models/digits-cnn --input images.npy\n  fieldmark infer qwen3-8b-q4 'Why is the sky blue?'"
     )]
     Infer(Infer),
     /// Serve models behind the Open Inference Protocol, from package folders or the data folder; needs no node
