@@ -163,6 +163,7 @@ fn lease(repository: &Repository, named: Option<&str>) -> Result<Lease, Failure>
         Some(named) => named.to_owned(),
         None => match <[String; 1]>::try_from(names(repository)) {
             Ok([only]) => only,
+            Err(all) if all.is_empty() => return Err(Failure::not_found(known(repository))),
             Err(_) => {
                 return Err(Failure::invalid(format_args!(
                     "say in \"model\" which is meant; {}",
