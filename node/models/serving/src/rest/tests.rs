@@ -13,6 +13,7 @@ fn router() -> Router {
     let repository = Repository::new(None);
     let options = ServerOptions {
         body_bytes_max: 1000,
+        origins: vec!["https://chat.example".to_owned()],
         ..ServerOptions::default()
     };
     face(&repository, &options).router
@@ -131,4 +132,22 @@ async fn metadata_health_and_metrics_are_answered() {
     assert_eq!(status, 200);
     let text = to_bytes(response.into_body(), 1 << 20).await.unwrap();
     assert!(String::from_utf8_lossy(&text).contains("# TYPE nv_inference_request_success counter"));
+}
+
+#[tokio::test]
+async fn a_chat_page_that_the_owner_names_may_use_v1_and_nothing_else() {
+    let page = [("origin", "https://chat.example")];
+    for (method, path, expected) in [
+        ("OPTIONS", "/v1/chat/completions", 204),
+        ("GET", "/v1/models", 200),
+    ] {
+        let (status, response) = ask(method, path, &page, "").await;
+        assert_eq!(status, expected);
+        assert_eq!(response.headers()["access-control-allow-origin"], page[0].1);
+    }
+    assert_eq!(ask("POST", "/v2/repository/index", &page, "").await.0, 403);
+    let (status, response) = ask("GET", "/v1/models", &[("origin", "https://other.example")], "").await;
+    assert_eq!(status, 403);
+    assert!(!response.headers().contains_key("access-control-allow-origin"));
+    assert_eq!(json(response).await["error"]["code"], "forbidden");
 }
