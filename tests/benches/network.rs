@@ -1,5 +1,5 @@
 //! What an idle node moves over its network interface: nodes with default settings on hosts of their own, when nobody does
-//! anything. All hold the same 1,000 logs beside their own. First a node with 20 peers, then each of 120 nodes.
+//! anything. All hold the same 1,000 logs beside their own. First each of 120 nodes, then a node with 20 peers.
 //!
 //! `cargo xtask bench network [--seconds N]` prints lines of {name, value, unit, baseline, baseline_name, ratio}: the
 //! megabytes a day beside their limit, then what of them was received and sent. Of the 120 there are the median, the
@@ -59,11 +59,6 @@ fn main() -> ExitCode {
 }
 
 fn measure(length: Duration, as_json: bool) -> Result<()> {
-    let few = Idle::of(FEW, SETTLED, length)?;
-    let first = few.first().context("there are hosts")?;
-    print(as_json, "network/idle", first.total(), Some(FEW_MB));
-    print(as_json, "network/idle-received", first.received, None);
-    print(as_json, "network/idle-sent", first.sent, None);
     let mut many = Idle::of(MANY, MANY_SETTLED, length)?;
     let hub = many.first().context("there are hosts")?.total();
     many.sort_by(|one, other| one.total().total_cmp(&other.total()));
@@ -77,6 +72,11 @@ fn measure(length: Duration, as_json: bool) -> Result<()> {
         Some(MANY_MB),
     );
     print(as_json, "network/idle-of-120-joined-through", hub, Some(MANY_MB));
+    let few = Idle::of(FEW, SETTLED, length)?;
+    let first = few.first().context("there are hosts")?;
+    print(as_json, "network/idle", first.total(), Some(FEW_MB));
+    print(as_json, "network/idle-received", first.received, None);
+    print(as_json, "network/idle-sent", first.sent, None);
     Ok(())
 }
 

@@ -55,11 +55,11 @@ const MET: &[u8] = b"connected/";
 /// How many connections a node keeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Connections {
-    /// Known nodes are dialled while there are fewer. Default 12, the most that gossip uses. Nodes that come later open as
-    /// many, so the average node has twice that; each costs about 2 MB a day.
+    /// Known nodes are dialled while there are fewer. Default 12, the most that gossip uses. Those that others opened
+    /// count too; each costs about 2.6 MB a day.
     pub wanted: usize,
-    /// Newcomers that can be dialled are passed on while there are more, unless few such peers are left. Default 30: more than
-    /// twice `wanted`, so that everybody finds room.
+    /// Newcomers that can be dialled are passed on while there are more, unless few such peers are left. Default 24: twice
+    /// `wanted`, so that everybody finds room.
     pub enough: usize,
     /// All newcomers are passed on while there are more. Default 80, below what the network shell takes.
     pub full: usize,
@@ -69,7 +69,7 @@ impl Default for Connections {
     fn default() -> Self {
         Self {
             wanted: 12,
-            enough: 30,
+            enough: 24,
             full: 80,
         }
     }
