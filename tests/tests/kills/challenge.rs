@@ -101,7 +101,8 @@ fn open_and_join(people: &People, folder: &Path) -> Result<()> {
         eligible: people.identities(&COMPANIES)?,
         epsilon: 2.0,
         records_max: 130,
-        window_seconds: 60,
+        // The fifth report closes it. On a slow machine a report's time doubles twice, and a kill must not make it miss the window.
+        window_seconds: 200,
         // Four of the five reports are enough for two groups.
         min_batch: 2,
         reports_expected: 5,

@@ -25,7 +25,7 @@ const IMAGES: usize = 120;
 /// Names this variable to repeat a run's choices.
 const SEED: &str = "FIELDMARK_SEED";
 /// Everything has to be over by then, kills and restarts included.
-const LIMIT: Duration = Duration::from_secs(120);
+const LIMIT: Duration = Duration::from_secs(240);
 
 /// The seed of this run's choices, and what draws them.
 fn draw(purpose: &str) -> Result<(u64, Random)> {

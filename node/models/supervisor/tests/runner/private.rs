@@ -158,13 +158,10 @@ async fn when_the_process_ends_that_forks_nothing_is_answered_any_more() {
 #[tokio::test]
 async fn a_fork_cannot_break_out_and_cannot_fork() {
     let folder = tempfile::tempdir().unwrap();
-    let runner = load(
-        &config(),
-        &archive::write(folder.path(), archive::SQUARE),
-        x(&[1.0]),
-    )
-    .await
-    .unwrap();
+    let mut spec = spec(&archive::write(folder.path(), archive::SQUARE)).private(x(&[1.0]));
+    // The attempts take longer than the sample, which sets a fork's time where there is no room for more.
+    spec.record_room = Duration::from_secs(1);
+    let runner = Runner::start(&config(), spec).await.unwrap();
     let checks = runner.self_test().await.unwrap();
     assert!(checks.len() > 30);
     for check in checks {
