@@ -251,7 +251,8 @@ impl Peers {
         Ok(dialable)
     }
 
-    /// Dials known nodes: one half those that were connected last, the other drawn from all.
+    /// Dials known nodes: one half those that were connected last, the other drawn from all. A single one is drawn, for many
+    /// nodes have met the same newcomer last.
     fn call_known(&self, ctx: &mut Context<'_>, count: usize) -> Result<(), StoreError> {
         let (now, own, from) = (ctx.now, ctx.node_key(), ctx.random());
         let drawn: Vec<PublicKey> = ctx
@@ -269,7 +270,7 @@ impl Peers {
         let mut met: Vec<(&PublicKey, &u64)> = self.met.iter().filter(|(node, _)| may_call(node)).collect();
         met.sort_by_key(|(_, at)| std::cmp::Reverse(**at));
         let mut chosen: Vec<PublicKey> = met.into_iter().map(|(node, _)| *node).collect();
-        chosen.truncate(count.div_ceil(2));
+        chosen.truncate(count / 2);
         for node in drawn.into_iter().filter(may_call) {
             if chosen.len() < count && !chosen.contains(&node) {
                 chosen.push(node);

@@ -204,6 +204,8 @@ fn kad(config: &NetConfig, local: PeerId) -> Result<kad::Behaviour<MemoryStore>,
     let mut settings = kad::Config::new(kad_protocol(&config.network)?);
     settings
         .set_record_filtering(StoreInserts::FilterBoth)
+        // The shell puts peers into the routing table, once they have said who they are.
+        .set_kbucket_inserts(kad::BucketInserts::Manual)
         .set_periodic_bootstrap_interval(Some(KAD_REFRESH_INTERVAL))
         .disjoint_query_paths(true);
     let mut kad = kad::Behaviour::with_config(local, store, settings);

@@ -104,6 +104,8 @@ struct Shell {
     bootstrap: Bootstrap,
     dialler: Dialler,
     finds: Finds,
+    /// When a peer was last offered to a full bucket of the routing table, or this node started.
+    crowded_at: Instant,
     relays: Relays,
     rates: RateMeter,
     /// Since when this node has had peers; `None` while it has none.
@@ -128,6 +130,7 @@ impl Shell {
             answers: Answers::default(),
             bootstrap: Bootstrap::new(config.bootstrap, Instant::now()),
             finds: Finds::default(),
+            crowded_at: Instant::now(),
             rates: RateMeter::new(),
             peers_since: None,
             leaves: None,

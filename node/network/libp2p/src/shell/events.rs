@@ -35,6 +35,11 @@ impl Shell {
                     result;
                 self.looked_up(id, peers);
             }
+            PartsEvent::Kad(kad::Event::OutboundQueryProgressed {
+                id,
+                result: QueryResult::Bootstrap(_),
+                ..
+            }) => self.spare_lookup(id),
             PartsEvent::Ping(event) => self.pinged(event),
             PartsEvent::Relay(event) => self.relays.served(&event),
             PartsEvent::Probe(event) => {

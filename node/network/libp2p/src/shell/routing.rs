@@ -1,7 +1,7 @@
 //! How nodes find each other: the routing table of Kademlia, what peers say about themselves, and multicast DNS.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use libp2p::kad::store::MemoryStore;
 use libp2p::kad::{self, Mode, PeerInfo, QueryId};
@@ -17,6 +17,9 @@ use crate::reach::{Scope, is_reachable, scope_of};
 const PEER_ADDRESSES_MAX: usize = 8;
 /// Peers dialled from one multicast DNS answer.
 const MDNS_DIALS_MAX: usize = 16;
+/// Least time between two tries to put a peer into a full bucket. For each, Kademlia dials the bucket's oldest entry, whose
+/// own bucket may be full too: without a pause one connection would open the next, all over the network.
+const CROWDING_INTERVAL: Duration = Duration::from_mins(20);
 
 impl Shell {
     /// Another node opens a connection to this one, which can therefore answer Kademlia's queries. This is done before
@@ -83,6 +86,13 @@ impl Shell {
             .filter_map(|addr| addr.with_p2p(peer).ok())
             .collect();
         let known = addresses_of(&mut parts.kad, peer);
+        let entries = parts.kad.kbucket(peer).map_or(0, |bucket| bucket.num_entries());
+        if known.is_empty() && entries >= kad::K_VALUE.get() {
+            if self.crowded_at.elapsed() < CROWDING_INTERVAL {
+                return;
+            }
+            self.crowded_at = Instant::now();
+        }
         for addr in &addrs {
             parts.kad.add_address(&peer, addr.clone());
         }
@@ -96,6 +106,14 @@ impl Shell {
     pub(super) fn knows_many(&mut self) -> bool {
         let buckets = self.swarm.behaviour_mut().kad.kbuckets();
         buckets.map(|bucket| bucket.num_entries()).sum::<usize>() > kad::K_VALUE.get()
+    }
+
+    /// Kademlia has looked for this node's neighbours, and would now look into every farther bucket, with some 30 connections
+    /// for each. Peers that the node draws from all known addresses fill those buckets already.
+    pub(super) fn spare_lookup(&mut self, bootstrap: QueryId) {
+        if let Some(mut next) = self.swarm.behaviour_mut().kad.query_mut(&bootstrap) {
+            next.finish();
+        }
     }
 
     /// Looks a peer up and dials it.
