@@ -87,6 +87,16 @@ impl ReleaseView {
     pub fn label(&self) -> String {
         format!("{}@{}", self.release.name, self.release.version)
     }
+
+    /// Which of `releases` this one is a variant of, as `1.0.0+int8` is of `1.0.0`: its parent, of the same model, whose version
+    /// it bears with more after a `+`. A variant is another form of a release, and no newer one.
+    #[must_use]
+    pub fn variant_of<'r>(&self, releases: &'r [Self]) -> Option<&'r Self> {
+        let parent = self.release.parent?;
+        let parent = releases.iter().find(|other| other.id == parent)?;
+        let more = self.release.version.strip_prefix(&parent.release.version)?;
+        (more.starts_with('+') && parent.model() == self.model()).then_some(parent)
+    }
 }
 
 /// The withdrawal of a release, or of a campaign.
@@ -129,6 +139,20 @@ pub fn of_model(store: &dyn Read, model: &Model) -> Result<Vec<ReleaseView>, Sto
     let mut found = by_author(store, &model.owner)?;
     found.retain(|view| view.release.name == model.name);
     Ok(found)
+}
+
+/// The newest release of a model that is neither withdrawn nor a variant.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn current(store: &dyn Read, model: &Model) -> Result<Option<ReleaseView>, StoreError> {
+    let releases = without_variants(&of_model(store, model)?);
+    Ok(releases.into_iter().find(|view| view.withdrawn.is_none()))
+}
+
+fn without_variants(releases: &[ReleaseView]) -> Vec<ReleaseView> {
+    let originals = releases.iter().filter(|view| view.variant_of(releases).is_none());
+    originals.cloned().collect()
 }
 
 /// Releases that answer a query, newest first by their authors' clocks.

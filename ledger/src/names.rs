@@ -86,6 +86,13 @@ pub fn take(batch: &mut Batch, view: &ReleaseView) {
     }
 }
 
+/// Gives a release the words that have its version in them; the bare name keeps its meaning.
+pub fn take_version(batch: &mut Batch, view: &ReleaseView) {
+    let [_, label, _, exact] = words(view);
+    put(batch, &label, view.id);
+    put(batch, &exact, view.id);
+}
+
 /// Forgets every word that means a release.
 ///
 /// # Errors
@@ -106,7 +113,7 @@ pub fn is_held(store: &dyn Read, view: &ReleaseView) -> Result<bool, StoreError>
 }
 
 /// Gives words that mean no release to those of `held` whose words they are: to one that was not withdrawn before one
-/// that was, then to the owner's before others', then to the newest.
+/// that was, then to the owner's before others', then to an original before its variants, then to the newest.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -116,9 +123,11 @@ pub fn share_out(
     mut held: Vec<ReleaseView>,
     owner: &PublicKey,
 ) -> Result<(), StoreError> {
-    held.sort_by_key(|view| {
-        let is_own = view.author == *owner;
-        (view.withdrawn.is_none(), is_own, view.created_at_ms, view.id)
+    let all = held.clone();
+    held.sort_by_cached_key(|view| {
+        let (is_own, is_original) = (view.author == *owner, view.variant_of(&all).is_none());
+        let is_offered = view.withdrawn.is_none();
+        (is_offered, is_own, is_original, view.created_at_ms, view.id)
     });
     for view in &held {
         for words in words(view) {

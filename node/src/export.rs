@@ -144,6 +144,14 @@ fn lines<'a>(board: &'a Board, speeds: &BTreeMap<RecordId, Speed>) -> Vec<Line<'
         for metric in &row.metrics {
             add(metric.column(), of_metric(metric));
         }
+        if let Some(against) = &row.against_parent {
+            let cell = Cell {
+                lo: Some(against.difference.lo),
+                hi: Some(against.difference.hi),
+                ..plain(Some(against.difference.value))
+            };
+            add("against-parent".to_owned(), cell);
+        }
         for (column, value) in speeds.get(&row.release).map(of_speed).unwrap_or_default() {
             add(column.to_owned(), plain(Some(value)));
         }

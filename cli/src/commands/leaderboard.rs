@@ -244,6 +244,19 @@ fn metric(cell: Option<&MetricCell>) -> String {
     }
 }
 
+/// Releases beside those that they were made from; nothing where no parent is on the board.
+fn parents_text(board: &Board) -> Option<String> {
+    let row = |model: &ModelRow| {
+        let against = model.against_parent.as_ref()?;
+        let found = &against.difference;
+        let [value, lo, hi] = [found.value, found.lo, found.hi].map(Fixed::to_f64);
+        let difference = format!("{value:+.4} [{lo:+.4}, {hi:+.4}]");
+        Some(vec![model.name.clone(), against.name.clone(), difference])
+    };
+    let rows: Vec<Vec<String>> = board.models.iter().filter_map(row).collect();
+    (!rows.is_empty()).then(|| text::table(&["model", "parent", "difference"], &rows))
+}
+
 /// Field scores and ranks without each of the replicate groups; nothing where there are none.
 fn groups_text(board: &Board) -> Option<String> {
     let groups = board.replicate_groups.as_ref()?.groups;
@@ -309,6 +322,7 @@ fn board_text(found: &BoardWithSpeed) -> String {
         lines.push(metrics);
         lines.push(String::new());
     }
+    lines.extend(parents_text(board).map(|parents| format!("{parents}\n")));
     lines.extend(groups_text(board).map(|groups| format!("{groups}\n")));
     lines.push(facts_text(board));
     let notices = board.caveats.iter().chain(&board.notices);
@@ -471,6 +485,19 @@ mod tests {
             assert!(text.contains(words), "{words}: {text}");
         }
         assert!(!text_of(json!({}), json!({})).contains("without group"));
+    }
+
+    #[test]
+    fn a_release_stands_beside_its_parent() {
+        let model = json!({ "against_parent": {
+            "release": "ab".repeat(32), "name": "digits@1.0.0", "difference": { "value": -0.01, "lo": -0.03, "hi": 0.01 },
+        } });
+        let text = text_of(json!({}), model);
+        assert!(
+            text.contains("digits@1.0.0") && text.contains("-0.0100 [-0.0300, +0.0100]"),
+            "{text}"
+        );
+        assert!(!text_of(json!({}), json!({})).contains("parent"));
     }
 
     #[test]

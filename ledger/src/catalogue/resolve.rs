@@ -192,8 +192,8 @@ impl<'t> Words<'t> {
 /// published name or the start of its key, or the start of a release id.
 ///
 /// Words mean what this node holds. Where it holds nothing of the name, the owner's own release goes before those of
-/// others, and a name without a version means its author's newest release that is not withdrawn. A withdrawn
-/// release is found by its version or id.
+/// others, and a name without a version means its author's newest release that is neither withdrawn nor a variant. Those
+/// are found by their version or id.
 ///
 /// # Errors
 /// [`ResolveError`] when nothing fits, or several do.
@@ -206,6 +206,9 @@ pub fn resolve(store: &dyn Read, text: &str) -> Result<RecordId, ResolveError> {
     let hits = index::all(store, Index::ReleasesByName, &[words.name.as_bytes(), &[0]])?;
     let mut named = super::views(&Effects::new(store), &hits)?;
     super::newest_first(&mut named);
+    if words.version.is_none() {
+        named = super::without_variants(&named);
+    }
     let mut fitting = fitting(store, words, &named)?;
     if words.author.is_none()
         && let Some(author) = whose(store, words.name, &fitting)?
@@ -259,9 +262,7 @@ pub fn newest(store: &dyn Read, text: &str) -> Result<RecordId, ResolveError> {
     if words.version.is_some() {
         return Ok(id);
     }
-    let releases = super::of_model(store, &view.model())?;
-    let newest = releases.into_iter().find(|view| view.withdrawn.is_none());
-    Ok(newest.map_or(id, |view| view.id))
+    Ok(super::current(store, &view.model())?.map_or(id, |view| view.id))
 }
 
 /// The shortest words that mean this release here.

@@ -143,6 +143,30 @@ fn a_name_means_the_newest_release_that_is_not_withdrawn() {
 }
 
 #[test]
+fn a_variant_is_found_by_its_version_alone() {
+    let mut shelf = shelf();
+    let child = |shelf: &mut Shelf, version: &str| {
+        let mut release = crate::testing::release("faces", version);
+        release.parent = Some(shelf.faces);
+        let record = shelf
+            .ada
+            .sign(fieldmark_protocol::Kind::Release, release.encode());
+        deliver(&mut shelf.store, &[Item::Record(record.clone())]);
+        record.id()
+    };
+    let int8 = child(&mut shelf, "1.0+int8");
+    assert_eq!(resolve(&shelf.store, "faces").unwrap(), shelf.faces);
+    assert_eq!(resolve(&shelf.store, "faces@1.0+int8").unwrap(), int8);
+    // Whoever fetched the variant means it, until they ask for the newest.
+    hold(&mut shelf, int8);
+    assert_eq!(resolve(&shelf.store, "faces").unwrap(), int8);
+    assert_eq!(newest(&shelf.store, "faces").unwrap(), shelf.faces);
+    // A `+` after another version than the parent's makes no variant.
+    let later = child(&mut shelf, "1.0.1+build7");
+    assert_eq!(newest(&shelf.store, "faces").unwrap(), later);
+}
+
+#[test]
 fn a_name_of_several_authors_is_refused_with_words_that_are_exact() {
     let shelf = shelf();
     for text in ["digits", "digits@1.0"] {

@@ -216,8 +216,22 @@ pub struct ModelRow {
     /// What it would be without one of the replicate groups, where there are some.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_groups: Option<WithoutGroups>,
+    /// How it compares with the release that it was made from, where that has a score on this board too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub against_parent: Option<AgainstParent>,
     /// Whether its author withdrew it since; its row stays.
     pub withdrawn: bool,
+}
+
+/// A release beside its parent, on the same records.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct AgainstParent {
+    /// The parent's Release record.
+    pub release: RecordId,
+    /// Its `name@version`.
+    pub name: String,
+    /// This release's field score less the parent's. The intervals of all pairs on the board hold together with 95%.
+    pub difference: Estimate,
 }
 
 /// Half-widths of 95% intervals to expect before anything is measured, in fractions.

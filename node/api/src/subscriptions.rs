@@ -152,6 +152,9 @@ pub struct News {
     pub path: String,
     /// Records it follows from.
     pub records: Vec<RecordId>,
+    /// Where a variant was published, such as `1.0.0+int8`: the release that it is another form of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub variant_of: Option<RecordId>,
 }
 
 /// What sort of item.

@@ -3,6 +3,7 @@
 
 use fieldmark_fl::board::{self as scores, BoardInput, Row, ScoreTable};
 use fieldmark_fl::interval::{self, Micro, Score, Weights};
+use fieldmark_fl::rank::Comparison;
 use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::batch::Phase;
 use fieldmark_ledger::board as ledger_board;
@@ -25,9 +26,9 @@ mod trend;
 mod weights;
 
 pub use fieldmark_api::boards::{
-    Board, Cell, CellOf, Change, ContributorChange, Direction, EntryOf, Estimate, Expectation, Fixed, Groups,
-    InUse, MetricCell, ModelRow, ModelTrend, Noise, Point, Provenance, Range, Seat, Strength, Strengths,
-    Trend, TrendWindow, Without, WithoutGroups,
+    AgainstParent, Board, Cell, CellOf, Change, ContributorChange, Direction, EntryOf, Estimate, Expectation,
+    Fixed, Groups, InUse, MetricCell, ModelRow, ModelTrend, Noise, Point, Provenance, Range, Seat, Strength,
+    Strengths, Trend, TrendWindow, Without, WithoutGroups,
 };
 pub(crate) use metrics::context;
 pub use provenance::provenance;
@@ -263,11 +264,42 @@ fn rows(
                 .map(|c| estimate(c.value, c.noise)),
             metrics: metrics.get_mut(at).map(std::mem::take).unwrap_or_default(),
             without_groups: without.get(at).cloned(),
+            against_parent: table.and_then(|table| against_parent(inputs, table, at, view?.release.parent?)),
             withdrawn: view.is_some_and(|v| v.withdrawn.is_some()),
         });
     }
     rows.sort_by_key(|row| std::cmp::Reverse(row.field.score));
     rows
+}
+
+/// The model at a place of the task beside its parent, if that stands there too.
+fn against_parent(
+    inputs: &ledger_board::BoardInputs,
+    table: &ScoreTable,
+    at: usize,
+    parent: RecordId,
+) -> Option<AgainstParent> {
+    let releases = &inputs.task.task.statistics.releases;
+    let there = releases.iter().position(|id| *id == parent)?;
+    let (ours, theirs) = (u16::try_from(at).ok()?, u16::try_from(there).ok()?);
+    let (difference, interval) = between(&table.comparisons, ours, theirs)?;
+    Some(AgainstParent {
+        release: parent,
+        name: model_name(inputs, &parent),
+        difference: estimate(difference, interval),
+    })
+}
+
+/// The field score of one model less that of another, with its simultaneous interval.
+pub(crate) fn between(pairs: &[Comparison], one: u16, other: u16) -> Option<(Micro, interval::Interval)> {
+    let is_theirs = |pair: &&Comparison| (pair.first, pair.second) == (one.min(other), one.max(other));
+    let pair = pairs.iter().find(is_theirs)?;
+    if pair.first == one {
+        return Some((pair.difference, pair.interval));
+    }
+    let turn = |value: Micro| Micro(value.0.saturating_neg());
+    let (low, high) = (turn(pair.interval.high), turn(pair.interval.low));
+    Some((turn(pair.difference), interval::Interval { low, high }))
 }
 
 /// What a full window would give: every expected report with as many records as it may count.

@@ -177,15 +177,19 @@ pub(crate) fn name(ctx: &mut Context<'_>) -> Result<(), StoreError> {
 
 /// A release is held from now on, and its names mean it.
 fn hold(ctx: &mut Context<'_>, view: &ReleaseView) {
+    hold_as(ctx, view, names::take);
+}
+
+fn hold_as(ctx: &mut Context<'_>, view: &ReleaseView, take: fn(&mut Batch, &ReleaseView)) {
     let mut batch = Batch::new();
-    names::take(&mut batch, view);
+    take(&mut batch, view);
     for mark in [PULLING, LENT] {
         batch.delete(Column::Meta, key(mark, &view.id));
     }
     ctx.persist(batch);
 }
 
-/// Publishes a release, whose files are in the blob store already, and holds it.
+/// Publishes a release, whose files are in the blob store already, and holds it. A variant leaves the model's name as it is.
 pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult {
     let published = author::publish(ctx, release)?;
     if let Ok(Reply::Recorded(ids)) = &published
@@ -194,7 +198,10 @@ pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult
     {
         // One that was signed before may have been removed here since.
         blobs::mark_complete(ctx, *id);
-        hold(ctx, &view);
+        match view.variant_of(&catalogue::of_model(&ctx.view, &view.model())?) {
+            Some(_) => hold_as(ctx, &view, names::take_version),
+            None => hold(ctx, &view),
+        }
     }
     Ok(published)
 }

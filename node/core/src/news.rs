@@ -32,7 +32,10 @@ pub fn news(store: &dyn Read, model: &Model, policy: &TrustPolicy) -> Result<Vec
     let releases = catalogue::of_model(store, model)?;
     let mut found = Vec::new();
     for release in &releases {
-        found.push(published(model, release));
+        found.push(match release.variant_of(&releases) {
+            Some(original) => variant(model, release, original),
+            None => published(model, release),
+        });
         found.extend(withdrawn(model, release));
     }
     words(store, model, &mut found)?;
@@ -55,6 +58,16 @@ fn published(model: &Model, release: &ReleaseView) -> News {
         detail: release.release.summary.clone(),
         path: format!("/models/{}", release.id),
         records: vec![release.id],
+        variant_of: None,
+    }
+}
+
+fn variant(model: &Model, release: &ReleaseView, original: &ReleaseView) -> News {
+    let (label, of) = (release.label(), original.label());
+    News {
+        title: format!("{label} was published, a variant of {of}"),
+        variant_of: Some(original.id),
+        ..published(model, release)
     }
 }
 
@@ -89,6 +102,7 @@ fn words(store: &dyn Read, model: &Model, found: &mut Vec<News>) -> Result<(), S
             detail: detail.to_owned(),
             path: format!("/issues/{}", issue.id),
             records: vec![record],
+            variant_of: None,
         };
         let by = |name: &Option<String>, key: &PublicKey| name.clone().unwrap_or_else(|| key.short());
         let reporter = by(&issue.author_name, &issue.author);

@@ -20,6 +20,7 @@ mod groups;
 mod half_widths;
 mod metrics;
 mod moves;
+mod parents;
 mod privacy;
 mod ranked;
 mod result;
@@ -70,6 +71,7 @@ fn released(board: &Board, setting: &Setting<'_>) -> Markup {
         (notices(board))
         (field::section(board, setting, digits))
         (slices::section(board, setting, digits))
+        (parents::section(board, setting, digits))
         (groups::section(board, setting, digits))
         (metrics::section(board, setting))
         (strengths::section(board, setting))

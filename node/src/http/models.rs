@@ -172,8 +172,7 @@ fn card_text(card: &str) -> String {
 fn detail(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<ReleaseDetail, Failure> {
     let release = &view.release;
     let card = file(view, blobs, CARD_FILE, CARD_BYTES_MAX);
-    let releases = catalogue::of_model(store, &view.model())?;
-    let newest = releases.into_iter().find(|newer| newer.withdrawn.is_none());
+    let newest = catalogue::current(store, &view.model())?;
     let tensors = |specs: &[fieldmark_protocol::release::TensorSpec]| {
         let row = |s: &fieldmark_protocol::release::TensorSpec| TensorRow {
             name: s.name.clone(),
@@ -202,7 +201,7 @@ fn detail(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<Rel
         card: card.and_then(|card| Card::parse(&card).ok()),
         reference: catalogue::shortest(store, view)?,
         newest_version: newest
-            .filter(|newer| newer.id != view.id)
+            .filter(|newer| newer.id != view.id && view.variant_of(std::slice::from_ref(newer)).is_none())
             .map(|newer| newer.release.version),
         parent: release.parent,
         campaign: campaigns::origin(store, view)?,

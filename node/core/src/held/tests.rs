@@ -115,6 +115,19 @@ fn a_pull_moves_the_name_once_everything_is_here() {
 }
 
 #[test]
+fn publishing_a_variant_leaves_the_name_to_the_original() {
+    let mut node = Node::new();
+    let original = node.adas;
+    node.pull(original);
+    let mut int8 = release("0.1+int8");
+    int8.parent = Some(original);
+    node.step(|ctx| publish(ctx, &int8)).unwrap();
+    assert_eq!(node.means("digits"), original);
+    let variant = catalogue::release(&node.store, &node.means("digits@0.1+int8"));
+    assert!(names::is_held(&node.store, &variant.unwrap().unwrap()).unwrap());
+}
+
+#[test]
 fn what_was_fetched_for_a_challenge_takes_no_name_and_goes_with_it() {
     let mut node = Node::new();
     let [first, second] = node.bobs;

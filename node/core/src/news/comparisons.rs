@@ -10,7 +10,7 @@ use fieldmark_protocol::RecordId;
 
 use super::results::Measured;
 use super::{News, NewsKind, news_id, published};
-use crate::board::contributor_change;
+use crate::board::{between, contributor_change};
 
 /// Two releases on a board, or on two.
 struct Comparison<'a> {
@@ -78,18 +78,7 @@ fn on_one_board(release: &ReleaseView, before: &ReleaseView, board: &Measured) -
 
 /// The comparison of field scores that the board's rank sets rest on, if it is significant.
 fn mean(aggregate: &Aggregate, newer: u16, older: u16) -> Option<(Micro, Interval)> {
-    let ranking = rank::rank(aggregate);
-    let pair = ranking
-        .comparisons
-        .iter()
-        .find(|c| (c.first, c.second) == (newer.min(older), newer.max(older)))?;
-    let turn = |value: Micro| Micro(value.0.saturating_neg());
-    let (difference, interval) = if pair.first == newer {
-        (pair.difference, pair.interval)
-    } else {
-        let (low, high) = (turn(pair.interval.high), turn(pair.interval.low));
-        (turn(pair.difference), Interval { low, high })
-    };
+    let (difference, interval) = between(&rank::rank(aggregate).comparisons, newer, older)?;
     (interval.high < Micro(0) || interval.low > Micro(0)).then_some((difference, interval))
 }
 

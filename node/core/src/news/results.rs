@@ -143,14 +143,15 @@ fn tell(found: &mut Vec<News>, item: News) {
 }
 
 /// The release that another is compared with: its parent if it names one of this model, else the one
-/// published before it.
+/// published before it that is no variant.
 fn before<'r>(releases: &'r [ReleaseView], release: &ReleaseView) -> Option<&'r ReleaseView> {
     if let Some(parent) = release.release.parent {
         return releases.iter().find(|other| other.id == parent);
     }
     // Newest first.
     let at = releases.iter().position(|other| other.id == release.id)?;
-    releases.get(at.checked_add(1)?)
+    let mut earlier = releases.iter().skip(at.checked_add(1)?);
+    earlier.find(|other| other.variant_of(releases).is_none())
 }
 
 /// Released challenges in which any of the releases stands, newest first.

@@ -248,6 +248,55 @@ fn a_named_parent_comes_before_the_release_published_before() {
 }
 
 #[test]
+fn a_variant_is_told_as_one_and_stands_beside_its_parent() {
+    let mut field = Field::new();
+    let first = field.ada.release(&mut field.store, "1.0.0");
+    let mut int8 = release("1.0.0+int8");
+    int8.parent = Some(first);
+    let int8 = field.ada.say(&mut field.store, Kind::Release, int8.encode());
+    let second = field.ada.release(&mut field.store, "2.0.0");
+    let challenge = field.challenge(
+        "tills",
+        &[first, int8, second],
+        &["clean"],
+        &[&[90], &[50], &[70]],
+    );
+
+    let news = told(&field);
+    let published = of_kind(&news, NewsKind::Release);
+    let originals: Vec<_> = published.iter().map(|item| item.variant_of).collect();
+    assert_eq!(originals, [None, Some(first), None]);
+    assert_eq!(
+        published[1].title,
+        "digits@1.0.0+int8 was published, a variant of digits@1.0.0"
+    );
+    // The next version is compared with the original, though the variant came between them.
+    let worse = of_kind(&news, NewsKind::Regression);
+    assert_eq!(worse.len(), 2, "{worse:#?}");
+    assert!(
+        worse
+            .iter()
+            .all(|item| item.title.contains("than digits@1.0.0 in"))
+    );
+
+    let board = crate::board::board(&field.store, &challenge, &field.policy()).unwrap();
+    let beside = board
+        .models
+        .iter()
+        .filter_map(|row| Some((row.release, row.against_parent.as_ref()?)));
+    let [(row, against)] = beside.collect::<Vec<_>>()[..] else {
+        panic!("{board:#?}")
+    };
+    assert_eq!((row, against.release), (int8, first));
+    let found = &against.difference;
+    let [value, lo, hi] = [found.value, found.lo, found.hi].map(crate::board::Fixed::to_f64);
+    assert!(
+        (value + 0.4).abs() < 0.01 && lo < value && value < hi && hi < 0.0,
+        "{found:?}"
+    );
+}
+
+#[test]
 fn a_committee_that_the_reader_does_not_accept_raises_no_alarm() {
     let mut field = Field::new();
     let first = field.ada.release(&mut field.store, "1.0.0");

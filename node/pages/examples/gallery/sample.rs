@@ -103,6 +103,7 @@ pub(crate) fn row(name: &str, rank: [u16; 2], scores: [f64; 5]) -> ModelRow {
         }),
         metrics: metrics(mean),
         without_groups: None,
+        against_parent: None,
         withdrawn: false,
     }
 }

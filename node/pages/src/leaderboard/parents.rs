@@ -1,0 +1,60 @@
+//! Releases beside those that they were made from, such as a compressed model beside its original. Nothing where no parent is on
+//! the board.
+
+use fieldmark_node_core::board::{Board, Estimate, ModelRow};
+use maud::{Markup, html};
+
+use super::Setting;
+use crate::text::Digits;
+
+pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> Markup {
+    if board.models.iter().all(|row| row.against_parent.is_none()) {
+        return html! {};
+    }
+    html! {
+        section aria-labelledby="parents" {
+            h2 #parents { "Beside its parent" }
+            div.scroll role="region" aria-labelledby="parents" tabindex="0" {
+                table.slices {
+                    caption.hidden { "Field score of a release less that of the release it was made from" }
+                    thead {
+                        tr {
+                            th.name scope="col" { "Model" }
+                            th scope="col" { "Made from" }
+                            th scope="col" { "Difference" }
+                            th scope="col" { "Verdict" }
+                        }
+                    }
+                    tbody { @for row in &board.models { (line(row, setting, digits)) } }
+                }
+            }
+            p.note { "Both were measured on the same records. The intervals of all pairs on this board hold together with 95%." }
+        }
+    }
+}
+
+fn line(row: &ModelRow, setting: &Setting<'_>, digits: Digits) -> Markup {
+    let Some(against) = &row.against_parent else {
+        return html! {};
+    };
+    let found = &against.difference;
+    let [value, lo, hi] = [found.value, found.lo, found.hi].map(|end| digits.change(end.to_f64()));
+    html! {
+        tr {
+            th.name scope="row" { (setting.model(row)) }
+            td.cell { (against.name) }
+            td.cell { strong { (value) } span.interval { "[" (lo) ", " (hi) "]" } }
+            td.cell { (verdict(found)) }
+        }
+    }
+}
+
+fn verdict(difference: &Estimate) -> &'static str {
+    if difference.hi.to_f64() < 0.0 {
+        "worse"
+    } else if difference.lo.to_f64() > 0.0 {
+        "better"
+    } else {
+        "not separable"
+    }
+}
