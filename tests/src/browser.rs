@@ -6,6 +6,7 @@
 //!
 //! Protocol: <https://chromedevtools.github.io/devtools-protocol/>.
 
+mod files;
 mod page;
 mod wire;
 
@@ -24,6 +25,7 @@ use tempfile::TempDir;
 use crate::Programs;
 use crate::until;
 
+pub use files::FileServer;
 pub use page::Page;
 use wire::Wire;
 

@@ -7,7 +7,7 @@ mod models;
 mod server;
 mod torchscript;
 
-pub use browser::{Browser, CHROMIUM, Page};
+pub use browser::{Browser, CHROMIUM, FileServer, Page};
 pub use fieldmark_demo::{
     CommandOutput, Digits, LABELS, Node, NodeOptions, Nodes, PAUSE, PIXEL_MAX, Participant, People, Programs,
     Random, Ready, SIDE, SLICES, Spec, answer, together, until,

@@ -9,7 +9,8 @@ use pulldown_cmark::{Alignment, CowStr, Event, HeadingLevel, Options, Parser, Ta
 pub const CARD_BYTES_MAX: usize = 64 << 10;
 
 /// Renders a card below the page's own headings: what its header says, then its text.
-pub(crate) fn card(markdown: &str) -> Markup {
+#[must_use]
+pub fn card(markdown: &str) -> Markup {
     let text = start_of(card::body(markdown));
     html! {
         @if let Ok(card) = Card::parse(markdown) { (header(&card)) }

@@ -106,6 +106,15 @@ impl<'b> Page<'b> {
         self.wait_until(&format!("'{selector}'"), |page| Ok(page.count(selector)? > 0))
     }
 
+    /// Waits until an element is there that comes after long work.
+    ///
+    /// # Errors
+    /// When it does not come within `limit`.
+    pub fn wait_within(&mut self, selector: &str, limit: Duration) -> Result<()> {
+        let is_there = || Ok(self.count(selector).is_ok_and(|count| count > 0).then_some(()));
+        until(&format!("'{selector}'"), limit, is_there)
+    }
+
     /// Waits until an element's text holds `text`.
     ///
     /// # Errors
@@ -189,6 +198,44 @@ impl<'b> Page<'b> {
         Ok(())
     }
 
+    /// Drags the mouse over an element, through points that are parts of its width and height.
+    ///
+    /// # Errors
+    /// When there is no such element.
+    pub fn drag(&mut self, selector: &str, points: &[(f64, f64)]) -> Result<()> {
+        let script = format!(
+            "(() => {{ const e = document.querySelector({}); e.scrollIntoView({{ block: 'center', behavior: 'instant' }}); \
+             const r = e.getBoundingClientRect(); return [r.x, r.y, r.width, r.height]; }})()",
+            quoted(selector)
+        );
+        let [left, top, width, height]: [f64; 4] = serde_json::from_value(self.eval(&script)?)?;
+        let pressed = points.first().map(|point| ("mousePressed", point));
+        let moved = points.iter().map(|point| ("mouseMoved", point));
+        let released = points.last().map(|point| ("mouseReleased", point));
+        for (kind, (x, y)) in pressed.into_iter().chain(moved).chain(released) {
+            let (x, y) = (left + x * width, top + y * height);
+            let event = json!({ "type": kind, "x": x, "y": y, "button": "left", "clickCount": 1 });
+            self.ask("Input.dispatchMouseEvent", &event)?;
+        }
+        Ok(())
+    }
+
+    /// Chooses a file in a field for files.
+    ///
+    /// # Errors
+    /// When there is no such element.
+    pub fn choose(&mut self, selector: &str, file: &Path) -> Result<()> {
+        let find = json!({ "expression": format!("document.querySelector({})", quoted(selector)) });
+        let found = self.ask("Runtime.evaluate", &find)?;
+        let field = found.pointer("/result/objectId");
+        let field = field.with_context(|| format!("no '{selector}'"))?;
+        self.ask(
+            "DOM.setFileInputFiles",
+            &json!({ "files": [file], "objectId": field }),
+        )?;
+        Ok(())
+    }
+
     /// Clicks into a field and types.
     ///
     /// # Errors
@@ -212,7 +259,7 @@ impl<'b> Page<'b> {
             "ArrowDown" => 40,
             _ => 0,
         };
-        let text = (key == "Enter").then_some("\r");
+        let text = if key == "Enter" { "\r" } else { "" };
         for kind in ["keyDown", "keyUp"] {
             let event =
                 json!({ "type": kind, "key": key, "code": key, "windowsVirtualKeyCode": code, "text": text });

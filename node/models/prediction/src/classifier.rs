@@ -18,26 +18,26 @@ pub struct Classifier {
     pub classes: Vec<String>,
     /// Whether the model states none, so that they were taken for numbers from 0 on.
     pub assumed: bool,
-    scores: Option<Scores>,
+    pub(crate) scores: Option<Scores>,
     /// The output that names the class.
-    name: Option<Name>,
+    pub(crate) name: Option<Name>,
     /// Where several labels may hold at once: how they are read, and those of each class.
     sets: Option<(Independent, Vec<BTreeSet<usize>>)>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-struct Scores {
-    output: String,
-    role: Option<Role>,
+pub(crate) struct Scores {
+    pub(crate) output: String,
+    pub(crate) role: Option<Role>,
     /// One number a record is about the second of two classes.
-    share: Share,
+    pub(crate) share: Share,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-struct Name {
-    output: String,
+pub(crate) struct Name {
+    pub(crate) output: String,
     /// Whether numbers are labels themselves, not places among them.
-    by_label: bool,
+    pub(crate) by_label: bool,
 }
 
 impl Classifier {

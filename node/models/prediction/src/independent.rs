@@ -19,9 +19,9 @@ const NONE: &str = "none";
 pub struct Independent {
     /// The model's labels, in the order of an answer's probabilities.
     pub labels: Vec<String>,
-    output: String,
+    pub(crate) output: String,
     share: Share,
-    are_logits: bool,
+    pub(crate) are_logits: bool,
 }
 
 impl Independent {

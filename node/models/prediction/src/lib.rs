@@ -20,6 +20,7 @@ mod outputs;
 mod picture;
 mod prediction;
 mod preparation;
+pub mod recipe;
 mod regressor;
 mod signature;
 mod table;

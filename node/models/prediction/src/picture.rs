@@ -9,7 +9,7 @@ use crate::numbers::push;
 
 /// Where channels, height and width lie in a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Layout {
+pub(crate) enum Layout {
     ChannelsFirst,
     ChannelsLast,
 }
@@ -18,20 +18,20 @@ enum Layout {
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Pixels {
     /// The input's sizes of a record, -1 where the picture's own is kept.
-    sizes: Vec<i64>,
-    layout: Layout,
-    channels: usize,
+    pub(crate) sizes: Vec<i64>,
+    pub(crate) layout: Layout,
+    pub(crate) channels: usize,
     /// `None`: the picture's own.
-    height: Option<usize>,
-    width: Option<usize>,
-    resize: Option<Resize>,
-    resize_rounding: Rounding,
-    crop: Option<(usize, usize)>,
-    middle: Middle,
-    filter: Filter,
-    swapped: bool,
+    pub(crate) height: Option<usize>,
+    pub(crate) width: Option<usize>,
+    pub(crate) resize: Option<Resize>,
+    pub(crate) resize_rounding: Rounding,
+    pub(crate) crop: Option<(usize, usize)>,
+    pub(crate) middle: Middle,
+    pub(crate) filter: Filter,
+    pub(crate) swapped: bool,
     /// The bytes of each value, by channel in the model's order.
-    table: Vec<Vec<u8>>,
+    pub(crate) table: Vec<Vec<u8>>,
     element: usize,
 }
 
@@ -101,8 +101,13 @@ impl Pixels {
         self.sizes.iter().map(keep).collect()
     }
 
-    /// Appends a picture's elements.
-    pub(crate) fn push(&self, out: &mut Vec<u8>, picture: &Picture) {
+    /// Resizes and crops no more.
+    pub(crate) fn keep_size(&mut self) {
+        (self.resize, self.crop) = (None, None);
+    }
+
+    /// A picture in the channels and the size of the input.
+    pub(crate) fn seen(&self, picture: &Picture) -> Picture {
         let picture = if self.channels == 1 {
             picture.grey()
         } else {
@@ -118,7 +123,12 @@ impl Pixels {
             self.width.unwrap_or(picture.width),
         );
         // What was resized or cropped to another size than the input's still has to fit it.
-        let picture = picture.resized(width, height, self.filter);
+        picture.resized(width, height, self.filter)
+    }
+
+    /// Appends a picture's elements.
+    pub(crate) fn push(&self, out: &mut Vec<u8>, picture: &Picture) {
+        let picture = self.seen(picture);
         let value = |channel: usize, byte: &u8| {
             let from = usize::from(*byte) * self.element;
             let table = self.table.get(channel);
@@ -212,13 +222,10 @@ fn table(
     datatype: Datatype,
     range: Option<PixelRange>,
 ) -> Vec<u8> {
-    let is_whole = !matches!(
-        datatype,
-        Datatype::Fp16 | Datatype::Bf16 | Datatype::Fp32 | Datatype::Fp64
-    );
+    let is_whole = is_whole(datatype);
     let of = |values: &[f64], other: f64| values.get(channel).or(values.first()).copied().unwrap_or(other);
     let (mean, deviation) = (of(&picture.mean, 0.0), of(&picture.deviation, 1.0));
-    let scale = picture.scale.unwrap_or(if is_whole { 1.0 } else { 1.0 / 255.0 });
+    let scale = scale(picture, datatype);
     let mut out = Vec::new();
     for byte in 0..=255_u8 {
         let value = match range {
@@ -231,6 +238,19 @@ fn table(
         }
     }
     out
+}
+
+/// What each value of a pixel is multiplied by.
+pub(crate) fn scale(picture: &manifest::Picture, datatype: Datatype) -> f64 {
+    let usual = if is_whole(datatype) { 1.0 } else { 1.0 / 255.0 };
+    picture.scale.unwrap_or(usual)
+}
+
+fn is_whole(datatype: Datatype) -> bool {
+    !matches!(
+        datatype,
+        Datatype::Fp16 | Datatype::Bf16 | Datatype::Fp32 | Datatype::Fp64
+    )
 }
 
 type Arranged = (Layout, usize, Option<usize>, Option<usize>);

@@ -9,7 +9,7 @@ use crate::{RecordError, Signature, Unfit};
 /// How outputs are read as predicted numbers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Regressor {
-    output: String,
+    pub(crate) output: String,
 }
 
 impl Regressor {

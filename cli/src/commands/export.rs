@@ -1,0 +1,298 @@
+//! `model export`: a model as a page for phones, or in ONNX Runtime's mobile format. Needs no node.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use fieldmark_convert::{Converter, ONNX_RUNTIME};
+use fieldmark_package::Package;
+use fieldmark_prediction::PixelRange;
+use fieldmark_protocol::Runtime;
+use fieldmark_protocol::release::Release;
+use fieldmark_tensors::Tensor;
+use fieldmark_web::site::{self, Libraries, PHONE_BYTES, Site};
+use fieldmark_web::tokens::Tokens;
+use fieldmark_web::trial::{self, Tried};
+use fieldmark_web::{Description, Draft, mobile};
+use indicatif::ProgressBar;
+use serde::Serialize;
+
+use super::evaluate::models::Models;
+use super::{block_on, packages};
+use crate::args::Global;
+use crate::args::export::{Export, Target};
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::text;
+
+/// The page tells of a difference from here on, and so does the command.
+const DIFFERENCE_TOLD: f64 = 1e-3;
+
+/// What was written.
+#[derive(Debug, Serialize)]
+struct Exported {
+    model: String,
+    #[serde(rename = "for")]
+    target: Target,
+    folder: PathBuf,
+    size_bytes: u64,
+    model_bytes: u64,
+    takes: &'static str,
+    /// Awkward texts whose tokens the page compares with Fieldmark's.
+    texts_checked: usize,
+    /// The page in Node.js.
+    trial: Option<Tried>,
+    warnings: Vec<String>,
+}
+
+/// One export on its way.
+struct Work<'a> {
+    global: &'a Global,
+    args: &'a Export,
+    out: &'a Output,
+    spinner: &'a ProgressBar,
+    models: &'a Models,
+    package: &'a Package,
+    release: &'a Release,
+}
+
+/// `model export`
+pub(crate) fn export(global: &Global, args: &Export, out: &Output) -> anyhow::Result<()> {
+    let spinner = out.spinner("reading the model");
+    let models = Models::find(
+        global,
+        std::slice::from_ref(&args.reference),
+        &args.runner,
+        out,
+        &spinner,
+    )?;
+    let (_, folder, release) = models.first().context("there is no model")?;
+    let work = Work {
+        global,
+        args,
+        out,
+        spinner: &spinner,
+        models: &models,
+        package: &Package::read(folder)?,
+        release,
+    };
+    let exported = work.run();
+    spinner.finish_and_clear();
+    let exported =
+        exported.with_context(|| format!("{}@{} is not exported", release.name, release.version))?;
+    out.result(&exported, || exported.told())
+}
+
+impl Work<'_> {
+    fn run(&self) -> anyhow::Result<Exported> {
+        let (package, release) = (self.package, self.release);
+        refuse_runtime(&release.runtime)?;
+        let entry = release.artifacts.iter().find(|file| file.path == release.entry);
+        let bytes = entry.map_or(0, |file| file.size);
+        let is_web = self.args.target == Target::Web;
+        if is_web {
+            site::check(package, release, bytes)?;
+        }
+        let mut warnings = Vec::new();
+        if bytes > PHONE_BYTES {
+            self.warn(&mut warnings, large(self.args, bytes));
+        }
+        let draft = Draft::begin(&self.args.dir)?;
+        let libraries = is_web.then(|| self.libraries()).transpose()?;
+        let onnx = self.onnx(&draft)?;
+        let description = &self.description(&onnx, &draft)?;
+        let (trial, written) = match &libraries {
+            Some(libraries) => {
+                let site = Site {
+                    package,
+                    release,
+                    onnx: &onnx,
+                    description,
+                    libraries,
+                };
+                (self.page(&site, &draft)?, onnx)
+            }
+            None => (None, self.mobile(&onnx, description, &draft)?),
+        };
+        if trial.is_some_and(|tried| tried.difference >= DIFFERENCE_TOLD) {
+            let words = "the page's numbers are not quite Fieldmark's, and it says so: compressed models round otherwise in browsers";
+            self.warn(&mut warnings, words.to_owned());
+        }
+        Ok(Exported {
+            model: description.title.clone(),
+            target: self.args.target,
+            folder: self.args.dir.clone(),
+            model_bytes: written.metadata()?.len(),
+            size_bytes: draft.keep()?,
+            takes: description.takes(),
+            texts_checked: description.tokens.as_ref().map_or(0, Tokens::checked),
+            trial,
+            warnings,
+        })
+    }
+
+    /// Said at once, so that nobody waits for what they will not use.
+    fn warn(&self, warnings: &mut Vec<String>, warning: String) {
+        self.spinner
+            .suspend(|| packages::warn(std::slice::from_ref(&warning), self.out));
+        warnings.push(warning);
+    }
+
+    fn libraries(&self) -> anyhow::Result<Libraries> {
+        self.spinner.set_message("fetching onnxruntime-web (25 MB, once)");
+        let (cache, tarballs) = (
+            super::user_cache()?.join("web"),
+            self.args.npm_packages.as_deref(),
+        );
+        Ok(Libraries::ensure(self.package, &cache, tarballs)?)
+    }
+
+    fn converter(&self) -> anyhow::Result<Converter> {
+        let builder = packages::builder(self.global, &self.args.runner, self.spinner.clone())?;
+        Ok(Converter::new(&builder))
+    }
+
+    /// The model as one ONNX file.
+    fn onnx(&self, draft: &Draft) -> anyhow::Result<PathBuf> {
+        if self.release.runtime == Runtime::Onnx {
+            return Ok(self.package.folder().join(&self.release.entry));
+        }
+        self.spinner.set_message("converting TorchScript to ONNX");
+        let file = draft.scratch().join("model.onnx");
+        block_on(Box::pin(self.converter()?.to_onnx(self.package, &file)))??;
+        Ok(file)
+    }
+
+    /// With what Fieldmark makes of the sample and of awkward texts.
+    fn description(&self, onnx: &Path, draft: &Draft) -> anyhow::Result<Description> {
+        self.spinner.set_message("asking the model about its sample");
+        let outputs = answers(self.models, &[self.package.sample()?])?.pop();
+        let outputs = outputs
+            .context("the model was not asked")?
+            .context("the model fails on its sample")?;
+        let range = self.args.range.map(|range| PixelRange {
+            low: range.low.into(),
+            high: range.high.into(),
+        });
+        let mut description = Description::new(self.package, self.release, &outputs, range)?;
+        let echo = draft.scratch().join("tokens");
+        description.tokens = Tokens::new(self.package, onnx, &echo)?;
+        if let Some(tokens) = &mut description.tokens {
+            let named = [echo.to_string_lossy().into_owned()];
+            let echo = Models::find(self.global, &named, &self.args.runner, self.out, self.spinner)?;
+            let questions = tokens.questions();
+            // A tokenizer may refuse some texts, such as those with words that it does not know.
+            for (question, answer) in questions.iter().zip(answers(&echo, &questions)?) {
+                answer
+                    .into_iter()
+                    .for_each(|answer| tokens.expect(question, answer));
+            }
+        }
+        Ok(description)
+    }
+
+    fn page(&self, site: &Site<'_>, draft: &Draft) -> anyhow::Result<Option<Tried>> {
+        self.spinner.set_message("writing the page");
+        let scripts = site.write(&draft.folder())?;
+        if self.args.no_trial {
+            return Ok(None);
+        }
+        self.spinner.set_message("trying the page in Node.js");
+        Ok(trial::run(draft, &scripts)?)
+    }
+
+    /// Returns the model's file.
+    fn mobile(&self, onnx: &Path, description: &Description, draft: &Draft) -> anyhow::Result<PathBuf> {
+        self.spinner.set_message("converting to the mobile format");
+        let folder = draft.folder();
+        let written = block_on(Box::pin(self.converter()?.to_ort(onnx, &folder)))??;
+        mobile::write_beside(self.package, self.release, description, ONNX_RUNTIME, &folder)?;
+        Ok(written.model)
+    }
+}
+
+/// What the only model answers to each request.
+fn answers(
+    models: &Models,
+    requests: &[Vec<Tensor>],
+) -> anyhow::Result<Vec<Result<Vec<Tensor>, fieldmark_serving::Failure>>> {
+    models.ask(async |entrants| {
+        let mut all = Vec::new();
+        for entrant in entrants {
+            for request in requests {
+                all.push(entrant.model.infer(request.clone()).await);
+            }
+        }
+        Ok(all)
+    })
+}
+
+fn refuse_runtime(runtime: &Runtime) -> Result<(), Failure> {
+    let why = match runtime {
+        Runtime::Onnx | Runtime::TorchScript => return Ok(()),
+        Runtime::Python => {
+            "it is Python code, and phones run ONNX. Convert the model with its framework's tool (skl2onnx, onnxmltools, \
+             torch.onnx.export, tf2onnx), then `fieldmark import --from model.onnx`"
+        }
+        Runtime::Gguf => {
+            "it is a language model in GGUF, which ONNX Runtime does not run. Apps built on llama.cpp take the file as it is \
+             (`fieldmark pull NAME --out DIR`)"
+        }
+        Runtime::Unknown(_) => {
+            "its runtime is none that this program knows; ONNX and TorchScript are exported"
+        }
+    };
+    Err(Failure::usage(format!(
+        "{why}; or let phones ask it over the network, with `fieldmark serve`"
+    )))
+}
+
+fn large(args: &Export, bytes: u64) -> String {
+    let cost = match args.target {
+        Target::Web => {
+            "each fetches it whole and needs about three times as much memory, or its browser ends the page"
+        }
+        Target::Ort => "an app grows by as much, and needs more than that in memory",
+    };
+    format!(
+        "a model of {} is large for phones: {cost}. `fieldmark model compress {} --dataset D` shows what a smaller one loses",
+        text::bytes(bytes),
+        args.reference
+    )
+}
+
+impl Exported {
+    fn told(&self) -> String {
+        let folder = self.folder.display();
+        let (all, own) = (text::bytes(self.size_bytes), text::bytes(self.model_bytes));
+        let first = format!(
+            "exported {} to {folder}: {all}, of which the model is {own}",
+            self.model
+        );
+        if self.target == Target::Ort {
+            return format!(
+                "{first}\n  model.ort, and required_operators.config for a small build of ONNX Runtime {ONNX_RUNTIME}\n  \
+                 README.md says what to add to an Android or iOS project, and how inputs are prepared"
+            );
+        }
+        let tokens = match self.texts_checked {
+            0 => String::new(),
+            count => format!("; {count} awkward texts get the same tokens"),
+        };
+        let tried = match self.trial {
+            Some(Tried { difference, .. }) => {
+                format!(
+                    "tried in Node.js: outputs on the sample differ from Fieldmark's by {difference:.1e} of the largest{tokens}"
+                )
+            }
+            None => {
+                "not tried here (that takes Node.js 18); the page checks itself when it is opened".to_owned()
+            }
+        };
+        format!(
+            "{first}\n  the page takes {}, and sends nothing\n  {tried}\n\
+             Put the folder on a web server, or look at it here:\n  python3 -m http.server --bind 127.0.0.1 --directory {folder}\n\
+             It works without a network after one visit by https or localhost. Opened as a file, it does not run.",
+            self.takes
+        )
+    }
+}
