@@ -2,7 +2,10 @@
 
 pub(crate) mod campaigns;
 pub(crate) mod challenges;
+pub(crate) mod compress;
 pub(crate) mod datasets;
+pub(crate) mod explain;
+pub(crate) mod export;
 pub(crate) mod issues;
 pub(crate) mod language;
 pub(crate) mod models;
@@ -109,6 +112,11 @@ pub(crate) enum Command {
         after_help = "Examples:\n  fieldmark evaluate qwen3:8b gemma3:12b --dataset tickets.csv\n  fieldmark evaluate ./risk.onnx ./risk-forest --dataset loans.csv\n  fieldmark evaluate digits-cnn digits-mlp --dataset ward-7"
     )]
     Evaluate(Box<Evaluate>),
+    /// Tell why a model answers as it does: what its score rests on, what goes with wrong answers, what made one answer
+    #[command(
+        after_help = "Examples:\n  fieldmark explain ./risk.onnx --dataset loans.csv --html why.html\n  fieldmark explain digits-cnn --dataset ward-7 --record 1043\n  fieldmark explain qwen3:8b --dataset tickets.csv --record 17"
+    )]
+    Explain(Box<explain::Explain>),
     /// Show and limit what privacy budgets spend
     #[command(
         after_help = "Example:\n  fieldmark budget ward-7\n\nBudgets belong to this data folder. The same data at a second node, or in a folder put back from a copy, has a budget\nof its own and can spend again: report about it from one folder."

@@ -84,6 +84,7 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Model(Model { action }) | Command::OfModel(action) => model(global, action, out),
         Command::Dataset(args) => commands::datasets::dataset(global, args, out),
         Command::Evaluate(args) => commands::evaluate::evaluate(global, args, out),
+        Command::Explain(args) => commands::explain::explain(global, args, out),
         Command::Budget(args) => commands::budgets::budget(global, args, out),
         Command::Feedback(args) => commands::feedback::feedback(global, args, out),
         Command::Label(args) => commands::feedback::label(global, args, out),
@@ -119,6 +120,8 @@ fn model(global: &Global, action: &ModelAction, out: &Output) -> anyhow::Result<
         ModelAction::Infer(args) => commands::infer::infer(global, args, out),
         ModelAction::Serve(args) => commands::serve::serve(global, args, out),
         ModelAction::Bench(args) => commands::bench::bench(global, args, out),
+        ModelAction::Compress(args) => commands::compress::compress(global, args, out),
+        ModelAction::Export(args) => commands::export::export(global, args, out),
         ModelAction::Reference(args) => commands::reference::reference(global, args, out),
     }
 }

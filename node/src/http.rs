@@ -26,6 +26,7 @@ mod committee;
 mod datasets;
 mod document;
 mod endorsements;
+mod explanations;
 mod extract;
 mod health;
 mod live;
@@ -120,6 +121,7 @@ fn about_data() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(served::list))
         .routes(routes!(served::forget))
         .routes(routes!(served::feedback))
+        .routes(routes!(explanations::show))
         .routes(routes!(windows::list))
 }
 

@@ -9,6 +9,7 @@ mod dispatch;
 mod downloads;
 pub mod drift;
 pub mod evaluate;
+mod explain;
 pub mod export;
 pub mod handle;
 pub mod home;

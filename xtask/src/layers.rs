@@ -55,6 +55,7 @@ const SUPERVISOR: &str = "fieldmark-supervisor";
 const NET: &str = "fieldmark-libp2p";
 const BLOBS: &str = "fieldmark-blobs";
 const PACKAGE: &str = "fieldmark-package";
+const CONVERT: &str = "fieldmark-convert";
 const PAGES: &str = "fieldmark-pages";
 const LOADGEN: &str = "fieldmark-loadgen";
 const SERVERS: &str = "fieldmark-servers";
@@ -63,6 +64,8 @@ const TENSORS: &str = "fieldmark-tensors";
 const GPUS: &str = "fieldmark-gpus";
 const PICTURES: &str = "fieldmark-pictures";
 const PREDICTION: &str = "fieldmark-prediction";
+const EXPLAIN: &str = "fieldmark-explain";
+const WEB: &str = "fieldmark-web";
 const TABLES: &str = "fieldmark-tables";
 const PROMPTS: &str = "fieldmark-prompts";
 const SCORES: &str = "fieldmark-scores";
@@ -81,8 +84,8 @@ const BELOW_ROOMS: &[&str] = &[PROTO, PROTOCOL, API, LEDGER, FL, ROCKS, CORE, DA
 
 /// The node's rooms.
 const ROOMS: &[&str] = &[
-    SERVING, TENSORS, SUPERVISOR, PACKAGE, PREDICTION, NET, BLOBS, PAGES, TABLES, LOADGEN, SERVERS, PROMPTS,
-    SCORES,
+    CONVERT, EXPLAIN, SERVING, TENSORS, SUPERVISOR, PACKAGE, PREDICTION, NET, BLOBS, PAGES, TABLES, LOADGEN,
+    SERVERS, PROMPTS, SCORES, WEB,
 ];
 
 /// Every package of the workspace. One that is not built yet is no violation; one that is not listed is.
@@ -149,7 +152,18 @@ const LAYERS: &[Layer] = &[
         "node/models/package",
         &[BELOW_ROOMS, &[TENSORS, SUPERVISOR, SERVING, BLOBS]],
     ),
-    layer(PAGES, "node/pages", &[BELOW_ROOMS, &[SCORES]]),
+    layer(
+        CONVERT,
+        "node/models/convert",
+        &[&[PROTOCOL, FL, TENSORS, SUPERVISOR, PACKAGE]],
+    ),
+    layer(EXPLAIN, "node/models/explain", &[&[DATA, PREDICTION, TENSORS]]),
+    layer(PAGES, "node/pages", &[BELOW_ROOMS, &[SCORES, EXPLAIN]]),
+    layer(
+        WEB,
+        "node/models/web",
+        &[&[PROTOCOL, PICTURES, TENSORS, PREDICTION, PACKAGE, PAGES]],
+    ),
     layer(TABLES, "node/data/tables", &[]),
     layer(PROMPTS, "node/models/prompts", &[&[DATA]]),
     layer(SCORES, "node/data/scores", &[BELOW_ROOMS]),

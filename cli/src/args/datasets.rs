@@ -42,7 +42,7 @@ fn filler(text: &str) -> Result<f64, String> {
 }
 
 /// How a dataset is read.
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct Reading {
     /// What a label is: class, value (a number) or preference (a, b or tie)
     #[arg(long, value_name = "KIND", default_value = "class")]

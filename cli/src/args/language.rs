@@ -7,7 +7,7 @@ use clap::Args;
 /// What the help puts these options under.
 const HEADING: &str = "Language models";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(next_help_heading = HEADING)]
 pub(crate) struct Language {
     /// A server that speaks OpenAI's API; several share the work [default: those that answer on this machine at the usual ports of

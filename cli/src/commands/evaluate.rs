@@ -3,10 +3,10 @@
 //! and scores of other tools are compared in the same way.
 
 pub(super) mod data;
-mod language;
+pub(super) mod language;
 pub(super) mod models;
 mod node;
-mod outcome;
+pub(super) mod outcome;
 mod report;
 mod scores;
 
@@ -60,6 +60,12 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     std::mem::forget(samples);
     out.result(&compared, || report::text(&compared))?;
     failed.map_or(Ok(()), Err)
+}
+
+/// The scored answers of language models that write, for other commands.
+pub(super) fn prompted(global: &Global, args: &Evaluate, out: &Output) -> anyhow::Result<Samples> {
+    let outcome = language::compared(global, args, out)?;
+    outcome.failed.map_or(Ok(outcome.samples), Err)
 }
 
 /// Compares the models in processes of this command's own.

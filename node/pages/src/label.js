@@ -10,6 +10,8 @@
   let waiting = [];
   let skipped = new Set();
   let shown = null;
+  // The prediction whose explanation is shown or under way, and what stops that.
+  let explained = { id: null, stop: new AbortController() };
 
   // What can be told of free text.
   const typed = () => at("correction").value.trim();
@@ -59,10 +61,28 @@
     context.putImageData(image, 0, 0);
   }
 
+  // Asked for only while it is unfolded, and never waited for: the next prediction stops it.
+  async function explain() {
+    const id = at("because").open && !at("card").hidden ? shown : null;
+    if (id === explained.id) { return; }
+    explained.stop.abort();
+    explained = { id, stop: new AbortController() };
+    if (id === null) { return; }
+    const { signal } = explained.stop;
+    at("explanation").textContent = "Asking the model about variants of this input …";
+    try {
+      const found = await ask("served/" + id + "/explanation", { signal });
+      if (!signal.aborted) { at("explanation").replaceChildren(...drawExplanation(found, at("picture").hidden ? null : at("picture"))); }
+    } catch (error) {
+      if (!signal.aborted) { at("explanation").textContent = "It cannot be explained: " + error.message; }
+    }
+  }
+
   function show() {
     const next = waiting.find((kept) => !skipped.has(kept.request_id));
     at("card").hidden = !next;
     if (!next) {
+      explain();
       say(waiting.length ? "Only skipped predictions are left." : "Nothing waits for a truth.");
       return;
     }
@@ -79,6 +99,7 @@
     if (shown !== next.request_id) { at("correction").value = ""; }
     shown = next.request_id;
     draw(next.input);
+    explain();
     const choices = isFree ? VERDICTS : next.labels.map((label) => [label, () => ({ truth: label })]);
     at("labels").replaceChildren(...choices.map(([label, told], index) => {
       const button = document.createElement("button");
@@ -122,6 +143,7 @@
     await load();
   }
 
+  at("because").addEventListener("toggle", explain);
   at("skip").addEventListener("click", () => {
     const next = waiting.find((kept) => !skipped.has(kept.request_id));
     if (next) { skipped.add(next.request_id); }

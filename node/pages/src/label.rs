@@ -7,9 +7,9 @@
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest, Sha256};
 
-use crate::layout::{STYLE, base64};
+use crate::layout::{EXPLANATION_STYLE, STYLE, base64};
 
-const SCRIPT: &str = include_str!("label.js");
+const SCRIPT: &str = concat!(include_str!("label_explain.js"), include_str!("label.js"));
 const LABEL_STYLE: &str = include_str!("label.css");
 
 /// The page.
@@ -25,6 +25,7 @@ pub fn label() -> Markup {
                 meta name="referrer" content="no-referrer";
                 title { "Label · Fieldmark" }
                 style { (PreEscaped(STYLE)) }
+                style { (PreEscaped(EXPLANATION_STYLE)) }
                 style { (PreEscaped(LABEL_STYLE)) }
             }
             body {
@@ -48,6 +49,10 @@ pub fn label() -> Markup {
                         }
                         div #labels role="group" aria-label="Labels" {}
                         p { button #skip type="button" { "Skip" } }
+                        details #because {
+                            summary { "Why did the model say that?" }
+                            div #explanation.explained aria-live="polite" {}
+                        }
                     }
                     fieldset {
                         legend { "Order" }
@@ -68,10 +73,11 @@ pub fn label() -> Markup {
 pub fn label_content_security_policy() -> String {
     let hash = |text: &str| base64(&Sha256::digest(text.as_bytes()));
     format!(
-        "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}' 'sha256-{}'; connect-src 'self'; \
-         base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+        "default-src 'none'; script-src 'sha256-{}'; style-src 'sha256-{}' 'sha256-{}' 'sha256-{}'; \
+         connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
         hash(SCRIPT),
         hash(STYLE),
+        hash(EXPLANATION_STYLE),
         hash(LABEL_STYLE)
     )
 }

@@ -15,6 +15,8 @@ const LIVE: &str = include_str!("live.js");
 /// Finds records in the file that has it.
 const COMPARISON: &str = include_str!("comparison.js");
 pub(crate) const STYLE: &str = include_str!("style.css");
+/// What pages with explanations have beside it.
+pub(crate) const EXPLANATION_STYLE: &str = include_str!("explanation.css");
 
 /// Seconds after which a page of something under way loads itself again.
 const REFRESH_SECONDS: u32 = 10;
@@ -38,6 +40,8 @@ pub(crate) enum PageHost {
     Simulation,
     /// A file with records of its owner.
     Comparison,
+    /// Another such file, with explanations.
+    Explanation,
 }
 
 impl PageHost {
@@ -113,6 +117,7 @@ impl Document<'_> {
             title { (self.title) " · Fieldmark" }
             link rel="icon" href=(PreEscaped(ICON));
             style { (PreEscaped(STYLE)) }
+            @if self.host == PageHost::Explanation { style { (PreEscaped(EXPLANATION_STYLE)) } }
         }
     }
 }
@@ -162,7 +167,7 @@ fn footer(host: PageHost) -> Markup {
                     @match host {
                         PageHost::Server => " Every number here was measured by this server since it started.",
                         PageHost::Simulation => " Every number here is simulated.",
-                        PageHost::Comparison => " This page holds records and answers as they are: give it only to those who may read them.",
+                        PageHost::Comparison | PageHost::Explanation => " This page holds records and answers as they are: give it only to those who may read them.",
                         _ => " Every number comes from signed records that anyone can recompute and check.",
                     }
                 }
@@ -188,13 +193,13 @@ pub fn content_security_policy() -> String {
 /// no meaning there.
 fn content_security_policy_of_file(host: PageHost) -> String {
     let hash = |text: &str| base64(&Sha256::digest(text.as_bytes()));
-    let script = if host == PageHost::Comparison {
-        format!("script-src 'sha256-{}'; ", hash(COMPARISON))
-    } else {
-        String::new()
+    let own = match host {
+        PageHost::Comparison => format!("; script-src 'sha256-{}'", hash(COMPARISON)),
+        PageHost::Explanation => format!(" 'sha256-{}'", hash(EXPLANATION_STYLE)),
+        _ => String::new(),
     };
     format!(
-        "default-src 'none'; style-src 'sha256-{}'; {script}img-src data:; form-action 'none'; base-uri 'none'",
+        "default-src 'none'; style-src 'sha256-{}'{own}; img-src data:; form-action 'none'; base-uri 'none'",
         hash(STYLE)
     )
 }

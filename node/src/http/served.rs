@@ -231,7 +231,7 @@ pub(super) async fn list(
 
 /// The input of a prediction that enters a feedback window, where it is small enough to look at: others that were
 /// served since do not take it from whoever labels.
-fn kept_for_window(store: &dyn Read, id: &ServedId) -> Result<Option<Value>, Failure> {
+pub(super) fn kept_for_window(store: &dyn Read, id: &ServedId) -> Result<Option<Value>, Failure> {
     let input = evaluate::kept_input(store, id)?;
     let small = input.filter(|tensors| {
         let bytes = tensors.iter().map(|tensor| tensor.elements.bytes());

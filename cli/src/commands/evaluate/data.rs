@@ -20,7 +20,7 @@ use crate::commands::datasets::reading;
 use crate::failure::{Exit, Failure};
 
 /// The dataset or file that the user names, with what was decided about it.
-pub(super) fn open(
+pub(in crate::commands) fn open(
     global: &Global,
     args: &Evaluate,
     models: &[&Signature],

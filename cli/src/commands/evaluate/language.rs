@@ -7,6 +7,7 @@ mod data;
 mod judged;
 mod models;
 mod own;
+mod single;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,7 +29,8 @@ const LONG_TOKENS: u32 = 1_024;
 /// Where kept answers are, in the user's cache.
 const ANSWERS: &str = "answers";
 
-pub(super) use self::models::are_served;
+pub(in crate::commands) use self::models::are_served;
+pub(in crate::commands) use self::single::Single;
 
 /// Removes all kept answers.
 pub(super) fn forget(out: &Output) -> anyhow::Result<()> {
@@ -128,9 +130,7 @@ fn asked(
     questions: &[Question],
     args: &Evaluate,
 ) -> anyhow::Result<(Vec<Replies>, Option<anyhow::Error>)> {
-    let mut limits = vec![Some(data.task.brief_tokens()), Some(LONG_TOKENS)];
-    // Who writes a task says how long an answer may be.
-    limits.extend(args.language.task.is_some().then_some(None));
+    let limits = limits(&data.task, args);
     let says_enough = |at: usize, reply: &Reply| {
         let record = data.records.get(at / args.language.repeat as usize);
         record.is_some_and(|record| says_enough(&data.task, record, reply))
@@ -152,6 +152,14 @@ fn asked(
         Some(error) if replies.is_empty() => Err(error),
         failed => Ok((replies, failed)),
     }
+}
+
+/// The tokens that an answer gets, try after try.
+fn limits(task: &Task, args: &Evaluate) -> Vec<Option<u32>> {
+    let mut limits = vec![Some(task.brief_tokens()), Some(LONG_TOKENS)];
+    // Who writes a task says how long an answer may be.
+    limits.extend(args.language.task.is_some().then_some(None));
+    limits
 }
 
 /// Whether the whole lines of an answer that was cut already name a label or choice.

@@ -95,7 +95,7 @@ impl Models {
     }
 
     /// Has those whose device nobody names run on a GPU, where one takes them.
-    pub(super) fn on_gpus(mut self, out: &Output) -> Self {
+    pub(in crate::commands) fn on_gpus(mut self, out: &Output) -> Self {
         self.builder.config.limits.device = Device::Auto;
         self.told = Some(out.clone());
         self
@@ -121,6 +121,12 @@ impl Models {
 
     pub(in crate::commands) fn releases(&self) -> impl Iterator<Item = &Release> {
         self.found.iter().map(|found| &found.release)
+    }
+
+    /// The first one: its Release record if it was named by that, its folder, and what it makes.
+    pub(in crate::commands) fn first(&self) -> Option<(Option<RecordId>, &Path, &Release)> {
+        let found = self.found.first()?;
+        Some((found.id, &found.folder, &found.release))
     }
 
     /// Has them all asked, in processes that end with it.

@@ -14,7 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 /// Refuses before anything is asked what could not be written in the end.
-pub(super) fn check(args: &Language) -> anyhow::Result<()> {
+pub(in crate::commands) fn check(args: &Language) -> anyhow::Result<()> {
     for path in args.html.iter().chain(&args.disagreements).chain(&args.save_task) {
         if path.exists() {
             return Err(exists(path).into());

@@ -1,7 +1,9 @@
 //! A model's inputs out of records.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
-use fieldmark_node_data::{DataKind, View};
+use fieldmark_node_data::{DataKind, Picture, View};
 use fieldmark_protocol::manifest::Input;
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 
@@ -99,6 +101,37 @@ impl Preparation {
     pub fn is_by_position(&self) -> bool {
         let by_position = |feed: &Feed| matches!(feed, Feed::Columns(columns) if !columns.named);
         self.inputs.iter().any(|(_, _, feed)| by_position(feed))
+    }
+
+    /// The data's names of the columns that the model reads, each once.
+    #[must_use]
+    pub fn columns(&self) -> Vec<String> {
+        let columns = self.inputs.iter().filter_map(|(_, _, feed)| match feed {
+            Feed::Columns(columns) => Some(columns),
+            Feed::Pixels(_) => None,
+        });
+        let mut seen = BTreeSet::new();
+        let names = columns.flat_map(Columns::names);
+        names.filter(|name| seen.insert(*name)).cloned().collect()
+    }
+
+    /// A picture as the model sees it, resized and cropped; nothing unless one input alone takes it.
+    #[must_use]
+    pub fn seen(&self, picture: &Picture) -> Option<Picture> {
+        match self.inputs.as_slice() {
+            [(_, _, Feed::Pixels(pixels))] => Some(pixels.seen(picture)),
+            _ => None,
+        }
+    }
+
+    /// The same preparation for pictures that come from [`Self::seen`].
+    #[must_use]
+    pub fn of_seen(&self) -> Self {
+        let mut of_seen = self.clone();
+        if let [(_, _, Feed::Pixels(pixels))] = of_seen.inputs.as_mut_slice() {
+            pixels.keep_size();
+        }
+        of_seen
     }
 
     /// The columns of a record whose word is none that the model knows, with that word.

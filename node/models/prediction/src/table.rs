@@ -93,6 +93,10 @@ impl Columns {
         ))
     }
 
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.columns.iter().map(|column| &column.name)
+    }
+
     /// The elements of some records.
     pub(crate) fn elements(&self, records: &[Record<'_>]) -> Result<Elements, RecordError> {
         if self.datatype == Datatype::Bytes {

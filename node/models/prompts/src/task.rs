@@ -192,6 +192,14 @@ impl Task {
         cells.collect::<Vec<_>>().join("\n")
     }
 
+    /// The columns that the question shows as they are: neither conversations nor choices.
+    pub fn shown_columns(&self) -> impl Iterator<Item = &str> {
+        let is_shown = |column: &&String| {
+            self.conversation_column() != Some(column.as_str()) && !self.definition.choices.contains(column)
+        };
+        self.inputs.iter().filter(is_shown).map(String::as_str)
+    }
+
     /// The task in a few words: `text → label, 12 labels`.
     #[must_use]
     pub fn title(&self) -> String {

@@ -80,7 +80,8 @@ impl<'o> Asking<'o> {
         replies
     }
 
-    fn asked(
+    /// As [`Self::replies`], and the model stays loaded.
+    pub(super) fn asked(
         &self,
         model: &Asked,
         questions: &[Question],

@@ -33,7 +33,7 @@ pub(super) struct Models {
 
 /// Whether the models are asked with prompts: those that write free text, and those behind servers, which is what is neither a path nor
 /// a release that is known here.
-pub(in crate::commands::evaluate) fn are_served(global: &Global, args: &Evaluate) -> anyhow::Result<bool> {
+pub(in crate::commands) fn are_served(global: &Global, args: &Evaluate) -> anyhow::Result<bool> {
     let (served, packages): (Vec<&String>, Vec<&String>) = args
         .references
         .iter()

@@ -1,0 +1,327 @@
+//! A model that this command runs, beside a dataset as `evaluate` reads it.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context as _;
+use fieldmark_explain::{
+    Answer, Column, Example, Form, Input, Model, Place, Reader, Report, Shape, Truth, Weight,
+};
+use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, TargetKind, View};
+use fieldmark_prediction::{Classifier, Given, Preparation, Record, Regressor, Signature, Unfit, meant};
+use indicatif::ProgressBar;
+use tokio::runtime::Handle;
+
+use super::records::Records;
+use super::{Work, budget, setting};
+use crate::args::explain::{Explain, Picture};
+use crate::args::{Evaluate, Global};
+use crate::commands::evaluate::data;
+use crate::commands::evaluate::models::Models;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+
+/// Most labels whose classes are told.
+const LABELS_TOLD_MAX: usize = 8;
+
+pub(super) fn explained(
+    global: &Global,
+    (args, found_as): (&Explain, &Evaluate),
+    out: &Output,
+) -> anyhow::Result<Report> {
+    let spinner = out.spinner("loading the model");
+    let models = Models::find(global, &found_as.references, &args.runner, out, &spinner)?.on_gpus(out);
+    let signature = models
+        .signatures()
+        .first()
+        .copied()
+        .cloned()
+        .context("there is no model")?;
+    let bytes = models
+        .releases()
+        .flat_map(|release| &release.artifacts)
+        .map(|file| file.size)
+        .sum();
+    let weight = Weight::of(bytes, signature.is_language);
+    let dataset = found_as.data();
+    spinner.set_message(format!("reading {dataset}"));
+    let (file, mut notes) = data::open(global, found_as, &[&signature])?;
+    let fit = Fit::new(&signature, &file, &mut notes).map_err(|error| {
+        let message = format!("dataset '{dataset}' and {}: {error}", signature.title);
+        Failure::new(Exit::Failed, "invalid", message)
+    })?;
+    let pixels = pixels(args, &signature, &file, &mut notes)?;
+    let form = match (file.summary().kind, pixels) {
+        (DataKind::Pictures, _) => Form::Picture,
+        (_, Some(shape)) => Form::Pixels(shape),
+        (DataKind::Texts, _) => Form::of_columns(fit.columns(), std::iter::empty()),
+        (DataKind::Table, None) => Form::Columns(fit.columns()),
+    };
+    // Absent words and regions need no other records.
+    let needs_others = args.record.is_empty() || matches!(form, Form::Columns(_) | Form::Pixels(_));
+    let limit = if needs_others {
+        budget(args, &form, weight).records
+    } else {
+        0
+    };
+    let records = fit.records((file, &data::secret(global)), (args, dataset), limit)?;
+    spinner.finish_and_clear();
+    let form = match form {
+        Form::Columns(columns) => {
+            Form::of_columns(columns, records.some.iter().map(|example| &example.input))
+        }
+        form => form,
+    };
+    let work = Work {
+        setting: setting(args, form, fit.reader.classes()),
+        weight,
+        records,
+        report: Report {
+            model: signature.title.clone(),
+            dataset: dataset.to_owned(),
+            seed: args.seed,
+            notes,
+            ..Report::default()
+        },
+    };
+    models.ask(async |entrants| {
+        let explained = entrants.first().map(|entrant| {
+            let mut running = Running {
+                model: &entrant.model,
+                title: &signature.title,
+                preparation: fit.preparation.of_seen(),
+                reader: &fit.reader,
+                bar: ProgressBar::hidden(),
+                out,
+            };
+            let explained = tokio::task::block_in_place(|| work.run(&mut running, args));
+            running.bar.finish_and_clear();
+            explained
+        });
+        Ok(explained.context("there is no model"))
+    })??
+}
+
+/// The picture that the numbers of a row are, if anything tells of one.
+fn pixels(
+    args: &Explain,
+    signature: &Signature,
+    file: &DatasetFile,
+    notes: &mut Vec<String>,
+) -> Result<Option<Shape>, Failure> {
+    let (summary, read) = (file.summary(), file.reading().image);
+    if summary.kind != DataKind::Table {
+        return match args.picture {
+            Some(_) => Err(Failure::usage(format!(
+                "--picture is for rows of numbers, and the data holds {}",
+                summary.kind.name()
+            ))),
+            None => Ok(None),
+        };
+    }
+    let (told, numbers) = (Shape::told_by(signature, &summary.columns), summary.columns.len());
+    let (width, height) = match (args.picture, read.width) {
+        (Some(Picture::No), _) => return Ok(None),
+        (Some(Picture::Of(width, height)), _) => (width, height),
+        (None, Some(width)) => {
+            let rows = numbers / read.channels.unwrap_or(1).saturating_mul(width).max(1);
+            (width, read.height.unwrap_or(rows))
+        }
+        (None, None) => {
+            notes.extend(told.map(|Shape { width, height, .. }| {
+                format!("rows are taken for pictures of {width} × {height} pixels; --picture no explains them as columns")
+            }));
+            return Ok(told);
+        }
+    };
+    let shape = |channels| Shape {
+        width,
+        height,
+        channels,
+        is_interleaved: told.is_some_and(|told| told.is_interleaved),
+    };
+    let fitting = [1, 3]
+        .map(shape)
+        .into_iter()
+        .find(|shape| shape.numbers() == Some(numbers));
+    fitting.map(Some).ok_or_else(|| {
+        Failure::usage(format!(
+            "rows of {numbers} numbers are no pictures of {width} × {height} pixels, grey or in colour; state their size with --picture"
+        ))
+    })
+}
+
+/// How the records of a dataset are put to a model, and its answers read.
+struct Fit {
+    given: Given,
+    preparation: Preparation,
+    reader: Reader,
+    /// The classes that labels mean which are written otherwise.
+    meant: BTreeMap<String, String>,
+}
+
+impl Fit {
+    fn new(signature: &Signature, file: &DatasetFile, notes: &mut Vec<String>) -> Result<Self, Unfit> {
+        let (summary, given) = (file.summary(), Given::of(file));
+        let preparation = Preparation::new(signature, &given)?;
+        let (reader, meant) = match summary.target {
+            TargetKind::Value => (Reader::Value(Regressor::new(signature)?), BTreeMap::new()),
+            TargetKind::Preference => {
+                return Err(Unfit::Answer(
+                    "preferences are no answers of one model; explain it on data with labels".to_owned(),
+                ));
+            }
+            TargetKind::Class => {
+                let known = Classifier::new(signature, &[]).map(|classifier| classifier.classes);
+                let meant = meant(&summary.labels, &known.unwrap_or_default(), file.classes());
+                let labels = summary
+                    .labels
+                    .iter()
+                    .map(|label| meant.get(label).unwrap_or(label).clone());
+                (Reader::of_classes(signature, &labels.collect::<Vec<_>>())?, meant)
+            }
+        };
+        if !meant.is_empty() {
+            let pairs = meant
+                .iter()
+                .take(LABELS_TOLD_MAX)
+                .map(|(label, class)| format!("{label} is {class}"));
+            let more = if meant.len() > LABELS_TOLD_MAX {
+                ", …"
+            } else {
+                ""
+            };
+            let pairs = pairs.collect::<Vec<_>>().join(", ");
+            notes.push(format!(
+                "labels beside the classes of {}: {pairs}{more}",
+                signature.title
+            ));
+        }
+        Ok(Self {
+            given,
+            preparation,
+            reader,
+            meant,
+        })
+    }
+
+    /// The columns that the model reads.
+    fn columns(&self) -> Vec<Column> {
+        let numbers: BTreeMap<&String, usize> = self.given.columns.iter().zip(0..).collect();
+        let column = |name: String| Column {
+            place: match numbers.get(&name) {
+                _ if self.given.kind == DataKind::Texts && name == "text" => Place::Text,
+                Some(at) => Place::Number(*at),
+                None => Place::Word(name.clone()),
+            },
+            name,
+        };
+        self.preparation.columns().into_iter().map(column).collect()
+    }
+
+    fn records(
+        &self,
+        (file, secret): (DatasetFile, &[u8; 32]),
+        (args, dataset): (&Explain, &str),
+        limit: usize,
+    ) -> anyhow::Result<Records> {
+        file.check_slices(args.view.as_deref())?;
+        let (summary, base) = (file.summary().clone(), file.reading().base.clone());
+        let usual = base.iter().map(String::as_str).chain(["clean"]);
+        let slices: Vec<&str> = match &args.view {
+            Some(view) => vec![view],
+            None => usual
+                .chain(summary.file_slices.iter().map(String::as_str))
+                .collect(),
+        };
+        let mut records = Records::new(&args.record, usize::try_from(summary.records)?, limit);
+        for (at, source) in file.records_with(secret)?.enumerate() {
+            if records.has_enough() {
+                break;
+            }
+            let source = source?;
+            records.offer(at, &source.record_id, || self.example(at, &source, &slices));
+        }
+        let within = args.view.as_ref().map_or_else(
+            || dataset.to_owned(),
+            |view| format!("the slice {view} of {dataset}"),
+        );
+        Ok(records.complete(&within)?)
+    }
+
+    /// A record by its view in the first of these slices that it is in. Pictures are kept as the model sees them.
+    fn example(&self, at: usize, source: &Source, slices: &[&str]) -> Option<Example> {
+        let own = slices.iter().find_map(|slice| source.views.get(*slice))?;
+        let seen = |view: &View| {
+            let picture = view.picture().and_then(|picture| self.preparation.seen(picture));
+            picture.map_or_else(|| view.clone(), View::Picture)
+        };
+        // Gaps are not equal to themselves.
+        let bits = |view: &View| {
+            view.numbers()
+                .map(|numbers| numbers.iter().map(|n| n.to_bits()).collect::<Vec<_>>())
+        };
+        let is_own = |view: &View| view == own || bits(view).is_some_and(|found| Some(found) == bits(own));
+        let (same, others): (Vec<_>, Vec<_>) = source.views.iter().partition(|(_, view)| is_own(view));
+        let slices = same.iter().map(|(slice, _)| format!("the slice {slice}"));
+        Some(Example {
+            id: source.record_id.clone(),
+            input: Input {
+                record: at,
+                view: seen(own),
+                words: source.attributes.clone(),
+            },
+            truth: match &source.target {
+                Target::Class(label) => Some(Truth::Label(self.meant.get(label).unwrap_or(label).clone())),
+                Target::Value(value) => Some(Truth::Value(*value)),
+                Target::Preference(_) => None,
+            },
+            slices: slices
+                .chain(source.group.iter().map(|group| format!("the group {group}")))
+                .collect(),
+            views: others
+                .iter()
+                .map(|(slice, view)| (slice.to_string(), seen(view)))
+                .collect(),
+        })
+    }
+}
+
+/// A loaded model, asked from a thread that may wait.
+struct Running<'a> {
+    model: &'a fieldmark_serving::Model,
+    title: &'a str,
+    preparation: Preparation,
+    reader: &'a Reader,
+    bar: ProgressBar,
+    out: &'a Output,
+}
+
+impl Model for Running<'_> {
+    type Error = anyhow::Error;
+
+    fn ask(&mut self, inputs: &[Input]) -> anyhow::Result<Vec<Answer>> {
+        let records: Vec<Record<'_>> = inputs
+            .iter()
+            .map(|Input { view, words, .. }| Record { view, words })
+            .collect();
+        let failed = |code, error: &dyn std::fmt::Display| {
+            Failure::new(Exit::Failed, code, format!("{}: {error}", self.title))
+        };
+        let mut answers = Vec::with_capacity(inputs.len());
+        for request in self.preparation.requests(&records) {
+            let mut request = request.map_err(|error| failed("invalid", &error))?;
+            let outputs = Handle::current().block_on(self.model.infer(std::mem::take(&mut request.inputs)));
+            let outputs = outputs.map_err(|failure| failed("runner", &failure.message))?;
+            let read = self.reader.read(&outputs).and_then(|read| request.answers(read));
+            answers.extend(read.map_err(|error| failed("runner", &error))?);
+            self.bar.inc(request.records as u64);
+        }
+        Ok(answers)
+    }
+
+    fn begin(&mut self, purpose: &str, questions: usize) {
+        self.bar.finish_and_clear();
+        self.bar = self.out.records_bar(&crate::text::plain(purpose));
+        self.bar.set_length(questions as u64);
+    }
+}

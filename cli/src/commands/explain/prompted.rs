@@ -1,0 +1,192 @@
+//! A language model that is asked with prompts, as `evaluate` asks it: what varies is the cells that the prompt shows.
+
+use std::collections::BTreeMap;
+
+use anyhow::Context as _;
+use fieldmark_explain::{Answer, Column, Example, Form, Input, Model, Place, Report, Truth, Weight};
+use fieldmark_node_data::View;
+use fieldmark_prompts::{Record, Reply};
+use serde_json::Value;
+
+use super::records::Records;
+use super::{Work, budget, setting};
+use crate::args::explain::Explain;
+use crate::args::{Evaluate, Global};
+use crate::commands::evaluate::language::Single;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+
+/// The score from which on free text counts as right.
+const RIGHT: f64 = 0.5;
+
+pub(super) fn explained(
+    global: &Global,
+    (args, found_as): (&Explain, &Evaluate),
+    out: &Output,
+) -> anyhow::Result<Report> {
+    if args.picture.is_some() || args.view.is_some() {
+        return Err(
+            Failure::usage("--picture and --view are not for language models; leave them out").into(),
+        );
+    }
+    let single = Single::find(global, found_as, out)?;
+    let (task, all) = (single.task(), single.records());
+    let unsupported = |message: &str| Err(Failure::new(Exit::Failed, "unsupported", message).into());
+    if task.judge().is_some() && args.record.is_empty() {
+        return unsupported(
+            "the task's judge is not asked here, so no answer is known to be wrong; explain single ones with --record",
+        );
+    }
+    let column = |name: &str| Column {
+        name: name.to_owned(),
+        place: Place::Word(name.to_owned()),
+    };
+    let has_cells = |name: &&str| {
+        all.iter()
+            .any(|record| record.fields.get(*name).and_then(cell).is_some())
+    };
+    let columns: Vec<Column> = task.shown_columns().filter(has_cells).map(column).collect();
+    if columns.is_empty() {
+        return unsupported(
+            "the prompt shows no column of texts or numbers that could be varied; conversations are not explained",
+        );
+    }
+    let limit = budget(args, &Form::Texts(Vec::new()), Weight::Language).records;
+    let mut records = Records::new(&args.record, all.len(), limit);
+    for (at, record) in all.iter().enumerate() {
+        records.offer(at, &record.id, || Some(example(&single, at, record)));
+    }
+    let records = records.complete(single.dataset())?;
+    let form = Form::of_columns(columns.clone(), records.some.iter().map(|example| &example.input));
+    let mut notes = single.notes();
+    if task.metric() != "accuracy" && task.judge().is_none() {
+        notes.push(format!(
+            "an answer counts as right where its {} is at least {RIGHT}",
+            task.metric()
+        ));
+    }
+    let work = Work {
+        setting: setting(args, form, task.label_names()),
+        weight: Weight::Language,
+        records,
+        report: Report {
+            model: args.reference.clone(),
+            dataset: single.dataset().to_owned(),
+            seed: args.seed,
+            sent_to: single.elsewhere(),
+            notes,
+            ..Report::default()
+        },
+    };
+    let mut asked = Prompted {
+        single: &single,
+        columns,
+        unread: 0,
+    };
+    let mut report = work.run(&mut asked, args)?;
+    if asked.unread > 0 {
+        report.notes.push(format!(
+            "nothing could be read from {}; that counts as another answer, and as wrong",
+            crate::text::plural(asked.unread, "answer")
+        ));
+    }
+    Ok(report)
+}
+
+/// What a cell holds, unless that is a list or the like.
+fn cell(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        Value::Null | Value::Array(_) | Value::Object(_) => None,
+    }
+}
+
+fn example(single: &Single<'_>, at: usize, record: &Record) -> Example {
+    let task = single.task();
+    let cells = record
+        .fields
+        .iter()
+        .filter(|(name, _)| task.answer_column() != Some(name.as_str()));
+    let words: BTreeMap<String, String> = cells
+        .filter_map(|(name, value)| Some((name.clone(), cell(value)?)))
+        .collect();
+    Example {
+        id: record.id.clone(),
+        input: Input {
+            record: at,
+            view: View::Numbers(Vec::new()),
+            words,
+        },
+        truth: task
+            .truth(record)
+            .filter(|_| task.judge().is_none())
+            .map(Truth::Label),
+        slices: single
+            .slices_of(record)
+            .iter()
+            .map(|slice| format!("the slice {slice}"))
+            .collect(),
+        views: Vec::new(),
+    }
+}
+
+struct Prompted<'a> {
+    single: &'a Single<'a>,
+    /// Those that vary.
+    columns: Vec<Column>,
+    /// Questions whose answer is missing or names nothing.
+    unread: usize,
+}
+
+impl Prompted<'_> {
+    /// The record that an input was made of, with the cells that it has now.
+    fn record(&self, input: &Input) -> anyhow::Result<Record> {
+        let mut record = self
+            .single
+            .records()
+            .get(input.record)
+            .context("there is no such record")?
+            .clone();
+        for Column { name, .. } in &self.columns {
+            let now = input.words.get(name);
+            if now != record.fields.get(name).and_then(cell).as_ref() {
+                record
+                    .fields
+                    .insert(name.clone(), now.cloned().unwrap_or_default().into());
+            }
+        }
+        Ok(record)
+    }
+
+    fn answer(&mut self, record: &Record, reply: Option<&Reply>) -> Answer {
+        let task = self.single.task();
+        let scored = reply.map(|reply| task.score(record, reply));
+        let is_right = scored.as_ref().is_some_and(|scored| scored.score >= RIGHT);
+        let read = scored.and_then(|scored| scored.read);
+        self.unread += usize::from(read.is_none());
+        match task.metric() {
+            "accuracy" => Answer::named(read),
+            _ => Answer::Text {
+                text: read.unwrap_or_default(),
+                is_right,
+            },
+        }
+    }
+}
+
+impl Model for Prompted<'_> {
+    type Error = anyhow::Error;
+
+    fn ask(&mut self, inputs: &[Input]) -> anyhow::Result<Vec<Answer>> {
+        let records: Vec<Record> = inputs
+            .iter()
+            .map(|input| self.record(input))
+            .collect::<Result<_, _>>()?;
+        let replies = self.single.replies(&records)?;
+        let both = records.iter().zip(&replies);
+        Ok(both
+            .map(|(record, reply)| self.answer(record, reply.as_ref()))
+            .collect())
+    }
+}

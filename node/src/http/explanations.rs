@@ -1,0 +1,69 @@
+//! Why a model answered as it did about a prediction that this node served. Nothing is kept of it.
+
+use axum::extract::State;
+use fieldmark_explain::Explanation;
+use fieldmark_node_core::served::{self, Prediction, view};
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::{RecordId, ServedId};
+use serde_json::Value;
+use tokio::sync::{Semaphore, oneshot};
+
+use super::extract::{Json, Path};
+use super::failure::Failure;
+use crate::explain::Served;
+use crate::handle::NodeHandle;
+
+/// Most other inputs that an explanation compares with: the newest.
+const OTHERS_MAX: usize = 200;
+/// One explanation at a time, so that they never crowd out what is served.
+static TURN: Semaphore = Semaphore::const_new(1);
+
+/// Explains a served prediction: what each column, word or region of its input added to the answer.
+///
+/// The model is asked about variants of the input, which are no served predictions and count for neither feedback nor drift. It
+/// stops when the connection is closed.
+#[utoipa::path(get, path = "/served/{id}/explanation", params(("id" = ServedId, Path)), responses((status = OK, body = Explanation), Failure))]
+pub(super) async fn show(
+    State(handle): State<NodeHandle>,
+    Path(id): Path<ServedId>,
+) -> Result<Json<Explanation>, Failure> {
+    let turn = TURN.acquire().await;
+    let (release, input, others) = super::read(&handle, move |store| inputs(store, &id)).await?;
+    let served = Served {
+        id: id.to_string(),
+        release: handle.runners.release(release)?,
+        signature: handle.runners.signature(release)?,
+        input,
+        others,
+    };
+    let model = handle.runners.model(release).await?;
+    // The receiver is dropped with this request.
+    let (wanted, _waiting) = oneshot::channel::<()>();
+    super::blocking(move || {
+        let _turn = turn;
+        Ok(Json(served.explained(&model, &|| !wanted.is_closed())?))
+    })
+    .await
+}
+
+/// The release of a prediction, its input, and those of others.
+fn inputs(store: &dyn Read, id: &ServedId) -> Result<(RecordId, Value, Vec<Value>), Failure> {
+    let missing = || {
+        Failure::not_found(format!(
+            "no served prediction {id} is kept here; it may have been pruned"
+        ))
+    };
+    let Prediction { release, input, .. } = served::prediction(store, id)?.ok_or_else(missing)?;
+    let input = match input {
+        Some(input) => Some(input),
+        None => super::served::kept_for_window(store, id)?,
+    };
+    let gone = || {
+        Failure::not_found(format!(
+            "the input of prediction {id} was pruned, or too large to be kept"
+        ))
+    };
+    let others = view::predictions(store, Some(&release))?.into_iter().rev();
+    let others = others.filter_map(|other| other.input).take(OTHERS_MAX);
+    Ok((release, input.ok_or_else(gone)?, others.collect()))
+}
