@@ -35,6 +35,7 @@ pub(crate) mod pace;
 mod private;
 mod progress;
 mod rounds;
+mod rows;
 mod served;
 
 pub use answers::{Answers, answers};
@@ -44,6 +45,7 @@ use judge::Question;
 pub(crate) use private::{Tried, measure, trial};
 pub(crate) use progress::Evaluations;
 pub(crate) use rounds::{Learners, learn, never_trains, prepare};
+pub use rows::{Row, rows};
 pub(crate) use served::input as kept_input;
 
 /// Most source records evaluated at a time.

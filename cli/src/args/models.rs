@@ -80,6 +80,14 @@ pub(crate) enum ModelAction {
         after_help = "Examples:\n  fieldmark reference ./digits-cnn --from ward-7.csv --epsilon 2\n  fieldmark reference ./digits-cnn --from digits.csv --public\n\nThe result is published with the package, so it has noise unless the data is public. No budget is charged, even if\nthe file is a dataset of yours, and each run reveals as much as --epsilon allows again: add it to what that data\nhas spent."
     )]
     Reference(Box<serving::Reference>),
+    /// Make smaller variants of a model, score each beside it on your data, and write one as a package; needs no node
+    #[command(
+        after_help = "Examples:\n  fieldmark model compress ./digits-cnn --dataset digits.csv\n  fieldmark model compress digits-cnn --dataset ward-7 --keep-within 0.5\n  fieldmark model compress ./resnet --dataset photos/ --method int8 --calibrate-on imagenet/ --public"
+    )]
+    Compress(Box<super::compress::Compress>),
+    /// Write a model as a page that runs it on a phone, or as files for an Android or iOS app; needs no node
+    #[command(after_help = super::export::HELP)]
+    Export(Box<super::export::Export>),
 }
 
 #[derive(Debug, Args)]

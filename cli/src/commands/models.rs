@@ -31,6 +31,7 @@ struct Spread {
 pub(crate) fn publish(global: &Global, args: &Package, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     let folder = super::absolute(&args.dir)?;
+    super::compress::parent::fill_in(global, &folder, out)?;
     let spinner = out.spinner("checking, running and publishing the package");
     let body = Publish {
         package: folder.clone(),

@@ -19,7 +19,7 @@ use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::runners::laid_out as folders;
 use fieldmark_node_core::held;
-use fieldmark_package::{Package, PackageError, place};
+use fieldmark_package::{Original, Package, PackageError, place};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::{Artifact, Release};
 
@@ -91,6 +91,14 @@ pub(crate) fn is_known(global: &Global, reference: &str) -> bool {
         return false;
     };
     find(&home, reference).map_or_else(|error| classify(&error).0 != Exit::NotFound, |_| true)
+}
+
+/// The release that a model was published as: one of its name and version, with its weights.
+pub(crate) fn published(global: &Global, model: &Original) -> Option<RecordId> {
+    let home = Home::open(&data_dir(global).ok()?).ok()?;
+    let found = find(&home, &format!("{}@{}", model.name, model.version)).ok()?;
+    let is_same = found.files.iter().any(|file| file.0.blake3 == model.blake3);
+    is_same.then_some(found.id)
 }
 
 /// Says of a release that it was withdrawn, and why. Whoever asks for one that is not here learns that from what follows.

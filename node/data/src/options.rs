@@ -110,6 +110,9 @@ pub struct ReadOptions {
     /// the records.
     #[serde(skip)]
     pub ignores_copies: bool,
+    /// Reads a table that has no column with the truth: all its records then have one and the same label, which means nothing.
+    #[serde(skip)]
+    pub may_lack_label: bool,
 }
 
 impl ReadOptions {

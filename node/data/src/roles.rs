@@ -19,6 +19,8 @@ const LABEL: [&str; 4] = ["label", "target", "class", "y"];
 const FILE: [&str; 2] = ["file", "file_name"];
 /// The place of the id where no column names records.
 const BY_ROW: usize = usize::MAX;
+/// The place of the label where no column has the truth.
+const NO_LABEL: usize = usize::MAX - 1;
 /// Columns that an error lists.
 const LISTED_MAX: usize = 12;
 /// What stands for an id in a row that adds others up.
@@ -132,7 +134,8 @@ impl Roles {
         let known = layout.and_then(|l| l.label.as_ref());
         let labels = chosen(path, names, ("--label", options.label.as_ref(), known), &LABEL)?;
         let labels: Vec<usize> = labels.into_iter().filter(|at| *at != id).collect();
-        let Some(label) = labels.first().copied() else {
+        let none = options.may_lack_label.then_some(NO_LABEL);
+        let Some(label) = labels.first().copied().or(none) else {
             return Err(missing(path, names, "label"));
         };
         let name = |at: usize| names.get(at).map_or("", String::as_str);
@@ -198,6 +201,11 @@ impl Roles {
         self.id == BY_ROW
     }
 
+    /// Whether a column has the truth.
+    pub(crate) fn has_label(&self) -> bool {
+        self.label != NO_LABEL
+    }
+
     /// Whether a record has no truth.
     pub(crate) fn is_unlabelled(&self, label: Cell<'_>) -> bool {
         match label {
@@ -205,7 +213,7 @@ impl Roles {
                 let text = trimmed(text);
                 text.is_empty() || self.is_gap(text) && !self.labels.iter().any(|label| label == text)
             }
-            label => label.is_missing(),
+            label => self.has_label() && label.is_missing(),
         }
     }
 

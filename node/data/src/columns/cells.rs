@@ -261,6 +261,12 @@ impl Columns {
     }
 
     fn target(&self, location: Location, cell: Cell<'_>) -> Result<Target, DataError> {
+        if !self.roles.has_label() {
+            return Ok(match self.options.target {
+                TargetKind::Value => Target::Value(0.0),
+                _ => Target::Class("0".to_owned()),
+            });
+        }
         let mut text = self.word(cell);
         let column = self.names.get(self.roles.label).map_or("label", String::as_str);
         let known = &self.options.labels;

@@ -4,10 +4,11 @@
 use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::{Input, Output, Role};
 
-use crate::Package;
+use crate::{CalibratedOn, Package};
 
 impl Package {
-    /// What keeps the model from being evaluated, or makes its scores depend on assumptions; a line each.
+    /// What keeps the model from being evaluated, makes its scores depend on assumptions, or tells of private records; a line
+    /// each.
     #[must_use]
     pub fn advice(&self) -> Vec<String> {
         let (model, outputs) = (&self.manifest.model, &self.manifest.outputs);
@@ -42,6 +43,13 @@ impl Package {
                 input.name
             ));
         }
+        // A file of this name that says something else is its author's own.
+        let calibrated = self
+            .compressed()
+            .ok()
+            .flatten()
+            .and_then(|made| made.calibrated_on);
+        advice.extend(calibrated.and_then(CalibratedOn::warning).map(str::to_owned));
         advice
     }
 

@@ -11,6 +11,7 @@
 mod advice;
 mod allowance;
 mod builder;
+mod compressed;
 mod error;
 mod files;
 mod folder;
@@ -40,6 +41,7 @@ use inspect::gguf;
 
 pub use allowance::{Allowance, Allowances, Bytes, ComputeDevice, EVERY};
 pub use builder::RunnerBuilder;
+pub use compressed::{COMPRESSED_FILE, CalibratedOn, Compressed, Original};
 pub use error::PackageError;
 pub use folder::Source;
 pub use progress::Progress;

@@ -106,13 +106,27 @@ struct Order {
 #[derive(Debug, Clone)]
 pub struct Environments {
     folder: PathBuf,
+    /// Whether a lock may leave out what its packages ask for.
+    is_partial: bool,
 }
 
 impl Environments {
     /// Those in `folder`, which need not exist.
     #[must_use]
     pub fn in_folder(folder: PathBuf) -> Self {
-        Self { folder }
+        Self {
+            folder,
+            is_partial: false,
+        }
+    }
+
+    /// The same for locks of Fieldmark's own, which leave out the dependencies that its scripts never import.
+    #[must_use]
+    pub fn without_dependencies(self) -> Self {
+        Self {
+            is_partial: true,
+            ..self
+        }
     }
 
     /// Name of the environment of a lock on an interpreter.
@@ -158,7 +172,11 @@ impl Environments {
             return Ok(done);
         }
         let mut site = Site::new(self.folder.join(format!(".{id}")), held, lock)?;
-        let built = build(&mut site, interpreter, config, progress).await;
+        let mut order = order(interpreter).await;
+        if self.is_partial {
+            order.variables.insert("PIP_NO_DEPS".to_owned(), "1".to_owned());
+        }
+        let built = build(&mut site, &order, interpreter, config, progress).await;
         site.close().await;
         let taken = built.and_then(|()| site.take(&done));
         site.clear();
@@ -169,11 +187,11 @@ impl Environments {
 /// Runs the builder, and leaves it to the site to see it gone.
 async fn build(
     site: &mut Site,
+    order: &Order,
     interpreter: &Interpreter,
     config: &SupervisorConfig,
     progress: &Progress,
 ) -> Result<(), PackageError> {
-    let order = order(interpreter).await;
     let building = site.building();
     let (ours, theirs) = std::os::unix::net::UnixStream::pair().map_err(PackageError::io(&building))?;
     ours.set_nonblocking(true).map_err(PackageError::io(&building))?;
@@ -183,7 +201,7 @@ async fn build(
     // The socket is the life line: when it closes, because this future is dropped or the process killed, the
     // launcher ends the builder.
     let mut socket = UnixStream::from_std(ours).map_err(PackageError::io(&building))?;
-    let mut line = serde_json::to_vec(&order).map_err(|error| failed(error.to_string()))?;
+    let mut line = serde_json::to_vec(order).map_err(|error| failed(error.to_string()))?;
     line.push(b'\n');
     // A builder that is gone already says why on standard error.
     drop(socket.write_all(&line).await);

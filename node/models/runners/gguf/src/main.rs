@@ -8,6 +8,7 @@
 
 mod gpu;
 mod program;
+mod quantize;
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
@@ -66,6 +67,9 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    if quantize::is_asked() {
+        return quantize::run();
+    }
     let arguments = Arguments::parse();
     let failure = match prepare(&arguments) {
         Ok(mut server) => {

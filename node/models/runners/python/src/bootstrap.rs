@@ -10,3 +10,5 @@ const FORKS: &str = include_str!("bootstrap/forks.py");
 pub(crate) const SERVE: &[&str] = &[WIRE, TENSORS, CONFINE, FORKS, include_str!("bootstrap/serve.py")];
 /// Installs an environment.
 pub(crate) const INSTALL: &[&str] = &[CONFINE, include_str!("bootstrap/install.py")];
+/// Runs a script that converts a model.
+pub(crate) const TOOL: &[&str] = &[CONFINE, include_str!("bootstrap/tool.py")];

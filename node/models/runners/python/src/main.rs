@@ -10,6 +10,8 @@
 //! With `--build FOLDER` it executes pip instead, on the locked requirements in that folder, with the network and that
 //! folder granted in addition. No code of a package runs then: pip unpacks wheels.
 //!
+//! With `--work FOLDER` the entry is a script that converts a model, and may write to that folder ([`tool`]).
+//!
 //! It fails closed, as every runner does: a layer that is not in force is named over the socket and on standard
 //! error, and the exit status is 3.
 
@@ -17,6 +19,7 @@ mod bootstrap;
 mod calls;
 mod grants;
 mod socket;
+mod tool;
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt as _;
@@ -63,6 +66,9 @@ struct Arguments {
     /// Build an environment in this folder instead.
     #[arg(long, conflicts_with = "package")]
     build: Option<PathBuf>,
+    /// Run the entry once as a script, which writes to this folder.
+    #[arg(long, requires = "package", requires = "environment")]
+    work: Option<PathBuf>,
 }
 
 /// What a build is told over the socket: one line of JSON.
@@ -78,6 +84,10 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if let Some(folder) = &arguments.build {
         complain(&build(&arguments, folder).to_string());
+        return ExitCode::from(EXIT_ISOLATION);
+    }
+    if let Some(work) = &arguments.work {
+        complain(&tool::run(&arguments, work).to_string());
         return ExitCode::from(EXIT_ISOLATION);
     }
     handover::refuse(match gpu_reach(&arguments.options) {

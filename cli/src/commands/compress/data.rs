@@ -1,0 +1,349 @@
+//! The records that models are scored on, and those that calibration reads. No record is among both: they are told by what the model
+//! is given, so that a copy in another file, or the package's sample, is found too.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use anyhow::Context as _;
+use fieldmark_convert::{Method, own_records};
+use fieldmark_node_data::{DatasetFile, ReadOptions, Source, open_with};
+use fieldmark_package::{CalibratedOn, Package, place};
+use fieldmark_prediction::{Given, Preparation, Record, Signature};
+use fieldmark_tensors::Tensor;
+use tempfile::TempDir;
+
+use crate::args::Global;
+use crate::args::compress::Compress;
+use crate::commands::datasets::reading;
+use crate::commands::evaluate::data::{added, as_added, found};
+use crate::failure::{Exit, Failure, classify};
+use crate::text;
+
+/// Most records of a dataset that calibration reads.
+const CALIBRATION_MAX: usize = 128;
+/// Calibration takes at most one in so many of the records that are scored otherwise.
+const CALIBRATION_SHARE: usize = 4;
+/// Records that models are timed on.
+const TIMED_MAX: usize = 16;
+const PICTURE_ENDINGS: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
+
+/// A dataset that fits a model.
+pub(super) struct Data {
+    pub(super) name: String,
+    file: DatasetFile,
+    pub(super) preparation: Preparation,
+    /// Whether the model takes any number of records at once.
+    has_rows: bool,
+    pub(super) has_labels: bool,
+    pub(super) notes: Vec<String>,
+    /// Pictures without labels, laid out as one class.
+    _laid_out: Option<TempDir>,
+}
+
+/// The records that are scored.
+pub(super) struct Chosen {
+    /// By place in the data.
+    pub(super) taken: Vec<bool>,
+    /// Requests about single records.
+    pub(super) timed: Vec<Vec<Tensor>>,
+    /// How many calibration has read.
+    pub(super) left_out: usize,
+}
+
+impl Data {
+    /// A dataset that was added, or any file or folder, with labels or without.
+    pub(super) fn open(
+        global: &Global,
+        name: &str,
+        args: &Compress,
+        model: &Signature,
+    ) -> anyhow::Result<Self> {
+        let stated = reading::options(&args.reading)?;
+        let mut laid_out = None;
+        let (file, notes) = match added(global, name)? {
+            Some(dataset) if reading::is_default(&args.reading)? => (as_added(&dataset)?, Vec::new()),
+            Some(_) => {
+                let message = format!(
+                    "'{name}' is a dataset, and read as it was added; to have its file read otherwise, write its path"
+                );
+                return Err(Failure::new(Exit::Failed, "invalid", message).into());
+            }
+            None => match found(name, stated.clone(), &[model]) {
+                Err(error) if classify(&error).0 == Exit::Failed => {
+                    laid_out = as_one_class(Path::new(name))?;
+                    let path = laid_out
+                        .as_ref()
+                        .map_or(name.into(), |folder| folder.path().to_string_lossy());
+                    let options = ReadOptions {
+                        may_lack_label: true,
+                        ..stated
+                    };
+                    found(&path, options, &[model])
+                        .map_err(|other| if is_about_labels(&error) { other } else { error })?
+                }
+                opened => opened?,
+            },
+        };
+        let preparation = Preparation::new(model, &Given::of(&file)).map_err(|error| {
+            Failure::new(
+                Exit::Failed,
+                "invalid",
+                format!("dataset '{name}' and {}: {error}", model.title),
+            )
+        })?;
+        Ok(Self {
+            name: name.to_owned(),
+            has_rows: model.inputs.iter().all(|input| input.shape.first() == Some(&-1)),
+            has_labels: !file.reading().may_lack_label,
+            file,
+            preparation,
+            notes,
+            _laid_out: laid_out,
+        })
+    }
+
+    /// The dataset, to be read once more.
+    pub(super) fn again(&self) -> anyhow::Result<DatasetFile> {
+        let opened = || open_with(self.file.path(), self.file.reading());
+        Ok(self.file.again().map_or_else(opened, Ok)?)
+    }
+
+    /// Its records in order.
+    pub(super) fn records(&self) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Source>>> {
+        // No corrupted view is looked at, so none needs a secret.
+        Ok(self.again()?.records_with(&[0; 32])?.map(|record| Ok(record?)))
+    }
+
+    fn len(&self) -> usize {
+        usize::try_from(self.file.summary().records).unwrap_or(usize::MAX)
+    }
+
+    /// The views of a record that are in the file.
+    pub(super) fn views<'s>(&'s self, source: &'s Source) -> impl Iterator<Item = Record<'s>> {
+        let slices = self.file.summary().file_slices.iter();
+        slices.filter_map(|slice| {
+            let (view, words) = (source.views.get(slice.as_str())?, &source.attributes);
+            Some(Record { view, words })
+        })
+    }
+
+    /// A request about each of them.
+    fn requests(&self, source: &Source) -> anyhow::Result<Vec<Vec<Tensor>>> {
+        let requests = self.views(source).map(|view| self.preparation.tensors(&[view]));
+        let requests = requests.collect::<Result<_, _>>();
+        requests.with_context(|| format!("{}, record '{}'", self.name, source.record_id))
+    }
+
+    /// At most `limit` records that calibration has not read.
+    pub(super) fn choose(&self, calibration: &Calibration, limit: Option<u32>) -> anyhow::Result<Chosen> {
+        let read: BTreeSet<[u8; 32]> = calibration
+            .requests
+            .iter()
+            .flat_map(|request| prints(request, self.has_rows))
+            .collect();
+        let (mut taken, mut timed) = (vec![true; self.len()], Vec::new());
+        for (source, is_taken) in self.records()?.zip(&mut taken) {
+            if read.is_empty() && timed.len() == TIMED_MAX {
+                break;
+            }
+            let requests = self.requests(&source?)?;
+            *is_taken = !requests
+                .iter()
+                .flat_map(|request| prints(request, self.has_rows))
+                .any(|print| read.contains(&print));
+            timed.extend(requests.into_iter().next().filter(|_| timed.len() < TIMED_MAX));
+        }
+        let left_out = taken.iter().filter(|is_taken| !**is_taken).count();
+        if left_out == taken.len() {
+            let message = format!(
+                "{}: calibration has read all its records, so none is left to score; give more",
+                self.name
+            );
+            return Err(Failure::new(Exit::Failed, "invalid", message).into());
+        }
+        thin(&mut taken, limit.map_or(usize::MAX, |limit| limit as usize));
+        Ok(Chosen {
+            taken,
+            timed,
+            left_out,
+        })
+    }
+}
+
+/// What calibration reads.
+#[derive(Default)]
+pub(super) struct Calibration {
+    pub(super) requests: Vec<Vec<Tensor>>,
+    pub(super) on: Option<CalibratedOn>,
+    /// The same for people.
+    pub(super) note: Option<String>,
+}
+
+impl Calibration {
+    /// Nothing where none of the methods is calibrated.
+    pub(super) fn gather(
+        global: &Global,
+        args: &Compress,
+        package: &Package,
+        methods: &[Method],
+    ) -> anyhow::Result<Self> {
+        match (
+            methods.iter().any(|method| method.is_calibrated()),
+            &args.calibrate_on,
+        ) {
+            (false, None) => Ok(Self::default()),
+            (false, Some(_)) => Err(Failure::usage(
+                "--calibrate-on is for the method int8, which is not tried; leave it out",
+            )
+            .into()),
+            (true, None) => Self::of_package(package),
+            (true, Some(name)) => {
+                let data = Data::open(global, name, args, &Signature::of(package.manifest()))?;
+                let path = |name: &str| fs::canonicalize(name).ok();
+                let is_scored =
+                    *name == args.dataset || path(name).is_some_and(|own| Some(own) == path(&args.dataset));
+                Self::of_data(&data, is_scored, args.public)
+            }
+        }
+    }
+
+    fn of_package(package: &Package) -> anyhow::Result<Self> {
+        let own = own_records(package)?;
+        let what = match (&own.sample, own.drawn.len()) {
+            (None, 0) => return Ok(Self::default()),
+            (Some(_), 0) => {
+                "the package's sample alone; more records, named with --calibrate-on, may give better ranges"
+                    .to_owned()
+            }
+            (Some(_), rows) => format!("the package's sample and {rows} rows drawn from its reference"),
+            (None, rows) => format!("{rows} rows drawn from the package's reference"),
+        };
+        Ok(Self {
+            requests: own.sample.into_iter().chain(own.drawn).collect(),
+            on: Some(CalibratedOn::Package),
+            note: Some(format!("int8 is calibrated on {what}")),
+        })
+    }
+
+    fn of_data(data: &Data, is_scored: bool, is_public: bool) -> anyhow::Result<Self> {
+        let mut taken = vec![true; data.len()];
+        let share = if is_scored { CALIBRATION_SHARE } else { 1 };
+        thin(&mut taken, (data.len() / share).clamp(1, CALIBRATION_MAX));
+        let mut requests = Vec::new();
+        for (source, _) in data
+            .records()?
+            .zip(taken)
+            .filter(|(source, is_taken)| *is_taken || source.is_err())
+        {
+            requests.extend(data.requests(&source?)?.into_iter().next());
+        }
+        let records = text::plural(requests.len(), "record");
+        Ok(Self {
+            requests,
+            on: Some(if is_public {
+                CalibratedOn::PublicData
+            } else {
+                CalibratedOn::PrivateData
+            }),
+            note: Some(format!("int8 is calibrated on {records} of {}", data.name)),
+        })
+    }
+}
+
+/// Leaves at most so many true, spread by the golden ratio: a fixed step would fall in with data whose classes take turns.
+fn thin(taken: &mut [bool], most: usize) {
+    let places = (0_u64..).zip(taken).filter(|(_, is_taken)| **is_taken);
+    let mut places: Vec<(u64, &mut bool)> = places.collect();
+    places.sort_unstable_by_key(|(at, _)| at.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    places
+        .into_iter()
+        .skip(most)
+        .for_each(|(_, is_taken)| *is_taken = false);
+}
+
+/// Hashes of what a request holds: one for each record where the first size of every input counts them, else one.
+fn prints(request: &[Tensor], has_rows: bool) -> Vec<[u8; 32]> {
+    let print = |tensors: &[Tensor]| {
+        let mut hasher = blake3::Hasher::new();
+        for tensor in tensors {
+            hasher.update(&tensor.elements.to_bytes());
+            for text in tensor.text_elements() {
+                hasher.update(blake3::hash(text).as_bytes());
+            }
+        }
+        *hasher.finalize().as_bytes()
+    };
+    if !has_rows || request.is_empty() {
+        return vec![print(request)];
+    }
+    let row = |at: usize| {
+        request
+            .iter()
+            .map(|tensor| tensor.rows(at, at + 1))
+            .collect::<Option<Vec<_>>>()
+    };
+    (0..).map_while(row).map(|row| print(&row)).collect()
+}
+
+/// Whether data was refused for want of labels, so that what goes wrong without them is the news.
+fn is_about_labels(error: &anyhow::Error) -> bool {
+    error.to_string().contains("label")
+}
+
+/// A folder in which the pictures that lie loose in `folder` are one class; nothing where it holds none, or folders too.
+fn as_one_class(folder: &Path) -> anyhow::Result<Option<TempDir>> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let paths: Vec<_> = entries.map(|entry| entry.path()).collect();
+    let is_picture = |path: &Path| {
+        let ending = path.extension().unwrap_or_default();
+        PICTURE_ENDINGS
+            .iter()
+            .any(|known| ending.eq_ignore_ascii_case(known))
+    };
+    if paths
+        .iter()
+        .any(|path| path.is_dir() || path.extension().is_some_and(|ending| ending == "csv"))
+        || !paths.iter().any(|path| is_picture(path))
+    {
+        return Ok(None);
+    }
+    let made = tempfile::tempdir().context("cannot make a temporary folder")?;
+    let class = made.path().join("0");
+    // Copies of private pictures are their owner's alone.
+    std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(&class)?;
+    for path in paths.iter().filter(|path| is_picture(path)) {
+        let to = class.join(path.file_name().unwrap_or_default());
+        place::share(path, &to).with_context(|| format!("{}: cannot read it", path.display()))?;
+    }
+    Ok(Some(made))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_few_records_are_spread_over_the_data_and_its_classes() {
+        let mut taken = vec![true; 1280];
+        taken[0] = false;
+        thin(&mut taken, 128);
+        let places: Vec<usize> = (0..1280).filter(|at| taken[*at]).collect();
+        assert!(places.len() == 128 && !taken[0]);
+        for tenth in 0..10 {
+            let of_class = places.iter().filter(|at| *at % 10 == tenth).count();
+            let of_part = places.iter().filter(|at| *at / 128 == tenth).count();
+            assert!(
+                (9..=17).contains(&of_class) && (9..=17).contains(&of_part),
+                "{places:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_record_is_found_in_a_sample_of_several() {
+        let sample = prints(&[Tensor::fp32("x", [2, 2], &[1.0, 2.0, 3.0, 4.0])], true);
+        let is_in = |row: [f32; 2]| sample.contains(&prints(&[Tensor::fp32("x", [1, 2], &row)], true)[0]);
+        assert!(is_in([3.0, 4.0]) && !is_in([2.0, 3.0]));
+    }
+}

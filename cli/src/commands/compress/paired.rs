@@ -1,0 +1,230 @@
+//! A variant beside its original on the same rows: the difference of their scores, with a 95% interval that has a width even where
+//! they never differ.
+//!
+//! Right and wrong answers have Tango's interval, of [`fieldmark_fl::paired`], which then reaches z² / n = 3.84 / n to either side.
+//! Other scores have the interval of a mean whose sum of squares is z² larger, which comes to the same there: as if a few more records
+//! had lost a whole 1. For R² that is a record on which the variant is no better than the mean; one that is far worse, and so rare that
+//! the data has none, is in no interval.
+
+use fieldmark_fl::normal::Z95;
+use fieldmark_fl::paired::Answers;
+use serde::Serialize;
+
+/// What a model scored, row by row.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Scores {
+    /// Such as `accuracy`, `r2` or `agreement`.
+    pub(super) metric: String,
+    /// The place of each row's record, ascending, and its score, of which 1 is the best.
+    pub(super) rows: Vec<(usize, f64)>,
+    /// Whether the original's answers are the truth, so that nothing can be better.
+    pub(super) is_of_original: bool,
+    /// Time for a record, where it is taken while scoring.
+    pub(super) ms_per_record: Option<f64>,
+}
+
+/// How much better a variant is, in hundredths of the score.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+pub(super) struct Difference {
+    pub(super) points: f64,
+    pub(super) lo: f64,
+    pub(super) hi: f64,
+    /// Of the differences of records, around their mean.
+    #[serde(skip)]
+    squares: f64,
+    #[serde(skip)]
+    rows: f64,
+}
+
+impl Scores {
+    /// Of rows of a record, the true number, and how far a model was off: their mean is R².
+    pub(super) fn explained(metric: &str, rows: &[(usize, f64, f64)]) -> anyhow::Result<Self> {
+        let count = rows.len() as f64;
+        let mean = rows.iter().map(|(_, truth, _)| truth).sum::<f64>() / count;
+        let variance = rows
+            .iter()
+            .map(|(_, truth, _)| (truth - mean).powi(2))
+            .sum::<f64>()
+            / count;
+        anyhow::ensure!(
+            variance > 0.0 && variance.is_finite(),
+            "the numbers that answers are compared with never vary on these records, so they have no R²; give other records"
+        );
+        let score = |(record, _, error): &(usize, f64, f64)| (*record, 1.0 - error * error / variance);
+        Ok(Self {
+            metric: metric.to_owned(),
+            rows: rows.iter().map(score).collect(),
+            ..Self::default()
+        })
+    }
+
+    pub(super) fn mean(&self) -> f64 {
+        self.rows.iter().map(|(_, score)| score).sum::<f64>() / self.rows.len().max(1) as f64
+    }
+
+    pub(super) fn records(&self) -> usize {
+        self.rows.chunk_by(|one, next| one.0 == next.0).count()
+    }
+
+    /// These scores less those of the original.
+    pub(super) fn against(&self, original: &Self) -> anyhow::Result<Difference> {
+        let (asked, answered) = (original.rows.len(), self.rows.len());
+        anyhow::ensure!(
+            asked == answered && asked > 0,
+            "it has {answered} answers, the original {asked}"
+        );
+        anyhow::ensure!(
+            self.mean().is_finite(),
+            "some of its answers are no finite numbers"
+        );
+        let both = self.rows.iter().zip(&original.rows);
+        let pairs: Vec<(usize, [f64; 2])> = both.map(|(own, other)| (own.0, [own.1, other.1])).collect();
+        let records = || pairs.chunk_by(|one, next| one.0 == next.0);
+        let (value, rows) = (self.mean() - original.mean(), asked as f64);
+        let off = |record: &[(usize, [f64; 2])]| {
+            record
+                .iter()
+                .map(|(_, [own, other])| own - other - value)
+                .sum::<f64>()
+        };
+        let squares = records().map(|record| off(record).powi(2)).sum::<f64>();
+        // Rows of one record may all go wrong together.
+        let unseen = Z95 * rows / self.records() as f64;
+        let reach = Z95 * (squares + unseen * unseen).sqrt() / rows;
+        let (mut lo, mut hi) = (value - reach, value + reach);
+        if pairs
+            .iter()
+            .flat_map(|(_, pair)| pair)
+            .all(|score| [0.0, 1.0].contains(score))
+        {
+            let mut answers = Answers::of_classes(2);
+            for record in records() {
+                answers.begin_record();
+                record
+                    .iter()
+                    .for_each(|(_, pair)| answers.class(0, pair.map(|score| score > 0.5)));
+            }
+            if let Some(found) = answers.difference(0, 1) {
+                (lo, hi) = (found.estimate.low, found.estimate.high);
+            }
+        }
+        Ok(Difference {
+            points: 100.0 * value,
+            lo: 100.0 * lo,
+            hi: 100.0 * if self.is_of_original { hi.min(0.0) } else { hi },
+            squares,
+            rows,
+        })
+    }
+}
+
+impl Difference {
+    /// About how many times as many such records would bring the interval within `points`; nothing where the loss itself is not.
+    pub(super) fn growth_needed(&self, points: f64) -> Option<f64> {
+        // A gain may be luck.
+        let room = (points + self.points.min(0.0)) / 100.0 * self.rows;
+        // The root of (room × growth)² = z² × squares × growth + z⁴.
+        let linear = Z95 * Z95 * self.squares;
+        let growth =
+            (linear + (linear * linear + 4.0 * (room * Z95 * Z95).powi(2)).sqrt()) / (2.0 * room * room);
+        // Tango's interval reaches a little further towards losses.
+        (room > 0.0).then_some(1.25 * growth.max(1.0))
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// A variant that alone is right on `gained` of `records`, and alone wrong on `lost`.
+    pub(in crate::commands::compress) fn apart(records: usize, gained: usize, lost: usize) -> Difference {
+        let scores = |wrong: std::ops::Range<usize>| Scores {
+            rows: (0..records)
+                .map(|at| (at, f64::from(!wrong.contains(&at))))
+                .collect(),
+            ..Scores::default()
+        };
+        scores(gained..gained + lost).against(&scores(0..gained)).unwrap()
+    }
+
+    fn assert_near(found: [f64; 3], expected: [f64; 3], within: f64) {
+        let is_near = found
+            .iter()
+            .zip(expected)
+            .all(|(found, expected)| (found - expected).abs() < within);
+        assert!(is_near, "{found:?}, not {expected:?}");
+    }
+
+    fn ends(found: Difference) -> [f64; 3] {
+        [found.lo, found.points, found.hi]
+    }
+
+    #[test]
+    fn without_a_disagreement_the_interval_keeps_a_width() {
+        // z² / (n + z²)
+        assert_near(ends(apart(1000, 0, 0)), [-0.38268, 0.0, 0.38268], 1e-4);
+        assert_near(ends(apart(100, 0, 0)), [-3.69935, 0.0, 3.69935], 1e-4);
+    }
+
+    #[test]
+    fn disagreements_have_tangos_interval() {
+        // By maximising the likelihood numerically: tests/fixtures/compress/tango.py.
+        assert_near(ends(apart(1600, 86, 150)), [-5.8998, -4.0000, -2.1362], 1e-3);
+        assert_near(ends(apart(1000, 1, 2)), [-0.6362, -0.1000, 0.3805], 1e-3);
+    }
+
+    #[test]
+    fn views_of_one_record_count_as_one() {
+        let scores = |score: f64| Scores {
+            rows: (0..400).map(|at| (at / 4, score)).collect(),
+            ..Scores::default()
+        };
+        assert_near(
+            ends(scores(1.0).against(&scores(1.0)).unwrap()),
+            [-3.699, 0.0, 3.699],
+            1e-3,
+        );
+        assert_near(
+            ends(scores(0.5).against(&scores(0.5)).unwrap()),
+            [-3.841, 0.0, 3.841],
+            1e-3,
+        );
+    }
+
+    #[test]
+    fn numbers_differ_in_r_squared_and_keep_a_width_too() {
+        // The truth is ±1; every second error is `off`.
+        let scores = |off: f64| {
+            let row = |at: usize| (at, [1.0, -1.0][at % 2], [off, 0.0][at % 2]);
+            Scores::explained("r2", &(0..1000).map(row).collect::<Vec<_>>()).unwrap()
+        };
+        assert!((scores(0.5).mean() - 0.875).abs() < 1e-12);
+        assert_near(
+            ends(scores(0.5).against(&scores(0.5)).unwrap()),
+            [-0.38415, 0.0, 0.38415],
+            1e-4,
+        );
+        // 1.96 × √(1000 × 0.125² + 1.96²) / 1000 = 0.008648
+        assert_near(
+            ends(scores(0.5).against(&scores(0.0)).unwrap()),
+            [-13.3648, -12.5, -11.6352],
+            1e-3,
+        );
+        assert!(Scores::explained("r2", &[(0, 3.0, 0.1), (1, 3.0, 0.2)]).is_err());
+        assert!(scores(f64::NAN).against(&scores(0.0)).is_err());
+    }
+
+    #[test]
+    fn so_many_more_records_bring_the_interval_within() {
+        for (records, gained, lost) in [(200, 0, 0), (1000, 1, 2), (1000, 10, 12)] {
+            let growth = apart(records, gained, lost).growth_needed(0.5).unwrap();
+            let times = (1..100).find(|times| *times as f64 >= growth).unwrap();
+            let then = apart(records * times, gained * times, lost * times);
+            assert!(
+                (-0.5..-0.25).contains(&then.lo),
+                "{times} times {records}: {then:?}"
+            );
+        }
+        assert_eq!(apart(1000, 0, 6).growth_needed(0.5), None);
+    }
+}

@@ -1,0 +1,36 @@
+//! The parent of a variant that was made before its original was published.
+
+use std::path::Path;
+
+use fieldmark_convert::variant;
+use fieldmark_package::{COMPRESSED_FILE, Package};
+
+use crate::args::Global;
+use crate::commands::releases;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::text;
+
+/// Writes the parent into the manifest of such a package. A release cannot be changed, so it is refused while its original is none.
+/// What else is wrong with the folder is said by whoever publishes it.
+pub(in crate::commands) fn fill_in(global: &Global, folder: &Path, out: &Output) -> anyhow::Result<()> {
+    let package = Package::read(folder).ok();
+    let orphan = package.filter(|package| package.manifest().model.parent.is_none());
+    let Some(original) = orphan.and_then(|package| package.compressed().ok()??.original) else {
+        return Ok(());
+    };
+    let title = text::plain(&format!("{}@{}", original.name, original.version));
+    let Some(parent) = releases::published(global, &original) else {
+        let message = format!(
+            "{}: it was compressed from {title}, and no release of that name with those weights is known here. Publish that first, and \
+             it becomes the parent; to publish without a parent, remove \"original\" from {COMPRESSED_FILE}",
+            folder.display()
+        );
+        return Err(Failure::new(Exit::Failed, "refused", message).into());
+    };
+    variant::set_parent(folder, parent)?;
+    out.note(&format!(
+        "its parent is {title}, as fieldmark.toml says from now on"
+    ));
+    Ok(())
+}

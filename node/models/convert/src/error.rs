@@ -1,0 +1,51 @@
+//! Why a model was not converted.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use fieldmark_package::PackageError;
+
+/// A conversion that failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConvertError {
+    /// A package or an environment that cannot be used.
+    #[error(transparent)]
+    Package(#[from] PackageError),
+    /// A file that was not read or written.
+    #[error("{}: cannot read or write it", path.display())]
+    Io { path: PathBuf, source: io::Error },
+    /// A program that is not installed.
+    #[error("{program} is not there: {fix}")]
+    Missing { program: &'static str, fix: String },
+    /// The tool refused the model, or failed on it.
+    #[error("{tool}: {cause}")]
+    Tool {
+        tool: &'static str,
+        /// Its own words, without control characters.
+        cause: String,
+    },
+    /// The export does not answer as the original does.
+    #[error(
+        "{title} was exported to ONNX, but {problem}; export it from its source with torch.onnx.export, and import that file"
+    )]
+    Unfaithful { title: String, problem: String },
+    /// The original does not run.
+    #[error("{title} cannot be run on its sample, to which the export is compared: {cause}")]
+    Original { title: String, cause: String },
+    /// A manifest that cannot be changed.
+    #[error("{}: {cause}", path.display())]
+    Manifest { path: PathBuf, cause: String },
+    /// A folder that holds something.
+    #[error("{}: the folder is not empty; name a new or an empty one with --out", .0.display())]
+    Taken(PathBuf),
+}
+
+impl ConvertError {
+    pub(crate) fn io(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |source| Self::Io {
+            path: path.to_owned(),
+            source,
+        }
+    }
+}

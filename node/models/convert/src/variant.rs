@@ -1,0 +1,141 @@
+//! The package of a compressed model: the original's files with other weights, its version with a `+`, and its parent.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use fieldmark_package::inspect::gguf;
+use fieldmark_package::{COMPRESSED_FILE, CalibratedOn, Compressed, Package, place};
+use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
+use fieldmark_protocol::{RecordId, Runtime};
+use toml_edit::{DocumentMut, TableLike, value};
+
+use crate::{ConvertError, Method};
+
+/// The files of a package that hold the weights which are compressed.
+#[must_use]
+pub fn weights(package: &Package) -> Vec<String> {
+    let model = &package.manifest().model;
+    match model.runtime {
+        Runtime::Gguf => gguf::parts(&model.artifact),
+        _ => vec![model.artifact.clone()],
+    }
+}
+
+/// Writes all of a variant's package but its weights into the new folder `folder`, and tells where those belong.
+///
+/// # Errors
+/// [`ConvertError::Io`], [`ConvertError::Manifest`].
+pub fn lay_out(
+    original: &Package,
+    (method, made): (Method, &Compressed),
+    parent: Option<RecordId>,
+    folder: &Path,
+) -> Result<PathBuf, ConvertError> {
+    let (runtime, ending) = match method.gguf_type() {
+        Some(_) => (Runtime::Gguf, "gguf"),
+        None => (Runtime::Onnx, "onnx"),
+    };
+    let artifact = format!("model-{}.{ending}", method.name());
+    let weights = weights(original);
+    for file in original.files().iter().filter(|file| !weights.contains(file)) {
+        copy(&original.folder().join(file), &folder.join(file))?;
+    }
+    let version = format!("{}+{}", original.manifest().model.version, method.name());
+    change_model(folder, |model| {
+        model.insert("version", value(version));
+        model.insert("runtime", value(runtime.to_string()));
+        model.insert("artifact", value(&artifact));
+        match parent {
+            Some(parent) => model.insert("parent", value(parent.to_string())),
+            None => model.remove("parent"),
+        };
+    })?;
+    let path = folder.join(CARD_FILE);
+    let card = fs::read_to_string(&path).map_err(ConvertError::io(&path))?;
+    let card = format!(
+        "{}\n\n{}",
+        card.trim_end(),
+        section(original, method, made.calibrated_on)
+    );
+    fs::write(&path, card).map_err(ConvertError::io(&path))?;
+    let path = folder.join(COMPRESSED_FILE);
+    fs::write(&path, format!("{:#}\n", serde_json::json!(made))).map_err(ConvertError::io(&path))?;
+    Ok(folder.join(artifact))
+}
+
+/// Copies a package to `folder`, which is new or empty, and appears whole or not at all.
+///
+/// # Errors
+/// [`ConvertError::Taken`], [`ConvertError::Io`].
+pub fn keep(package: &Package, folder: &Path) -> Result<(), ConvertError> {
+    let folder = std::path::absolute(folder).map_err(ConvertError::io(folder))?;
+    let above = folder.parent().unwrap_or(Path::new("/"));
+    let draft = fs::create_dir_all(above)
+        .and_then(|()| tempfile::Builder::new().prefix(".partial-").tempdir_in(above));
+    let draft = draft.map_err(ConvertError::io(above))?;
+    let whole = draft.path().join("package");
+    for file in package.files() {
+        copy(&package.folder().join(file), &whole.join(file))?;
+    }
+    fs::rename(&whole, &folder).map_err(|error| match error.kind() {
+        ErrorKind::DirectoryNotEmpty | ErrorKind::AlreadyExists => ConvertError::Taken(folder.clone()),
+        _ => ConvertError::io(&folder)(error),
+    })
+}
+
+/// Writes `parent` into the manifest of a package folder.
+///
+/// # Errors
+/// [`ConvertError::Io`], [`ConvertError::Manifest`].
+pub fn set_parent(folder: &Path, parent: RecordId) -> Result<(), ConvertError> {
+    change_model(folder, |model| {
+        model.insert("parent", value(parent.to_string()));
+    })
+}
+
+/// Changes `[model]` of a manifest in one step; comments and order stay.
+fn change_model(folder: &Path, change: impl FnOnce(&mut dyn TableLike)) -> Result<(), ConvertError> {
+    let path = folder.join(MANIFEST_FILE);
+    let wrong = |cause: String| ConvertError::Manifest {
+        path: path.clone(),
+        cause,
+    };
+    let text = fs::read_to_string(&path).map_err(ConvertError::io(&path))?;
+    let mut manifest = text
+        .parse::<DocumentMut>()
+        .map_err(|error| wrong(error.to_string()))?;
+    let model = manifest
+        .get_mut("model")
+        .and_then(|model| model.as_table_like_mut());
+    change(model.ok_or_else(|| wrong("it has no [model]".to_owned()))?);
+    let draft = folder.join(format!(".{MANIFEST_FILE}.new"));
+    let written = fs::write(&draft, manifest.to_string()).and_then(|()| fs::rename(&draft, &path));
+    written.map_err(ConvertError::io(&path))
+}
+
+fn copy(from: &Path, to: &Path) -> Result<(), ConvertError> {
+    let made = to.parent().map_or(Ok(()), fs::create_dir_all);
+    made.and_then(|()| place::copy(from, to))
+        .map_err(ConvertError::io(to))
+}
+
+/// What the card says of the compression. Scores on the user's data are private, and stay out of it.
+fn section(original: &Package, method: Method, calibrated_on: Option<CalibratedOn>) -> String {
+    let tool = match method.gguf_type() {
+        Some(_) => "llama-quantize".to_owned(),
+        None => format!("ONNX Runtime {}", crate::ONNX_RUNTIME),
+    };
+    let calibrated = match calibrated_on {
+        None => "",
+        Some(CalibratedOn::Package) => " It is calibrated on what the original's package holds.",
+        Some(CalibratedOn::PublicData) => " It is calibrated on public records.",
+        Some(CalibratedOn::PrivateData) => " It is calibrated on records that are not public.",
+    };
+    format!(
+        "## Compressed: {method}\n\nThis is {title} with its weights as `{method}`, made by {tool}.{calibrated}\nFigures above are those \
+         of the original.\n",
+        method = method.name(),
+        title = original.title(),
+    )
+}
