@@ -279,14 +279,15 @@ impl Exported {
             count => format!("; {count} awkward texts get the same tokens"),
         };
         let tried = match self.trial {
+            Some(Tried { difference: 0.0, .. }) => {
+                format!("tried in Node.js: outputs on the sample are Fieldmark's{tokens}")
+            }
             Some(Tried { difference, .. }) => {
                 format!(
                     "tried in Node.js: outputs on the sample differ from Fieldmark's by {difference:.1e} of the largest{tokens}"
                 )
             }
-            None => {
-                "not tried here (that takes Node.js 18); the page checks itself when it is opened".to_owned()
-            }
+            None => "not tried in Node.js (18 or later); the page checks itself when it is opened".to_owned(),
         };
         format!(
             "{first}\n  the page takes {}, and sends nothing\n  {tried}\n\

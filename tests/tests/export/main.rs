@@ -392,9 +392,15 @@ fn a_new_export_is_seen_at_the_next_visit_and_a_wrong_one_is_not_used() -> Resul
         .visit(&mut browser)
         .err()
         .context("the page took other weights")?;
+    ensure!(refused.to_string().contains("arrived damaged"), "{refused}");
+
+    let noise = fixture("private/noise.onnx");
+    let said = author
+        .run(&["model", "export", &noise.to_string_lossy(), "--for", "web", SITE])?
+        .stderr;
     ensure!(
-        refused.to_string().contains("is another here than in Fieldmark"),
-        "{refused}"
+        said.contains("differs from Fieldmark's") && model.is_file(),
+        "{said}"
     );
     Ok(())
 }

@@ -52,7 +52,8 @@ async function checked(sample, ask) {
   for (const expected of sample.outputs.map(stored)) {
     const found = apart(values(expected), values(outputs.find((output) => output.name === expected.name)));
     if (!(found <= DIFFERENCE_MAX)) {
-      throw new Error(`On the model's sample the output '${expected.name}' is another here than in Fieldmark (by ${percent(found)}).`);
+      const cause = 'Does the model draw random numbers, or is it compressed too far?';
+      throw new Error(`On its sample, output '${expected.name}' differs from Fieldmark's by ${percent(found)}. ${cause}`);
     }
     difference = Math.max(difference, found);
   }

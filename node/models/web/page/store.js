@@ -27,10 +27,19 @@ export async function large({ path, size }, progress) {
     length += piece.value.length;
     progress(piece.value.length);
   }
-  if (length !== size) throw new Error(`${path} did not arrive whole. Load the page again, or copy the folder to the server again.`);
+  if (length !== size || !(kept || (await isNamed(bytes, path)))) {
+    throw new Error(`${path} arrived damaged. Load the page again, or copy the folder to the server again.`);
+  }
   // A device without room for it still runs the model; `keep` says so.
   if (!kept) await cache?.put(address, new Response(bytes)).catch(() => {});
   return bytes;
+}
+
+/** Whether a path has the hash of these bytes. Where browsers offer no hashes, they keep nothing either. */
+async function isNamed(bytes, path) {
+  if (!crypto.subtle) return true;
+  const start = new Uint8Array(await crypto.subtle.digest('SHA-256', bytes), 0, 6);
+  return path.includes(Array.from(start, (byte) => byte.toString(16).padStart(2, '0')).join(''));
 }
 
 /** Keeps the rest of the page. Returns why it cannot work without a network, or nothing. */

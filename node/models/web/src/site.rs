@@ -4,6 +4,7 @@
 //! exports, and a new one costs a phone only what has changed.
 
 use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
@@ -12,6 +13,7 @@ use fieldmark_package::{Package, place};
 use fieldmark_protocol::manifest::CARD_FILE;
 use fieldmark_protocol::release::Release;
 use serde_json::{Map, Value, json};
+use sha2::{Digest as _, Sha256};
 
 use crate::draft::entries;
 use crate::error::write;
@@ -121,12 +123,12 @@ impl Site<'_> {
             card: &card,
             licences: &licences,
         };
-        let mut hasher = blake3::Hasher::new();
+        let mut hasher = Sha256::new();
         hasher.update(page.html("").as_bytes());
         for (_, content) in &scripts {
             hasher.update(content.as_bytes());
         }
-        let name = format!("page-{}", short(&hasher));
+        let name = format!("page-{}", short(hasher));
         for (file, content) in &scripts {
             write(&folder.join(&name).join(file), content)?;
         }
@@ -169,13 +171,11 @@ impl Site<'_> {
             tokenizer.map(|tokenizer| ("tokenizer", "json", self.package.folder().join(&tokenizer.file))),
         );
         let copy = |(role, ending, source): (&str, &str, PathBuf)| {
-            let mut hasher = blake3::Hasher::new();
-            let hashed = File::open(&source).and_then(|file| hasher.update_reader(file).map(drop));
-            hashed.map_err(ExportError::io(&source))?;
-            let path = format!("{role}-{}.{ending}", short(&hasher));
+            let (hash, size) = hashed(&source).map_err(ExportError::io(&source))?;
+            let path = format!("{role}-{hash}.{ending}");
             let target = folder.join(&path);
             place::copy(&source, &target).map_err(ExportError::io(&target))?;
-            Ok((role.to_owned(), json!({ "path": path, "size": hasher.count() })))
+            Ok((role.to_owned(), json!({ "path": path, "size": size })))
         };
         sources.into_iter().map(copy).collect()
     }
@@ -212,12 +212,51 @@ fn read(path: &Path) -> Result<String, ExportError> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn short(hasher: &blake3::Hasher) -> String {
-    hasher.finalize().to_hex().chars().take(HASH_DIGITS).collect()
+/// The start of a file's SHA-256, which browsers can check, and its bytes.
+fn hashed(path: &Path) -> io::Result<(String, usize)> {
+    let (mut file, mut hasher, mut size) = (BufReader::new(File::open(path)?), Sha256::new(), 0);
+    loop {
+        let piece = file.fill_buf()?;
+        let length = piece.len();
+        if length == 0 {
+            return Ok((short(hasher), size));
+        }
+        hasher.update(piece);
+        file.consume(length);
+        size += length;
+    }
+}
+
+fn short(hasher: Sha256) -> String {
+    hex::encode(hasher.finalize()).chars().take(HASH_DIGITS).collect()
 }
 
 fn photo() -> Value {
     let decoded = fieldmark_pictures::decode(PHOTO).expect("the embedded photo is a JPEG");
     let pixels = decoded.picture.colour().bytes;
     json!({ "file": BASE64_STANDARD.encode(PHOTO), "pixels": BASE64_STANDARD.encode(pixels) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_no_browser_loads_is_refused() {
+        let package =
+            Package::read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../demo/assets/logistic"))
+                .unwrap();
+        let mut release = package.hash().unwrap();
+        assert!(check(&package, &release, 1 << 30).is_ok());
+        let refused = check(&package, &release, 3 << 29).unwrap_err().to_string();
+        assert!(
+            refused.contains("1536 MiB") && refused.contains("model compress"),
+            "{refused}"
+        );
+        release.outputs[0].datatype = "BF16".to_owned();
+        assert!(matches!(
+            check(&package, &release, 1),
+            Err(ExportError::Datatype(_))
+        ));
+    }
 }
