@@ -3,7 +3,7 @@
 //! ```text
 //! HOME/converting/ID/         entered by nobody else, and locked while it is in use
 //! HOME/converting/ID/given/   what the tool reads
-//! HOME/converting/ID/work/    where it writes
+//! HOME/converting/ID/work     where it writes
 //! ```
 //!
 //! Folders may hold private records, so those of a killed command are removed by the next one.
