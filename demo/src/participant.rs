@@ -91,6 +91,17 @@ impl Participant {
             .json()
     }
 
+    /// The challenge that compared a campaign's result, once it is released. One with too few reports is held again as another.
+    ///
+    /// # Errors
+    /// When the campaign cannot be shown.
+    pub fn comparison(&self, campaign: &str) -> Result<Option<String>> {
+        let shown = self.ask(&["campaign", "show", campaign])?;
+        let is_finished = text(&shown, "stage")? == "finished";
+        let challenge = shown.get("comparison").and_then(Value::as_str);
+        Ok(challenge.filter(|_| is_finished).map(str::to_owned))
+    }
+
     /// The programs it uses.
     #[must_use]
     pub fn programs(&self) -> &Programs {

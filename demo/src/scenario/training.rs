@@ -133,11 +133,7 @@ fn follow(run: &Run<'_>, author: &Participant) -> Result<()> {
 }
 
 fn compare(run: &Run<'_>, people: &People, author: &Participant) -> Result<Scoreboard> {
-    let challenge = run.until("the comparison to open", || {
-        let campaign = author.ask(&["campaign", "show", CAMPAIGN])?;
-        let comparison = campaign.get("comparison").and_then(Value::as_str);
-        Ok(comparison.map(str::to_owned))
-    })?;
+    let challenge = run.until("the result to be compared", || author.comparison(CAMPAIGN))?;
     Scoreboard::parse(&run.board(people, &challenge)?)
 }
 

@@ -57,9 +57,7 @@ fn a_campaign_goes_on_whoever_is_killed_and_can_be_computed_anew() -> Result<()>
     })?;
 
     let comparison = until("the result to be compared", LIMIT, || {
-        let campaign = show(stranger)?;
-        let comparison = campaign.get("comparison").and_then(Value::as_str);
-        Ok(comparison.map(str::to_owned))
+        stranger.comparison(CAMPAIGN)
     })?;
     people.board(&comparison, LIMIT, || Ok(()))?;
     check_charges(&people)?;
