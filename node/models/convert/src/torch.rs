@@ -67,8 +67,6 @@ impl Converter {
         })?;
         let mut job = Job::new(&self.builder)?;
         job.give(&package.folder().join(&manifest.model.artifact), "model.pt")?;
-        // The same every time, so that an export is too.
-        job.write("seed", &[1; 64])?;
         stand_ins(&job, &TORCH_EXPORT.environment(&self.builder).await?.1)?;
         let inputs = manifest.inputs.iter().map(|input| (&input.name, &input.shape));
         let outputs = manifest

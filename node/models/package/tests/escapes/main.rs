@@ -426,6 +426,24 @@ async fn suite() -> Vec<Row> {
         .collect()
 }
 
+/// PyTorch cannot be imported without this device.
+#[tokio::test]
+async fn a_python_model_reads_random_bytes_and_cannot_write_them() {
+    let code = "
+import array
+def predict(model, inputs):
+    try:
+        open('/dev/urandom', 'wb')
+    except OSError:
+        with open('/dev/urandom', 'rb') as device:
+            return array.array('f', list(device.read(16)))
+";
+    let fixture = Fixture::start().await;
+    let folder = package("python", "predict.py", code.as_bytes(), "FP32");
+    let drawn = async || fixture.ask(folder.path(), x(&[0.0; 16])).await.unwrap()[0].numbers();
+    assert_ne!(drawn().await, drawn().await);
+}
+
 #[tokio::test]
 async fn every_escape_is_denied_or_contained_and_the_page_says_by_whom() {
     let seen = table::markdown(&suite().await);

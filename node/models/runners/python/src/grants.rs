@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use fieldmark_sandbox::Device;
-use fieldmark_sandbox::isolation::{Files, Grant};
+use fieldmark_sandbox::isolation::{Files, Grant, RANDOM};
 
 /// Folders of the system's libraries and the loader, where they are.
 const LIBRARIES: [&str; 4] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"];
-/// What libraries read: where other libraries are, time zones, and which processors there are.
-const SHARED: [&str; 5] = [
+/// What libraries read: a seed, without which PyTorch is not imported, where other libraries are, time zones, and which processors
+/// there are.
+const SHARED: [&str; 6] = [
+    RANDOM,
     "/etc/ld.so.cache",
     "/proc/cpuinfo",
     "/usr/share/zoneinfo",

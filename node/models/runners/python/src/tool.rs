@@ -12,8 +12,6 @@ use crate::{Arguments, DESCRIPTORS_MAX, ENVIRONMENT, PACKAGE, become_interpreter
 
 /// Where it finds the folder that it writes to.
 const WORK: &str = "/work";
-/// A plain file beside the script that stands for `/dev/urandom`, from which PyTorch reads a seed: there are no devices.
-const SEED: &str = "seed";
 /// Longest file that it may write: ONNX keeps at most 2 GiB in one, and its tools a little more on the way.
 const FILE_BYTES_MAX: u64 = 8 << 30;
 
@@ -42,14 +40,14 @@ pub(crate) fn run(arguments: &Arguments, work: &Path) -> LayerError {
     for name in ["HOME", "TMPDIR"] {
         variables.insert(name.to_owned(), work.inside.display().to_string());
     }
-    let seed = Some(package.outside.join(SEED)).filter(|seed| seed.is_file());
-    let seed = seed.map(|seed| grant(Some(&seed), "/dev/urandom"));
-    let given = [package, environment].into_iter().chain(seed);
     let plan = Plan {
         descriptors_max: DESCRIPTORS_MAX,
         file_bytes_max: FILE_BYTES_MAX,
         files: Files::Granted {
-            read_only: grants::shared().into_iter().chain(given).collect(),
+            read_only: grants::shared()
+                .into_iter()
+                .chain([package, environment])
+                .collect(),
             executable: grants::interpreter(&arguments.interpreter),
             writable: vec![work],
         },

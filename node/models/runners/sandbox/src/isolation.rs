@@ -29,6 +29,9 @@ pub(crate) use drivers::SCRATCH;
 pub use seccomp::{fork_program, no_execute_program};
 pub(crate) use seccomp::{forking, in_fork};
 
+/// The one device that works when it is granted as a file. It gives what `getrandom` gives to every process.
+pub const RANDOM: &str = "/dev/urandom";
+
 /// A folder or file that stays reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {

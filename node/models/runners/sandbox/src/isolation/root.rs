@@ -2,14 +2,14 @@
 //! this no path leads anywhere else.
 //!
 //! Granted folders are bind mounts, with everything below them, of which nothing keeps its set-user bits; all
-//! but the writable ones are read-only, all but the device nodes without devices.
+//! but the writable ones are read-only, all but the device nodes and [`RANDOM`] without devices.
 //!
 //! With device nodes there is a `/proc` as well, of the runner's own process namespace: a GPU's driver reads in it
 //! who it runs in, and names its threads there. Landlock says what of it may be opened.
 #![expect(unsafe_code, reason = "mount_setattr, which rustix does not wrap")]
 
 use super::drivers::{self, SCRATCH_BYTES_MAX};
-use super::{Files, Grant, LayerError, Plan};
+use super::{Files, Grant, LayerError, Plan, RANDOM};
 use rustix::fs::{FileType, Mode, StatVfsMountFlags, stat, statvfs};
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_bind, mount_bind_recursive, unmount};
 use rustix::process::{chdir, pivot_root, umask};
@@ -234,7 +234,7 @@ fn close(mount: &Mount<'_>, stage: &str, layer: &'static str) -> Result<(), Laye
     if !mount.writable {
         attributes |= READ_ONLY;
     }
-    if !mount.device {
+    if !mount.device && mount.outside != Path::new(RANDOM) {
         attributes |= NO_DEVICES;
     }
     if mount.writable {
