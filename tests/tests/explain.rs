@@ -302,6 +302,48 @@ fn pictures_get_a_map_and_the_answer_of_their_framework() -> Result<()> {
 }
 
 #[test]
+fn a_record_needs_no_label() -> Result<()> {
+    let desk = Desk::new()?;
+    let labelled = "fixtures/frameworks/pipeline/data.csv";
+    let without_label = |row: &str| {
+        let cells = row.split(',').enumerate().filter(|(at, _)| *at != 3);
+        cells.map(|(_, cell)| cell).collect::<Vec<_>>().join(",") + "\n"
+    };
+    let rows = fs::read_to_string(desk.path(labelled))?;
+    fs::write(
+        desk.path("new.csv"),
+        rows.lines().map(without_label).collect::<String>(),
+    )?;
+    fs::create_dir(desk.path("new"))?;
+    let photos = "fixtures/frameworks/resnet/data";
+    fs::copy(desk.path(photos).join("dog/02.jpg"), desk.path("new/02.jpg"))?;
+    for (model, with, without) in [
+        ("pipeline/model.onnx", (labelled, "p001"), ("new.csv", "p001")),
+        ("resnet", (photos, "dog/02.jpg"), ("new", "02.jpg")),
+    ] {
+        let line = |data: &str| format!("./fixtures/frameworks/{model} --dataset {data} --questions 100");
+        let of = |(data, id): (&str, &str)| desk.json(&format!("{} --record {id}", line(data)));
+        let (expected, found) = (&of(with)?["records"][0], &of(without)?["records"][0]);
+        assert!(
+            expected["is_right"].is_boolean() && found["is_right"].is_null(),
+            "{found}"
+        );
+        assert_eq!(
+            (text(found, "/record"), &found["value"]),
+            (without.1, &expected["value"])
+        );
+        adds_up(found)?;
+        desk.refused(
+            &line(without.0),
+            "has no labels, so no answer can be called wrong",
+        )?;
+    }
+    let alone = desk.json("./fixtures/frameworks/resnet --dataset new/02.jpg --questions 100")?;
+    assert_eq!(text(&alone, "/records/0/record"), "02.jpg");
+    Ok(())
+}
+
+#[test]
 fn rows_of_pixels_are_drawn_as_pictures() -> Result<()> {
     let desk = Desk::new()?;
     let digits = Digits::read(&desk.path("demo/digits.csv.gz"))?.deal(1000..1797, 1, 40, 1)?;

@@ -10,16 +10,16 @@ use super::{Evaluate, datasets, models};
 /// What the help puts the options for servers under.
 const SERVERS: &str = "Language models";
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(crate) struct Explain {
     /// A release, a package folder or a model's file, of which write the path, such as ./risk.onnx; or a language model behind a
     /// server, such as qwen3:8b
     #[arg(value_name = "REF|PATH|MODEL")]
     pub(crate) reference: String,
-    /// A dataset, or any file or folder with data
+    /// A dataset, any file or folder with data, or one picture
     #[arg(long, value_name = "NAME|FILE", required_unless_present = "task")]
     pub(crate) dataset: Option<String>,
-    /// Explain the answer about this record, and not the whole dataset; may be given several times
+    /// Explain the answer about this record, which needs no label, and not the whole dataset; may be given several times
     #[arg(long, value_name = "ID")]
     pub(crate) record: Vec<String>,
     /// The class whose probability is explained [default: the answer]

@@ -9,6 +9,7 @@ mod node;
 pub(super) mod outcome;
 mod report;
 mod scores;
+pub(super) mod unlabelled;
 
 use std::path::Path;
 
@@ -73,7 +74,7 @@ fn here(global: &Global, args: &Evaluate, out: &Output) -> anyhow::Result<Evalua
     let spinner = out.spinner("loading the models");
     let models = models::Models::find(global, &args.references, &args.runner, out, &spinner)?.on_gpus(out);
     spinner.set_message(format!("reading {}", args.data()));
-    let (file, notes) = data::open(global, args, &models.signatures())?;
+    let (file, notes) = data::open(global, (args.data(), &args.reading), &models.signatures())?;
     spinner.finish_and_clear();
     let bar = out.records_bar(&format!("evaluating on {}", args.data()));
     bar.set_length(file.summary().records);

@@ -15,6 +15,7 @@ use fieldmark_explain::{
 };
 
 use self::records::Records;
+use super::evaluate::unlabelled::is_picture;
 use super::evaluate::{language, outcome};
 use crate::args::Global;
 use crate::args::explain::Explain;
@@ -27,7 +28,13 @@ const EXAMPLES: [usize; 2] = [6, 4];
 
 /// `explain`
 pub(crate) fn explain(global: &Global, args: &Explain, out: &Output) -> anyhow::Result<()> {
-    let found_as = args.as_evaluate();
+    // Of one picture there is nothing else to explain.
+    let alone = args.dataset.as_deref().map(Path::new);
+    let alone = alone.filter(|path| args.record.is_empty() && path.is_file() && is_picture(path));
+    let mut args = args.clone();
+    args.record
+        .extend(alone.and_then(|path| Some(path.file_name()?.to_string_lossy().into_owned())));
+    let (found_as, args) = (args.as_evaluate(), &args);
     outcome::check(&found_as.language)?;
     let report = match language::are_served(global, &found_as)? {
         true => prompted::explained(global, (args, &found_as), out)?,

@@ -3,21 +3,19 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_convert::{Method, own_records};
-use fieldmark_node_data::{DatasetFile, ReadOptions, Source, open_with};
-use fieldmark_package::{CalibratedOn, Package, place};
+use fieldmark_node_data::{DatasetFile, Source, open_with};
+use fieldmark_package::{CalibratedOn, Package};
 use fieldmark_prediction::{Given, Preparation, Record, Signature};
 use fieldmark_tensors::Tensor;
 use tempfile::TempDir;
 
 use crate::args::Global;
 use crate::args::compress::Compress;
-use crate::commands::datasets::reading;
-use crate::commands::evaluate::data::{added, as_added, found};
-use crate::failure::{Exit, Failure, classify};
+use crate::commands::evaluate::unlabelled::{self, Opened};
+use crate::failure::{Exit, Failure};
 use crate::text;
 
 /// Most records of a dataset that calibration reads.
@@ -26,7 +24,6 @@ const CALIBRATION_MAX: usize = 128;
 const CALIBRATION_SHARE: usize = 4;
 /// Records that models are timed on.
 const TIMED_MAX: usize = 16;
-const PICTURE_ENDINGS: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
 
 /// A dataset that fits a model.
 pub(super) struct Data {
@@ -59,32 +56,12 @@ impl Data {
         args: &Compress,
         model: &Signature,
     ) -> anyhow::Result<Self> {
-        let stated = reading::options(&args.reading)?;
-        let mut laid_out = None;
-        let (file, notes) = match added(global, name)? {
-            Some(dataset) if reading::is_default(&args.reading)? => (as_added(&dataset)?, Vec::new()),
-            Some(_) => {
-                let message = format!(
-                    "'{name}' is a dataset, and read as it was added; to have its file read otherwise, write its path"
-                );
-                return Err(Failure::new(Exit::Failed, "invalid", message).into());
-            }
-            None => match found(name, stated.clone(), &[model]) {
-                Err(error) if classify(&error).0 == Exit::Failed => {
-                    laid_out = as_one_class(Path::new(name))?;
-                    let path = laid_out
-                        .as_ref()
-                        .map_or(name.into(), |folder| folder.path().to_string_lossy());
-                    let options = ReadOptions {
-                        may_lack_label: true,
-                        ..stated
-                    };
-                    found(&path, options, &[model])
-                        .map_err(|other| if is_about_labels(&error) { other } else { error })?
-                }
-                opened => opened?,
-            },
-        };
+        let Opened {
+            file,
+            notes,
+            has_labels,
+            laid_out,
+        } = unlabelled::open(global, (name, &args.reading), model)?;
         let preparation = Preparation::new(model, &Given::of(&file)).map_err(|error| {
             Failure::new(
                 Exit::Failed,
@@ -95,7 +72,7 @@ impl Data {
         Ok(Self {
             name: name.to_owned(),
             has_rows: model.inputs.iter().all(|input| input.shape.first() == Some(&-1)),
-            has_labels: !file.reading().may_lack_label,
+            has_labels,
             file,
             preparation,
             notes,
@@ -284,39 +261,6 @@ fn prints(request: &[Tensor], has_rows: bool) -> Vec<[u8; 32]> {
             .collect::<Option<Vec<_>>>()
     };
     (0..).map_while(row).map(|row| print(&row)).collect()
-}
-
-/// Whether data was refused for want of labels, so that what goes wrong without them is the news.
-fn is_about_labels(error: &anyhow::Error) -> bool {
-    error.to_string().contains("label")
-}
-
-/// A folder in which the pictures that lie loose in `folder` are one class; nothing where it holds none, or folders too.
-fn as_one_class(folder: &Path) -> anyhow::Result<Option<TempDir>> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let paths: Vec<_> = entries.map(|entry| entry.path()).collect();
-    let is_picture = |path: &Path| {
-        let ending = path.extension().unwrap_or_default();
-        PICTURE_ENDINGS
-            .iter()
-            .any(|known| ending.eq_ignore_ascii_case(known))
-    };
-    if paths
-        .iter()
-        .any(|path| path.is_dir() || path.extension().is_some_and(|ending| ending == "csv"))
-        || !paths.iter().any(|path| is_picture(path))
-    {
-        return Ok(None);
-    }
-    let made = tempfile::tempdir().context("cannot make a temporary folder")?;
-    let class = made.path().join("0");
-    // Copies of private pictures are their owner's alone.
-    std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(&class)?;
-    for path in paths.iter().filter(|path| is_picture(path)) {
-        let to = class.join(path.file_name().unwrap_or_default());
-        place::share(path, &to).with_context(|| format!("{}: cannot read it", path.display()))?;
-    }
-    Ok(Some(made))
 }
 
 #[cfg(test)]

@@ -13,7 +13,8 @@ use fieldmark_node_data::{
 use fieldmark_prediction::{Classifier, Independent, Regressor, Signature, meant};
 use fieldmark_protocol::manifest::TEXT_PAIR;
 
-use crate::args::{Evaluate, Global};
+use crate::args::Global;
+use crate::args::datasets::Reading;
 use crate::client::{Client, data_dir};
 use crate::commands::absolute;
 use crate::commands::datasets::reading;
@@ -22,12 +23,12 @@ use crate::failure::{Exit, Failure};
 /// The dataset or file that the user names, with what was decided about it.
 pub(in crate::commands) fn open(
     global: &Global,
-    args: &Evaluate,
+    (name, how): (&str, &Reading),
     models: &[&Signature],
 ) -> anyhow::Result<(DatasetFile, Vec<String>)> {
-    let (name, stated) = (args.data(), reading::options(&args.reading)?);
+    let stated = reading::options(how)?;
     if let Some(dataset) = added(global, name)? {
-        if !reading::is_default(&args.reading)? {
+        if !reading::is_default(how)? {
             let message = format!(
                 "'{name}' is a dataset, and read as it was added; to have its file read otherwise, write its path"
             );

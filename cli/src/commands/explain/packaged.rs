@@ -17,6 +17,7 @@ use crate::args::explain::{Explain, Picture};
 use crate::args::{Evaluate, Global};
 use crate::commands::evaluate::data;
 use crate::commands::evaluate::models::Models;
+use crate::commands::evaluate::unlabelled::{self, Opened};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
@@ -44,11 +45,19 @@ pub(super) fn explained(
     let weight = Weight::of(bytes, signature.is_language);
     let dataset = found_as.data();
     spinner.set_message(format!("reading {dataset}"));
-    let (file, mut notes) = data::open(global, found_as, &[&signature])?;
-    let fit = Fit::new(&signature, &file, &mut notes).map_err(|error| {
+    let mut opened = unlabelled::open(global, (dataset, &args.reading), &signature)?;
+    if !opened.has_labels && args.record.is_empty() {
+        let message = format!(
+            "{dataset} has no labels, so no answer can be called wrong; name their column with --label, or one record with --record"
+        );
+        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+    }
+    let mut notes = std::mem::take(&mut opened.notes);
+    let fit = Fit::new(&signature, &opened, &mut notes).map_err(|error| {
         let message = format!("dataset '{dataset}' and {}: {error}", signature.title);
         Failure::new(Exit::Failed, "invalid", message)
     })?;
+    let file = opened.file;
     let pixels = pixels(args, &signature, &file, &mut notes)?;
     let form = match (file.summary().kind, pixels) {
         (DataKind::Pictures, _) => Form::Picture,
@@ -157,10 +166,14 @@ struct Fit {
     reader: Reader,
     /// The classes that labels mean which are written otherwise.
     meant: BTreeMap<String, String>,
+    has_labels: bool,
+    /// What ids begin with that the user's files do not.
+    prefix: &'static str,
 }
 
 impl Fit {
-    fn new(signature: &Signature, file: &DatasetFile, notes: &mut Vec<String>) -> Result<Self, Unfit> {
+    fn new(signature: &Signature, opened: &Opened, notes: &mut Vec<String>) -> Result<Self, Unfit> {
+        let (file, has_labels) = (&opened.file, opened.has_labels);
         let (summary, given) = (file.summary(), Given::of(file));
         let preparation = Preparation::new(signature, &given)?;
         let (reader, meant) = match summary.target {
@@ -170,6 +183,7 @@ impl Fit {
                     "preferences are no answers of one model; explain it on data with labels".to_owned(),
                 ));
             }
+            TargetKind::Class if !has_labels => (Reader::of_classes(signature, &[])?, BTreeMap::new()),
             TargetKind::Class => {
                 let known = Classifier::new(signature, &[]).map(|classifier| classifier.classes);
                 let meant = meant(&summary.labels, &known.unwrap_or_default(), file.classes());
@@ -201,6 +215,8 @@ impl Fit {
             preparation,
             reader,
             meant,
+            has_labels,
+            prefix: opened.laid_out.as_ref().map_or("", |_| unlabelled::CLASS),
         })
     }
 
@@ -239,13 +255,18 @@ impl Fit {
                 break;
             }
             let source = source?;
-            records.offer(at, &source.record_id, || self.example(at, &source, &slices));
+            records.offer(at, self.id(&source), || self.example(at, &source, &slices));
         }
         let within = args.view.as_ref().map_or_else(
             || dataset.to_owned(),
             |view| format!("the slice {view} of {dataset}"),
         );
         Ok(records.complete(&within)?)
+    }
+
+    fn id<'s>(&self, source: &'s Source) -> &'s str {
+        let id = &source.record_id;
+        id.strip_prefix(self.prefix).unwrap_or(id)
     }
 
     /// A record by its view in the first of these slices that it is in. Pictures are kept as the model sees them.
@@ -264,13 +285,14 @@ impl Fit {
         let (same, others): (Vec<_>, Vec<_>) = source.views.iter().partition(|(_, view)| is_own(view));
         let slices = same.iter().map(|(slice, _)| format!("the slice {slice}"));
         Some(Example {
-            id: source.record_id.clone(),
+            id: self.id(source).to_owned(),
             input: Input {
                 record: at,
                 view: seen(own),
                 words: source.attributes.clone(),
             },
             truth: match &source.target {
+                _ if !self.has_labels => None,
                 Target::Class(label) => Some(Truth::Label(self.meant.get(label).unwrap_or(label).clone())),
                 Target::Value(value) => Some(Truth::Value(*value)),
                 Target::Preference(_) => None,

@@ -1,0 +1,101 @@
+//! Data for questions that need no truth: it is read with its labels where it has some, and else without.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Context as _;
+use fieldmark_node_data::{DatasetFile, ReadOptions};
+use fieldmark_package::place;
+use fieldmark_prediction::Signature;
+use tempfile::TempDir;
+
+use super::data;
+use crate::args::Global;
+use crate::args::datasets::Reading;
+use crate::commands::datasets::reading;
+use crate::failure::{Exit, classify};
+
+const PICTURE_ENDINGS: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
+/// The folder that pictures without labels are laid out in; their ids begin with it.
+pub(in crate::commands) const CLASS: &str = "0/";
+
+/// A dataset, with what was decided about it.
+pub(in crate::commands) struct Opened {
+    pub(in crate::commands) file: DatasetFile,
+    pub(in crate::commands) notes: Vec<String>,
+    /// Without labels, the targets of its records mean nothing.
+    pub(in crate::commands) has_labels: bool,
+    /// Pictures without labels, laid out as one class. They can be read as long as this is kept.
+    pub(in crate::commands) laid_out: Option<TempDir>,
+}
+
+/// A dataset that was added, or any file or folder.
+pub(in crate::commands) fn open(
+    global: &Global,
+    (name, how): (&str, &Reading),
+    model: &Signature,
+) -> anyhow::Result<Opened> {
+    let mut laid_out = None;
+    let (file, notes) = match data::open(global, (name, how), &[model]) {
+        Err(error) if classify(&error).0 == Exit::Failed && data::added(global, name)?.is_none() => {
+            laid_out = as_one_class(Path::new(name))?;
+            let path = laid_out
+                .as_ref()
+                .map_or(name.into(), |folder| folder.path().to_string_lossy());
+            let options = ReadOptions {
+                may_lack_label: true,
+                ..reading::options(how)?
+            };
+            data::found(&path, options, &[model]).map_err(|other| {
+                if laid_out.is_some() || is_about_labels(&error) {
+                    other
+                } else {
+                    error
+                }
+            })?
+        }
+        opened => opened?,
+    };
+    Ok(Opened {
+        has_labels: !file.reading().may_lack_label,
+        file,
+        notes,
+        laid_out,
+    })
+}
+
+/// Whether data was refused for want of labels, so that what goes wrong without them is the news.
+fn is_about_labels(error: &anyhow::Error) -> bool {
+    error.to_string().contains("label")
+}
+
+/// Whether a path has the ending of a picture.
+pub(in crate::commands) fn is_picture(path: &Path) -> bool {
+    let ending = path.extension().unwrap_or_default();
+    PICTURE_ENDINGS
+        .iter()
+        .any(|known| ending.eq_ignore_ascii_case(known))
+}
+
+/// A folder in which one picture, or those that lie loose in a folder, are one class; nothing where there are none, or folders too.
+fn as_one_class(path: &Path) -> anyhow::Result<Option<TempDir>> {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let alone = path.is_file().then(|| path.to_owned());
+    let paths: Vec<_> = entries.map(|entry| entry.path()).chain(alone).collect();
+    if paths
+        .iter()
+        .any(|path| path.is_dir() || path.extension().is_some_and(|ending| ending == "csv"))
+        || !paths.iter().any(|path| is_picture(path))
+    {
+        return Ok(None);
+    }
+    let made = tempfile::tempdir().context("cannot make a temporary folder")?;
+    let class = made.path().join(CLASS);
+    // Copies of private pictures are their owner's alone.
+    std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(&class)?;
+    for path in paths.iter().filter(|path| is_picture(path)) {
+        let to = class.join(path.file_name().unwrap_or_default());
+        place::share(path, &to).with_context(|| format!("{}: cannot read it", path.display()))?;
+    }
+    Ok(Some(made))
+}
