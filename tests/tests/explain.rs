@@ -340,7 +340,11 @@ fn a_record_needs_no_label() -> Result<()> {
     }
     let alone = desk.json("./fixtures/frameworks/resnet --dataset new/02.jpg --questions 100")?;
     assert_eq!(text(&alone, "/records/0/record"), "02.jpg");
-    Ok(())
+    fs::write(desk.path("torn.jpg"), "text")?;
+    desk.refused(
+        "./fixtures/frameworks/resnet --dataset torn.jpg",
+        "error: torn.jpg: it is no PNG",
+    )
 }
 
 #[test]

@@ -13,7 +13,7 @@ use super::data;
 use crate::args::Global;
 use crate::args::datasets::Reading;
 use crate::commands::datasets::reading;
-use crate::failure::{Exit, classify};
+use crate::failure::{Exit, Failure, classify};
 
 const PICTURE_ENDINGS: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
 /// The folder that pictures without labels are laid out in; their ids begin with it.
@@ -46,12 +46,14 @@ pub(in crate::commands) fn open(
                 may_lack_label: true,
                 ..reading::options(how)?
             };
-            data::found(&path, options, &[model]).map_err(|other| {
-                if laid_out.is_some() || is_about_labels(&error) {
-                    other
-                } else {
-                    error
+            data::found(&path, options, &[model]).map_err(|other| match laid_out {
+                // The user knows the pictures by their names, not by the place of their copies.
+                Some(_) => {
+                    let message = other.to_string().replace(&format!("{path}/{CLASS}"), "");
+                    Failure::new(Exit::Failed, "invalid", message).into()
                 }
+                None if is_about_labels(&error) => other,
+                None => error,
             })?
         }
         opened => opened?,

@@ -45,18 +45,7 @@ pub(super) fn explained(
     let weight = Weight::of(bytes, signature.is_language);
     let dataset = found_as.data();
     spinner.set_message(format!("reading {dataset}"));
-    let mut opened = unlabelled::open(global, (dataset, &args.reading), &signature)?;
-    if !opened.has_labels && args.record.is_empty() {
-        let message = format!(
-            "{dataset} has no labels, so no answer can be called wrong; name their column with --label, or one record with --record"
-        );
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
-    }
-    let mut notes = std::mem::take(&mut opened.notes);
-    let fit = Fit::new(&signature, &opened, &mut notes).map_err(|error| {
-        let message = format!("dataset '{dataset}' and {}: {error}", signature.title);
-        Failure::new(Exit::Failed, "invalid", message)
-    })?;
+    let (opened, fit, mut notes) = fitted(global, (args, dataset), &signature)?;
     let file = opened.file;
     let pixels = pixels(args, &signature, &file, &mut notes)?;
     let form = match (file.summary().kind, pixels) {
@@ -108,6 +97,27 @@ pub(super) fn explained(
         });
         Ok(explained.context("there is no model"))
     })??
+}
+
+/// The data, how it is put to the model, and what was decided about both.
+fn fitted(
+    global: &Global,
+    (args, dataset): (&Explain, &str),
+    signature: &Signature,
+) -> anyhow::Result<(Opened, Fit, Vec<String>)> {
+    let mut opened = unlabelled::open(global, (dataset, &args.reading), signature)?;
+    if !opened.has_labels && args.record.is_empty() {
+        let message = format!(
+            "{dataset} has no labels, so no answer can be called wrong; name their column with --label, or one record with --record"
+        );
+        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+    }
+    let mut notes = std::mem::take(&mut opened.notes);
+    let fit = Fit::new(signature, &opened, &mut notes).map_err(|error| {
+        let message = format!("dataset '{dataset}' and {}: {error}", signature.title);
+        Failure::new(Exit::Failed, "invalid", message)
+    })?;
+    Ok((opened, fit, notes))
 }
 
 /// The picture that the numbers of a row are, if anything tells of one.
