@@ -46,7 +46,7 @@ import os, tempfile
 
 def predict(model, inputs):
     seen = [os.environ["FIELDMARK_DEVICE"], os.environ["FIELDMARK_TORCH_DEVICE"]]
-    if os.path.exists("/dev"):
+    if os.path.exists("/dev/dri") or os.path.exists("/dev/kfd"):
         seen += os.listdir("/dev/dri")
         for node in ["/dev/dri/renderD128", "/dev/kfd"]:
             os.close(os.open(node, os.O_RDWR))
