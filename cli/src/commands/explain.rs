@@ -15,8 +15,8 @@ use fieldmark_explain::{
 };
 
 use self::records::Records;
-use super::evaluate::unlabelled::is_picture;
 use super::evaluate::{language, outcome};
+use super::inputs::is_picture;
 use crate::args::Global;
 use crate::args::explain::Explain;
 use crate::failure::Failure;

@@ -17,6 +17,12 @@ use crate::failure::Failure;
 /// Endings of pictures.
 const PICTURES: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
 
+/// Whether a path has the ending of a picture.
+pub(crate) fn is_picture(path: &Path) -> bool {
+    let ending = path.extension().unwrap_or_default();
+    PICTURES.iter().any(|known| ending.eq_ignore_ascii_case(known))
+}
+
 /// A request in tensors of a file's own.
 pub(crate) fn whole(inputs: Vec<Tensor>) -> Request {
     Request {
@@ -39,7 +45,7 @@ pub(crate) fn read(
         .and_then(|e| e.to_str())
         .unwrap_or_default()
         .to_ascii_lowercase();
-    let is_picture = PICTURES.contains(&ending.as_str());
+    let is_picture = is_picture(path);
     if range.is_some() && !is_picture {
         let message = format!(
             "{}: --range is for pictures alone; leave it out, other inputs are taken as they are",

@@ -13,9 +13,9 @@ use super::data;
 use crate::args::Global;
 use crate::args::datasets::Reading;
 use crate::commands::datasets::reading;
+use crate::commands::inputs::is_picture;
 use crate::failure::{Exit, Failure, classify};
 
-const PICTURE_ENDINGS: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
 /// The folder that pictures without labels are laid out in; their ids begin with it.
 pub(in crate::commands) const CLASS: &str = "0/";
 
@@ -69,14 +69,6 @@ pub(in crate::commands) fn open(
 /// Whether data was refused for want of labels, so that what goes wrong without them is the news.
 fn is_about_labels(error: &anyhow::Error) -> bool {
     error.to_string().contains("label")
-}
-
-/// Whether a path has the ending of a picture.
-pub(in crate::commands) fn is_picture(path: &Path) -> bool {
-    let ending = path.extension().unwrap_or_default();
-    PICTURE_ENDINGS
-        .iter()
-        .any(|known| ending.eq_ignore_ascii_case(known))
 }
 
 /// A folder in which one picture, or those that lie loose in a folder, are one class; nothing where there are none, or folders too.
