@@ -5,7 +5,7 @@
 //! the same run. PART is a part of a name, such as `json` or `batching`.
 //!
 //! `--forward-us N` is the time of the same forward called in process, which `cargo xtask bench serving` measures
-//! first (`node/models/runners/torch/benches/forward.rs`), because only the runner's package reaches libtorch.
+//! first (`node/runtime/runners/torch/benches/forward.rs`), because only the runner's package reaches libtorch.
 
 #![expect(
     clippy::print_stdout,

@@ -7,7 +7,7 @@
     clippy::indexing_slicing,
     reason = "this server has no faults, and may fail as tests do"
 )]
-#[path = "../../node/models/servers/tests/faults/server.rs"]
+#[path = "../../node/eval/providers/tests/faults/server.rs"]
 mod server;
 
 use std::collections::BTreeMap;

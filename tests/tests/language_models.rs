@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicBool;
 
 use anyhow::{Context as _, Result};
 use fieldmark_prompts::{Message, Parameters, Question, Role};
-use fieldmark_servers::{Effort, Engine, Server, ask_all, that_have};
+use fieldmark_providers::{Effort, Engine, Server, ask_all, that_have};
 use fieldmark_tests::{LanguageServer, SMOL_Q4};
 use serde_json::json;
 

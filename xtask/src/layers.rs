@@ -55,20 +55,20 @@ const SUPERVISOR: &str = "fieldmark-supervisor";
 const NET: &str = "fieldmark-libp2p";
 const BLOBS: &str = "fieldmark-blobs";
 const PACKAGE: &str = "fieldmark-package";
-const CONVERT: &str = "fieldmark-convert";
+const COMPRESS: &str = "fieldmark-compress";
 const PAGES: &str = "fieldmark-pages";
 const LOADGEN: &str = "fieldmark-loadgen";
-const SERVERS: &str = "fieldmark-servers";
+const PROVIDERS: &str = "fieldmark-providers";
 const SERVING: &str = "fieldmark-serving";
 const TENSORS: &str = "fieldmark-tensors";
 const GPUS: &str = "fieldmark-gpus";
-const PICTURES: &str = "fieldmark-pictures";
+const IMAGES: &str = "fieldmark-images";
 const PREDICTION: &str = "fieldmark-prediction";
 const EXPLAIN: &str = "fieldmark-explain";
-const WEB: &str = "fieldmark-web";
+const EXPORT: &str = "fieldmark-export";
 const TABLES: &str = "fieldmark-tables";
 const PROMPTS: &str = "fieldmark-prompts";
-const SCORES: &str = "fieldmark-scores";
+const IMPORTS: &str = "fieldmark-imports";
 const CLI: &str = "fieldmark-cli";
 const SIMULATIONS: &str = "fieldmark-simulations";
 const FUZZ: &str = "fieldmark-fuzz";
@@ -80,12 +80,12 @@ const XTASK: &str = "xtask";
 const BELOW_CORE: &[&str] = &[PROTO, PROTOCOL, API, LEDGER, FL];
 
 /// What is below the node's rooms.
-const BELOW_ROOMS: &[&str] = &[PROTO, PROTOCOL, API, LEDGER, FL, ROCKS, CORE, DATA, PICTURES];
+const BELOW_ROOMS: &[&str] = &[PROTO, PROTOCOL, API, LEDGER, FL, ROCKS, CORE, DATA, IMAGES];
 
 /// The node's rooms.
 const ROOMS: &[&str] = &[
-    CONVERT, EXPLAIN, SERVING, TENSORS, SUPERVISOR, PACKAGE, PREDICTION, NET, BLOBS, PAGES, TABLES, LOADGEN,
-    SERVERS, PROMPTS, SCORES, WEB,
+    COMPRESS, EXPLAIN, SERVING, TENSORS, SUPERVISOR, PACKAGE, PREDICTION, NET, BLOBS, PAGES, TABLES, LOADGEN,
+    PROVIDERS, PROMPTS, IMPORTS, EXPORT,
 ];
 
 /// Every package of the workspace. One that is not built yet is no violation; one that is not listed is.
@@ -99,50 +99,50 @@ const LAYERS: &[Layer] = &[
     layer(ACCOUNTING, "fl/accounting", &[&[FL]]),
     layer(
         SANDBOX,
-        "node/models/runners/sandbox",
+        "node/runtime/runners/sandbox",
         &[&[PROTO, PROTOCOL, TENSORS, GPUS]],
     ),
     layer(
         PYTHON_RUNNER,
-        "node/models/runners/python",
+        "node/runtime/runners/python",
         &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]],
     ),
     layer(
         RUNNER,
-        "node/models/runners/torch",
+        "node/runtime/runners/torch",
         &[&[PROTO, PROTOCOL, TENSORS, FL, SANDBOX]],
     ),
     layer(
         ONNX,
-        "node/models/runners/onnx",
+        "node/runtime/runners/onnx",
         &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]],
     ),
     layer(
         GGUF_RUNNER,
-        "node/models/runners/gguf",
+        "node/runtime/runners/gguf",
         &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]],
     ),
-    layer(LAUNCHER, "node/models/runners/launcher", &[]),
+    layer(LAUNCHER, "node/runtime/runners/launcher", &[]),
     layer(CORE, "node/core", &[BELOW_CORE]),
-    layer(DATA, "node/data", &[&[PROTO, PROTOCOL, API, FL, PICTURES]]),
-    layer(PICTURES, "node/data/pictures", &[]),
+    layer(DATA, "node/data", &[&[PROTO, PROTOCOL, API, FL, IMAGES]]),
+    layer(IMAGES, "node/data/images", &[]),
     layer(
         PREDICTION,
-        "node/models/prediction",
-        &[&[PROTO, PROTOCOL, API, FL, DATA, PICTURES, TENSORS]],
+        "node/eval/prediction",
+        &[&[PROTO, PROTOCOL, API, FL, DATA, IMAGES, TENSORS]],
     ),
-    layer(TENSORS, "node/models/tensors", &[&[PROTO, PROTOCOL]]),
-    layer(GPUS, "node/models/gpus", &[]),
-    layer(LOADGEN, "node/models/loadgen", &[]),
-    layer(SERVERS, "node/models/servers", &[&[PROMPTS]]),
+    layer(TENSORS, "node/runtime/tensors", &[&[PROTO, PROTOCOL]]),
+    layer(GPUS, "node/runtime/gpus", &[]),
+    layer(LOADGEN, "node/runtime/loadgen", &[]),
+    layer(PROVIDERS, "node/eval/providers", &[&[PROMPTS]]),
     layer(
         SERVING,
-        "node/models/serving",
+        "node/runtime/serving",
         &[&[PROTO, PROTOCOL, TENSORS, SUPERVISOR]],
     ),
     layer(
         SUPERVISOR,
-        "node/models/supervisor",
+        "node/runtime/supervisor",
         &[BELOW_ROOMS, &[TENSORS, GPUS]],
     ),
     layer(NET, "node/network/libp2p", &[BELOW_ROOMS]),
@@ -153,20 +153,20 @@ const LAYERS: &[Layer] = &[
         &[BELOW_ROOMS, &[TENSORS, SUPERVISOR, SERVING, BLOBS]],
     ),
     layer(
-        CONVERT,
-        "node/models/convert",
+        COMPRESS,
+        "node/models/compress",
         &[&[PROTOCOL, FL, TENSORS, SUPERVISOR, PACKAGE]],
     ),
-    layer(EXPLAIN, "node/models/explain", &[&[DATA, PREDICTION, TENSORS]]),
-    layer(PAGES, "node/pages", &[BELOW_ROOMS, &[SCORES, EXPLAIN]]),
+    layer(EXPLAIN, "node/eval/explain", &[&[DATA, PREDICTION, TENSORS]]),
+    layer(PAGES, "node/pages", &[BELOW_ROOMS, &[IMPORTS, EXPLAIN]]),
     layer(
-        WEB,
-        "node/models/web",
-        &[&[PROTOCOL, PICTURES, TENSORS, PREDICTION, PACKAGE, PAGES]],
+        EXPORT,
+        "node/models/export",
+        &[&[PROTOCOL, IMAGES, TENSORS, PREDICTION, PACKAGE, PAGES]],
     ),
     layer(TABLES, "node/data/tables", &[]),
-    layer(PROMPTS, "node/models/prompts", &[&[DATA]]),
-    layer(SCORES, "node/data/scores", &[BELOW_ROOMS]),
+    layer(PROMPTS, "node/eval/prompts", &[&[DATA]]),
+    layer(IMPORTS, "node/eval/imports", &[BELOW_ROOMS]),
     layer(NODE, "node", &[BELOW_ROOMS, ROOMS]),
     layer(SIMULATIONS, "simulations", &[BELOW_CORE, &[CORE, TABLES, PAGES]]),
     layer(

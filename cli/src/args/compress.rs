@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use fieldmark_convert::Method;
+use fieldmark_compress::Method;
 
 use super::datasets::Reading;
 use super::models::RunnerArgs;

@@ -11,7 +11,7 @@ mod scorer;
 
 use std::path::{Path, PathBuf};
 
-use fieldmark_convert::{Converter, Method, Scratch, variant};
+use fieldmark_compress::{Converter, Method, Scratch, variant};
 use fieldmark_package::{CalibratedOn, Compressed, Original, Package};
 use fieldmark_protocol::{RecordId, Runtime};
 

@@ -14,8 +14,8 @@ pub(super) mod unlabelled;
 use std::path::Path;
 
 use fieldmark_api::runs::Evaluated;
+use fieldmark_imports::Samples;
 use fieldmark_node::evaluate::compare;
-use fieldmark_scores::Samples;
 
 use crate::args::{Evaluate, Global};
 use crate::output::Output;

@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fieldmark_convert::{Converter, ONNX_RUNTIME};
+use fieldmark_compress::{Converter, ONNX_RUNTIME};
+use fieldmark_export::site::{self, Libraries, PHONE_BYTES, Site};
+use fieldmark_export::tokens::Tokens;
+use fieldmark_export::trial::{self, Tried};
+use fieldmark_export::{Description, Draft, mobile};
 use fieldmark_package::Package;
 use fieldmark_prediction::PixelRange;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::release::Release;
 use fieldmark_tensors::Tensor;
-use fieldmark_web::site::{self, Libraries, PHONE_BYTES, Site};
-use fieldmark_web::tokens::Tokens;
-use fieldmark_web::trial::{self, Tried};
-use fieldmark_web::{Description, Draft, mobile};
 use indicatif::ProgressBar;
 use serde::Serialize;
 

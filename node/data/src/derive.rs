@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use fieldmark_fl::corrupt::{self, Corruption, Frame, RecordKey};
-use fieldmark_pictures::{Filter, Picture};
+use fieldmark_images::{Filter, Picture};
 use fieldmark_protocol::text;
 use litemap::LiteMap;
 

@@ -1,14 +1,14 @@
 //! Pictures: `FOLDER/LABEL/IMAGE`, or a `labels.csv` (or `metadata.csv`) with a column `file`
 //! or `file_name` beside `label` and any of the other columns of a table, or a table that holds the pictures themselves.
 //!
-//! Pictures are decoded by [`fieldmark_pictures`] and keep their size and channels, unless the options state others:
+//! Pictures are decoded by [`fieldmark_images`] and keep their size and channels, unless the options state others:
 //! models say how they want them. Links are refused and no path leaves the folder.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 use std::vec::IntoIter;
 
-use fieldmark_pictures::{Decoded, Filter, Picture, PictureError, decode};
+use fieldmark_images::{Decoded, Filter, Picture, PictureError, decode};
 
 use crate::columns::Columns;
 use crate::csv_file::CsvTable;

@@ -65,7 +65,7 @@ mod value;
 pub mod views;
 
 pub use error::{ALSO_MAX, DataError, Location};
-pub use fieldmark_pictures::Picture;
+pub use fieldmark_images::Picture;
 pub use file::{DatasetFile, Records};
 pub use form::Form;
 pub use images::{Planes, picture, picture_file};

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use fieldmark_pictures::Picture;
+use fieldmark_images::Picture;
 use litemap::LiteMap;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use fieldmark_pictures::Picture;
+use fieldmark_images::Picture;
 
 use crate::error::Location;
 use crate::row::Row;

@@ -4,7 +4,7 @@
 //! finds records (`comparison.js`) writes them as text too.
 
 use fieldmark_api::runs::{Evaluated, LocalScores};
-use fieldmark_scores::Samples;
+use fieldmark_imports::Samples;
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost};

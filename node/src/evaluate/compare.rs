@@ -10,12 +10,12 @@ use fieldmark_fl::drift::Reference;
 use fieldmark_fl::interval::{Agreement, view_correlation};
 use fieldmark_fl::paired::Answers;
 use fieldmark_fl::schema::ViewOutcome;
+use fieldmark_imports::comparisons;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{DatasetFile, Source, Summary, TargetKind};
 use fieldmark_prediction::{Given, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Extra;
-use fieldmark_scores::comparisons;
 use fieldmark_serving::Model;
 
 use super::candidate::{Candidate, Fit};

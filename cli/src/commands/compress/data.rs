@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::Context as _;
-use fieldmark_convert::{Method, own_records};
+use fieldmark_compress::{Method, own_records};
 use fieldmark_node_data::{DatasetFile, Source, open_with};
 use fieldmark_package::{CalibratedOn, Package};
 use fieldmark_prediction::{Given, Preparation, Record, Signature};

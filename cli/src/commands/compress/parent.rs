@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fieldmark_convert::variant;
+use fieldmark_compress::variant;
 use fieldmark_package::{COMPRESSED_FILE, Package};
 
 use crate::args::Global;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use fieldmark_convert::Method;
+use fieldmark_compress::Method;
 use fieldmark_package::CalibratedOn;
 use fieldmark_protocol::RecordId;
 use serde::{Serialize, Serializer};

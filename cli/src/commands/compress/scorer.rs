@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use fieldmark_convert::Method;
+use fieldmark_compress::Method;
 use fieldmark_node::evaluate::{Entrant, Row, rows};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_package::Package;

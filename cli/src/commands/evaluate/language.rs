@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use fieldmark_api::runs::{Answering, Evaluated};
+use fieldmark_imports::{Answer, Samples, Scored};
 use fieldmark_prompts::{Question, Record, Reply, Scored as Read, Task, Unread};
-use fieldmark_scores::{Answer, Samples, Scored};
 
 use self::answers::{Asking, Replies};
 use self::data::Data;
@@ -34,7 +34,7 @@ pub(in crate::commands) use self::single::Single;
 
 /// Removes all kept answers.
 pub(super) fn forget(out: &Output) -> anyhow::Result<()> {
-    let forgotten = fieldmark_servers::Kept::forget(&user_cache()?.join(ANSWERS))?;
+    let forgotten = fieldmark_providers::Kept::forget(&user_cache()?.join(ANSWERS))?;
     let size = crate::text::bytes(forgotten.bytes);
     out.note(&format!(
         "{} kept answers ({size}) are removed",
@@ -101,7 +101,7 @@ pub(super) fn compared(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     samples
         .notes
         .splice(0..0, data.notes.iter().chain(&models.notes).cloned());
-    let mut found = fieldmark_scores::compared(&data.name, &samples);
+    let mut found = fieldmark_imports::compared(&data.name, &samples);
     found.task = Some(data.task.title());
     found.label = data.task.answer_column().map(str::to_owned);
     found.asked = models.titles();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_api::runs::Evaluated;
-use fieldmark_scores::{Samples, Scored};
+use fieldmark_imports::{Samples, Scored};
 use fieldmark_tables::{Table, Values};
 
 use crate::args::language::Language;

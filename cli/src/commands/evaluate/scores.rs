@@ -1,7 +1,7 @@
 //! Scores that other tools saved.
 
 use fieldmark_api::runs::Evaluated;
-use fieldmark_scores::{Options, Samples, compared};
+use fieldmark_imports::{Options, Samples, compared};
 
 use crate::args::Evaluate;
 use crate::output::Output;
@@ -10,7 +10,7 @@ use crate::output::Output;
 pub(super) fn read(args: &Evaluate, out: &Output) -> anyhow::Result<(Evaluated, Samples)> {
     let files = &args.language.scores;
     let spinner = out.spinner("reading scores");
-    let samples = fieldmark_scores::read(
+    let samples = fieldmark_imports::read(
         files,
         &Options {
             metric: args.language.metric.clone(),

@@ -2,7 +2,7 @@
 //! pages, so that a browser draws few however many there are.
 
 use fieldmark_api::runs::Evaluated;
-use fieldmark_scores::{Answer, Samples, Scored};
+use fieldmark_imports::{Answer, Samples, Scored};
 use maud::{Markup, PreEscaped, html};
 use serde_json::json;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use fieldmark_prompts::{Question, Reply, Unread, final_answer};
-use fieldmark_servers::{Effort, Kept, Unanswered, ask_all};
+use fieldmark_providers::{Effort, Kept, Unanswered, ask_all};
 use indicatif::ProgressBar;
 use signal_hook::consts::SIGINT;
 

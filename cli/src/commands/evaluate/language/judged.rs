@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_imports::Samples;
 use fieldmark_prompts::{Judge, Preference, Question};
-use fieldmark_scores::Samples;
 
 use super::LONG_TOKENS;
 use super::answers::Asking;

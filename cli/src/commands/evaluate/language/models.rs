@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fieldmark_api::runs::Answering;
 use fieldmark_prompts::Judge;
-use fieldmark_servers::{Engine, NoModel, Served, Server, that_have};
+use fieldmark_providers::{Engine, NoModel, Served, Server, that_have};
 
 use super::own::{self, Own};
 use crate::args::language::Language;

@@ -16,7 +16,7 @@ use fieldmark_prediction::Signature;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Release;
-use fieldmark_servers::{Engine, Listed, Served, Server};
+use fieldmark_providers::{Engine, Listed, Served, Server};
 use fieldmark_serving::{Repository, ServerOptions, Stop, rest, serve};
 use fieldmark_supervisor::LlamaServer;
 use tokio::net::TcpListener;

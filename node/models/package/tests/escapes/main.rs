@@ -17,7 +17,7 @@
     dead_code,
     reason = "it is shared with the supervisor's tests, which use the rest"
 )]
-#[path = "../../../supervisor/tests/runner/archive.rs"]
+#[path = "../../../../runtime/supervisor/tests/runner/archive.rs"]
 mod archive;
 mod onnx;
 mod ordinary_user;

@@ -1,6 +1,6 @@
 //! From a picture to an input's pixels.
 
-use fieldmark_pictures::{Filter, Middle, Picture};
+use fieldmark_images::{Filter, Middle, Picture};
 use fieldmark_protocol::manifest::{self, Colour, Input, Resize, Rounding};
 use fieldmark_tensors::Datatype;
 

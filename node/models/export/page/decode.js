@@ -1,4 +1,4 @@
-// From a picture's file to its pixels, upright and before white, as node/data/pictures/src/decode.rs has them.
+// From a picture's file to its pixels, upright and before white, as node/data/images/src/decode.rs has them.
 // The browser decodes, without colour profiles. Turning is done here, since browsers heed the tag in some formats only.
 
 const SIDE_MAX = 16384;

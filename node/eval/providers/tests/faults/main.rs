@@ -13,7 +13,7 @@ use std::sync::{Condvar, Mutex};
 use std::time::Duration;
 
 use fieldmark_prompts::{Message, Parameters, Question, Reply, Role};
-use fieldmark_servers::{
+use fieldmark_providers::{
     Effort, NoModel, Served, Server, ServerError, Stopped, Unanswered, ask_all, that_have,
 };
 use serde_json::{Value, json};

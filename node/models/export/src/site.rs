@@ -232,7 +232,7 @@ fn short(hasher: Sha256) -> String {
 }
 
 fn photo() -> Value {
-    let decoded = fieldmark_pictures::decode(PHOTO).expect("the embedded photo is a JPEG");
+    let decoded = fieldmark_images::decode(PHOTO).expect("the embedded photo is a JPEG");
     let pixels = decoded.picture.colour().bytes;
     json!({ "file": BASE64_STANDARD.encode(PHOTO), "pixels": BASE64_STANDARD.encode(pixels) })
 }

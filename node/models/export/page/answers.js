@@ -1,4 +1,4 @@
-// From a model's outputs to its answer about the first record, as node/models/prediction reads them.
+// From a model's outputs to its answer about the first record, as node/eval/prediction reads them.
 
 import { values } from './tensors.js';
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_images::Picture;
 use fieldmark_node_data::{DataKind, View};
-use fieldmark_pictures::Picture;
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 

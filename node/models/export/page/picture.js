@@ -1,5 +1,5 @@
 // From pixels to a model's input, to the last bit as Fieldmark and Pillow do it. This follows
-// node/data/pictures/src/resize.rs and node/models/prediction/src/picture.rs; a test compares them.
+// node/data/images/src/resize.rs and node/eval/prediction/src/picture.rs; a test compares them.
 // A picture is { width, height, channels, bytes }, row by row.
 
 import { fromBytes, roundEven } from './tensors.js';

@@ -1,6 +1,6 @@
 //! What this package decides about a model, as JSON, for pages and apps that make inputs and read outputs themselves.
 
-use fieldmark_pictures::Middle;
+use fieldmark_images::Middle;
 use fieldmark_protocol::manifest::{Input, Resize, Role, Rounding};
 use fieldmark_tensors::Datatype;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Pixels are Pillow's, to the last bit. `pillow.py` wrote the answers, with Pillow 13.
 
-use fieldmark_pictures::{Filter, Picture, decode};
+use fieldmark_images::{Filter, Picture, decode};
 
 #[test]
 fn pixels_are_those_that_pillow_makes() {
