@@ -8,10 +8,11 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fieldmark_blobs::{BlobEndpoint, BlobHash, FetchError, Provider};
+use fieldmark_blobs::{BlobEndpoint, FetchError, Provider};
 use fieldmark_libp2p::{Multiaddr, Protocol, is_reachable, scope_of};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::id::ContentHash;
+use fieldmark_store::BlobHash;
 use futures::future::join_all;
 use tokio::time::timeout;
 
@@ -130,7 +131,8 @@ mod tests {
     use std::net::{Ipv4Addr, UdpSocket};
     use std::sync::Arc;
 
-    use fieldmark_blobs::{BlobServer, BlobStore, Carrier};
+    use fieldmark_blobs::{BlobServer, Carrier};
+    use fieldmark_store::BlobStore;
 
     use super::*;
     use crate::handle::Met;

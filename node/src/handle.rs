@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 pub use fieldmark_api::node::{Ready, RunnerView, Status, Unreached};
-use fieldmark_blobs::BlobStore;
 use fieldmark_ledger_rocks::RocksReader;
 use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, Scope, peer_id_of, scope_of};
 use fieldmark_node_core::board::TrendCache;
 use fieldmark_node_core::io::{Command, CommandError, CommandId, Event, Holdings, Input, Reply};
 use fieldmark_node_core::mend;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_store::BlobStore;
 use fieldmark_supervisor::RunnerStatus;
 use fieldmark_tensors::Tensor;
 use tokio::sync::{Notify, broadcast, mpsc, oneshot};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use fieldmark_blobs::{BlobEndpoint, BlobServer, BlobStore, Carrier, StoreConfig};
+use fieldmark_blobs::{BlobEndpoint, BlobServer, Carrier};
 use fieldmark_fl::seal;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_libp2p::{Command, Multiaddr, NetConfig, scope_of};
@@ -16,6 +16,7 @@ use fieldmark_node_core::{NodeCore, NodeOptions};
 use fieldmark_package::{Progress, RunnerBuilder};
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::machine::StoreError;
+use fieldmark_store::{BlobStore, StoreConfig};
 use fieldmark_supervisor::{Isolation, SupervisorConfig};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -77,7 +78,7 @@ pub enum NodeError {
     Store(#[from] StoreError),
     /// The blob store cannot be opened.
     #[error(transparent)]
-    Blobs(#[from] fieldmark_blobs::BlobError),
+    Blobs(#[from] fieldmark_store::BlobError),
     /// The blob plane does not start.
     #[error(transparent)]
     Plane(#[from] fieldmark_blobs::PlaneError),

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fieldmark_api::node::Drifted;
-use fieldmark_blobs::{BlobHash, BlobStore};
 use fieldmark_fl::drift::Reference;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger_rocks::RocksReader;
@@ -23,6 +22,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Release;
 use fieldmark_serving::{Model, Observer as _, Servable};
+use fieldmark_store::{BlobHash, BlobStore};
 use fieldmark_supervisor::{RunnerSpec, RunnerStatus, SupervisorConfig};
 use fieldmark_tensors::{Tensor, values, zeros};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};

@@ -19,8 +19,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use fieldmark_blobs::{BlobHash, BlobServer, BlobStore, Provider};
+use fieldmark_blobs::{BlobServer, Provider};
 use fieldmark_libp2p::public_key_of;
+use fieldmark_store::{BlobHash, BlobStore};
 use fieldmark_tests::{Host, Hosts, Line, Programs};
 use serde_json::json;
 

@@ -13,9 +13,9 @@ pub(super) mod unlabelled;
 
 use std::path::Path;
 
-use fieldmark_api::runs::Evaluated;
-use fieldmark_imports::Samples;
+use fieldmark_eval::Samples;
 use fieldmark_node::evaluate::compare;
+use fieldmark_results::Evaluated;
 
 use crate::args::{Evaluate, Global};
 use crate::output::Output;

@@ -6,10 +6,11 @@ mod stream;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fieldmark_api::runs::{Answered, Infer as Ask, Inferred, LabelProbability, OutputTensor};
+use fieldmark_api::runs::{Infer as Ask, Inferred};
 use fieldmark_package::{Package, Source};
 use fieldmark_prediction::{Request, Signature, predictions, told};
 use fieldmark_protocol::manifest::Manifest;
+use fieldmark_results::{Answered, LabelProbability, OutputTensor};
 use fieldmark_serving::Model;
 use fieldmark_tensors::values;
 use serde_json::{Value, json};

@@ -12,7 +12,6 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::Context as _;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
-use fieldmark_blobs::{BlobHash, BlobStore};
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::store::Overlay;
 use fieldmark_ledger_rocks::RocksStore;
@@ -22,6 +21,7 @@ use fieldmark_node_core::held;
 use fieldmark_package::{Original, Package, PackageError, place};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::{Artifact, Release};
+use fieldmark_store::{BlobHash, BlobStore};
 
 use crate::args::Global;
 use crate::client::{Client, data_dir, encoded};

@@ -1,12 +1,12 @@
 //! Lengths and layouts below the messages: frames of runners and peers, the blob plane, a partial download.
 
-use fieldmark_blobs::BlobHash;
 use fieldmark_libp2p::decoders as net;
 use fieldmark_proto::v1::runner_request::Request;
 use fieldmark_proto::v1::{
     RunnerInfer, RunnerInferred, RunnerLoad, RunnerLoaded, RunnerRequest, RunnerResponse, SharedRange,
     Tensor, runner_response,
 };
+use fieldmark_store::BlobHash;
 use fieldmark_supervisor::decoders::{Window, response};
 use prost::Message;
 
@@ -157,7 +157,7 @@ pub(super) fn blob_group(bytes: &[u8]) {
     };
     let (size, group) = (u64::from_be_bytes(*size), u32::from_be_bytes(*group));
     let hash = BlobHash(*blake3::hash(BLOB).as_bytes());
-    if fieldmark_blobs::decoders::group(&hash, size, group, frame) {
+    if fieldmark_store::decoders::group(&hash, size, group, frame) {
         assert_eq!(frame, BLOB, "only the blob itself has its hash");
     }
 }
@@ -178,7 +178,7 @@ pub(super) fn bitmap(bytes: &[u8]) {
         return;
     };
     let size = u64::from_le_bytes(*size);
-    if let Some(again) = fieldmark_blobs::decoders::bitmap(file, size) {
+    if let Some(again) = fieldmark_store::decoders::bitmap(file, size) {
         assert_eq!(again, file);
     }
 }

@@ -34,7 +34,7 @@ pub struct OwnPart {
     /// Most ε that all steps together may cost a record.
     pub epsilon_max: f64,
     /// ε of all charges that were not given back.
-    #[serde(deserialize_with = "crate::number::or_infinity")]
+    #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon_spent: f64,
     /// One for each step that it took part in.
     pub charges: Vec<StepCharge>,
@@ -99,12 +99,12 @@ pub struct CampaignSummary {
     /// δ of every ε here.
     pub delta: f64,
     /// ε of the rounds released so far, repeated ones included.
-    #[serde(deserialize_with = "crate::number::or_infinity")]
+    #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon_released: f64,
     /// ε of the comparison.
     pub epsilon_comparison: f64,
     /// ε of all rounds and the comparison together: what taking part costs a record if no round is repeated.
-    #[serde(deserialize_with = "crate::number::or_infinity")]
+    #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon_total: f64,
     /// Who takes part now.
     pub participants: Vec<Participant>,
@@ -138,7 +138,7 @@ pub struct Origin {
     /// Reports in the last of them.
     pub contributors: u64,
     /// ε of all rounds, repeated ones included.
-    #[serde(deserialize_with = "crate::number::or_infinity")]
+    #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon: f64,
     /// Its δ.
     pub delta: f64,

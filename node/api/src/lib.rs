@@ -21,5 +21,3 @@ pub mod node;
 pub mod releases;
 pub mod runs;
 pub mod subscriptions;
-
-mod number;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use fieldmark_protocol::card::Card;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::Trial;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -167,19 +168,6 @@ pub struct Published {
     pub trial: Trial,
     /// What its author should know.
     pub warnings: Vec<String>,
-}
-
-/// How the run of a package on its sample went.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Trial {
-    /// Milliseconds from starting the runner to a loaded model.
-    pub load_ms: f64,
-    /// Milliseconds of the one request.
-    pub infer_ms: f64,
-    /// Layers of isolation that were in force.
-    pub layers: Vec<String>,
-    /// Outputs as `name datatype shape`.
-    pub outputs: Vec<String>,
 }
 
 /// What to fetch.

@@ -3,8 +3,8 @@
 //! It opens from a disk without a server and asks nobody. Records and answers are texts wherever they stand; the script that
 //! finds records (`comparison.js`) writes them as text too.
 
-use fieldmark_api::runs::{Evaluated, LocalScores};
-use fieldmark_imports::Samples;
+use fieldmark_eval::Samples;
+use fieldmark_results::{Evaluated, LocalScores};
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost};

@@ -1,9 +1,9 @@
 //! Issues: the list on a model's page, and an issue's own page with its comments.
 
+use fieldmark_card::card;
 use fieldmark_protocol::issue::Environment;
 use maud::{Markup, html};
 
-use crate::card::card;
 use crate::layout::{Document, PageHost, Section};
 use crate::text;
 use crate::view::{CommentEntry, Hidden, IssueEntry, IssueList, IssuePage, Site};

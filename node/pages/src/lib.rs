@@ -16,7 +16,6 @@
 //! ```
 
 mod campaign;
-mod card;
 mod catalogue;
 mod challenge;
 mod challenges;
@@ -36,13 +35,13 @@ mod text;
 pub mod view;
 
 pub use campaign::{campaign, campaigns};
-pub use card::{CARD_BYTES_MAX, card};
 pub use catalogue::catalogue;
 pub use challenge::{challenge, standalone};
 pub use challenges::challenges;
 pub use comparison::comparison;
 pub use explanation::explanation;
 pub use feed::{FEED_ITEMS_MAX, feed};
+pub use fieldmark_card::CARD_BYTES_MAX;
 pub use issues::issue;
 pub use label::{label, label_content_security_policy};
 pub use layout::content_security_policy;

@@ -1,9 +1,9 @@
 //! A release's page: its card, how it did in the field, and what exactly it is made of.
 
+use fieldmark_card::card;
 use fieldmark_protocol::release::{Release, TensorSpec};
 use maud::{Markup, html};
 
-use crate::card::card;
 use crate::catalogue::tags;
 use crate::issues;
 use crate::layout::{Document, PageHost, Section};

@@ -5,17 +5,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use fieldmark_api::runs::{Baseline, Evaluated, LocalScores, Overall};
+use fieldmark_eval::comparisons;
 use fieldmark_fl::drift::Reference;
 use fieldmark_fl::interval::{Agreement, view_correlation};
 use fieldmark_fl::paired::Answers;
 use fieldmark_fl::schema::ViewOutcome;
-use fieldmark_imports::comparisons;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{DatasetFile, Source, Summary, TargetKind};
 use fieldmark_prediction::{Given, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Extra;
+use fieldmark_results::{Baseline, Evaluated, LocalScores, Overall};
 use fieldmark_serving::Model;
 
 use super::candidate::{Candidate, Fit};

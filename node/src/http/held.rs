@@ -10,7 +10,6 @@ use axum::extract::State;
 use fieldmark_api::releases::{
     CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, WithdrawRelease, WithdrawnRelease,
 };
-use fieldmark_blobs::BlobHash;
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::identity;
 use fieldmark_node_core::io::{Command, Reply};
@@ -18,6 +17,7 @@ use fieldmark_node_core::{blobs, held};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_store::BlobHash;
 
 use super::extract::{Json, Path, Query};
 use super::failure::Failure;

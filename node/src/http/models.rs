@@ -8,7 +8,6 @@ use axum::extract::State;
 use fieldmark_api::releases::{
     ArtifactRow, ReleaseDetail, ReleaseRow, Releases, Search, TensorRow, WhichRelease,
 };
-use fieldmark_blobs::{BlobHash, BlobStore};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::blobs::is_complete;
 use fieldmark_node_core::campaigns;
@@ -18,6 +17,7 @@ use fieldmark_protocol::card::{self, CARD_BYTES_MAX, Card};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_BYTES_MAX, MANIFEST_FILE};
 use fieldmark_protocol::release::Release;
+use fieldmark_store::{BlobHash, BlobStore};
 
 use super::extract::{Json, Path, Query};
 use super::failure::Failure;

@@ -7,7 +7,6 @@ use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::boards::Weighting;
 use fieldmark_api::releases::Search;
-use fieldmark_blobs::{BlobHash, BlobStore};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues;
 use fieldmark_node_core::board::{self, Board};
@@ -22,6 +21,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::CARD_FILE;
 use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_store::{BlobHash, BlobStore};
 use fieldmark_supervisor::Isolation;
 
 use super::boards::{self, Format};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::datasets::{ColumnProfile, Profile};
 use fieldmark_node_data::Report;
+use fieldmark_results::{ColumnProfile, Profile};
 
 use crate::text;
 

@@ -12,9 +12,9 @@ mod single;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use fieldmark_api::runs::{Answering, Evaluated};
-use fieldmark_imports::{Answer, Samples, Scored};
+use fieldmark_eval::{Answer, Samples, Scored};
 use fieldmark_prompts::{Question, Record, Reply, Scored as Read, Task, Unread};
+use fieldmark_results::{Answering, Evaluated};
 
 use self::answers::{Asking, Replies};
 use self::data::Data;
@@ -101,7 +101,7 @@ pub(super) fn compared(global: &Global, args: &Evaluate, out: &Output) -> anyhow
     samples
         .notes
         .splice(0..0, data.notes.iter().chain(&models.notes).cloned());
-    let mut found = fieldmark_imports::compared(&data.name, &samples);
+    let mut found = fieldmark_eval::compared(&data.name, &samples);
     found.task = Some(data.task.title());
     found.label = data.task.answer_column().map(str::to_owned);
     found.asked = models.titles();

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use fieldmark_api::datasets::Datasets;
-use fieldmark_api::runs::{Evaluate as Ask, Evaluated, Progress};
+use fieldmark_api::runs::{Evaluate as Ask, Progress};
+use fieldmark_results::Evaluated;
 use indicatif::ProgressBar;
 use serde_json::Map;
 

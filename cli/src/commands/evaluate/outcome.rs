@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fieldmark_api::runs::Evaluated;
-use fieldmark_imports::{Samples, Scored};
+use fieldmark_eval::{Samples, Scored};
+use fieldmark_results::Evaluated;
 use fieldmark_tables::{Table, Values};
 
 use crate::args::language::Language;

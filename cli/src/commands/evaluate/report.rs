@@ -1,6 +1,6 @@
 //! The result of `evaluate` for people: a table, and in words which models can be told apart.
 
-use fieldmark_api::runs::{Compared, Evaluated, LocalScores};
+use fieldmark_results::{Compared, Evaluated, LocalScores};
 
 use crate::text;
 

@@ -1,7 +1,8 @@
 //! Scores that other tools saved.
 
-use fieldmark_api::runs::Evaluated;
-use fieldmark_imports::{Options, Samples, compared};
+use fieldmark_eval::{Samples, compared};
+use fieldmark_imports::Options;
+use fieldmark_results::Evaluated;
 
 use crate::args::Evaluate;
 use crate::output::Output;

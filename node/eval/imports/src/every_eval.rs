@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use fieldmark_eval::Answer;
 use serde::Deserialize;
 
 use crate::error::ScoresError;
@@ -10,7 +11,6 @@ use crate::json::Words;
 use crate::lines;
 use crate::metric::{Choice, says_right};
 use crate::run::{FileRuns, Found, Run, kept, narrowed, print};
-use crate::samples::Answer;
 
 /// What is needed of a sample.
 #[derive(Deserialize)]

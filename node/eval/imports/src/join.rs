@@ -3,9 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
+use fieldmark_eval::{Samples, Scored};
+
 use crate::error::ScoresError;
 use crate::run::{Found, Run};
-use crate::samples::{Samples, Scored};
 
 /// Joins runs by the ids of their records. Those that a model lacks are left out and counted.
 ///

@@ -1,9 +1,7 @@
-//! Scored answers of several models about the same records, also from other tools' files.
+//! Imports per-record scores from the result files of other evaluation tools.
 //!
 //! | module | owns |
 //! | --- | --- |
-//! | `verdicts` | which model is better, as far as the records tell |
-//! | `samples` | records with the answers of every model, each with its score |
 //! | `format` | whose file it is |
 //! | `lm_eval`, `inspect`, `every_eval`, `promptfoo`, `table` | one reader for each format |
 //! | `metric`, `scale` | which score is compared, and scores from 0 to 1 |
@@ -22,17 +20,15 @@ mod metric;
 mod parallel;
 mod promptfoo;
 mod run;
-mod samples;
 mod scale;
 mod table;
-mod verdicts;
 
 use std::path::{Path, PathBuf};
 
+use fieldmark_eval::Samples;
+
 pub use error::ScoresError;
 pub use format::Format;
-pub use samples::{Answer, Samples, Scored};
-pub use verdicts::{compared, comparisons};
 
 use run::FileRuns;
 

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
+use fieldmark_eval::Answer;
 use serde::de::{self, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -15,7 +16,6 @@ use crate::json::{self, Mark, Words};
 use crate::lines::{self, LineFault};
 use crate::metric::Choice;
 use crate::run::{FileRuns, Found, Run, kept, narrowed, print};
-use crate::samples::Answer;
 
 mod question;
 

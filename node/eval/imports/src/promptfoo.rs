@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs;
 use std::path::Path;
 
+use fieldmark_eval::Answer;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
@@ -15,7 +16,6 @@ use crate::json::{Fields, Mark, Words, without_mark};
 use crate::lines::torn;
 use crate::metric::Choice;
 use crate::run::{FileRuns, Found, Run, kept, narrowed, print};
-use crate::samples::Answer;
 
 /// What promptfoo's own page counts: whether all assertions hold.
 const PASS: &str = "pass";

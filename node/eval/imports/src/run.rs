@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::PathBuf;
 
-use crate::samples::Answer;
+use fieldmark_eval::Answer;
 
 /// Texts longer than this many bytes lose their middle: they are there to be looked at.
 const TEXT_BYTES_MAX: usize = 4000;

@@ -1,7 +1,8 @@
 //! Scores on other scales become scores from 0 to 1.
 
+use fieldmark_eval::{Samples, Scored};
+
 use crate::error::ScoresError;
-use crate::samples::{Samples, Scored};
 
 /// What scores are divided by after their lowest possible value is taken off.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -69,7 +70,7 @@ fn outside(samples: &Samples, value: f32) -> ScoresError {
         let has = |answers: &Vec<_>| {
             answers
                 .iter()
-                .any(|answer: &crate::samples::Answer| answer.score == value)
+                .any(|answer: &fieldmark_eval::Answer| answer.score == value)
         };
         record
             .answers
@@ -88,7 +89,7 @@ fn outside(samples: &Samples, value: f32) -> ScoresError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::samples::Answer;
+    use fieldmark_eval::Answer;
 
     fn scaled(scores: &[f32]) -> Result<Vec<f32>, String> {
         let answer = |score: &f32| {

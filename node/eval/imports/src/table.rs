@@ -9,13 +9,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use fieldmark_eval::Answer;
 use fieldmark_node_data::{ReadOptions, raw_table};
 use serde_json::Value;
 
 use crate::error::{ScoresError, list};
 use crate::metric::{Choice, lower_is_better};
 use crate::run::{FileRuns, Found, Run, kept, print};
-use crate::samples::Answer;
 
 mod cell;
 mod columns;

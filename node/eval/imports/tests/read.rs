@@ -5,7 +5,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use fieldmark_imports::{Options, Samples, ScoresError, read};
+use fieldmark_eval::Samples;
+use fieldmark_imports::{Options, ScoresError, read};
 
 fn fixtures(files: &[&str]) -> Vec<PathBuf> {
     let folder = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures"));

@@ -1,7 +1,7 @@
 //! What a model says of each record of a request, in words that need no manifest: a label with its probability, a
 //! number, or a text. A score is never shown for a probability.
 
-use fieldmark_api::runs::{Answered, LabelProbability, OutputTensor};
+use fieldmark_results::{Answered, LabelProbability, OutputTensor};
 use fieldmark_tensors::Tensor;
 use fieldmark_tensors::values::{self, ValueError};
 

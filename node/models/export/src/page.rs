@@ -55,7 +55,7 @@ impl Page<'_> {
                         ul #notes {}
                     }
                     footer {
-                        details #card { summary { "About this model" } (fieldmark_pages::card(self.card)) }
+                        details #card { summary { "About this model" } (fieldmark_card::card(self.card)) }
                         details #licences {
                             summary { "Licence: " (release.license) }
                             p { "That is the model's. The page was written by Fieldmark, and holds:" }

@@ -3,11 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fieldmark_blobs::BlobError;
 use fieldmark_fl::drift::ReferenceError;
 use fieldmark_protocol::card::CardError;
 use fieldmark_protocol::manifest::{MANIFEST_FILE, ManifestError};
 use fieldmark_serving::Failure;
+use fieldmark_store::BlobError;
 use fieldmark_tensors::TensorError;
 
 use crate::inspect::InspectError;

@@ -16,8 +16,8 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use fieldmark_blobs::{BlobHash, BlobStore};
 use fieldmark_protocol::release::{Artifact, Release};
+use fieldmark_store::{BlobHash, BlobStore};
 
 use crate::PackageError;
 

@@ -28,13 +28,13 @@ mod weights;
 
 use std::path::{Path, PathBuf};
 
-use fieldmark_blobs::{BlobHash, BlobStore};
 use fieldmark_fl::drift::Reference;
 use fieldmark_fl::drift::reference::weights;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::{CARD_FILE, Counted, MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::{Artifact, Release};
 use fieldmark_protocol::runtime::{self, Runtime};
+use fieldmark_store::{BlobHash, BlobStore};
 use fieldmark_tensors::{Tensor, values, zeros};
 
 use inspect::gguf;

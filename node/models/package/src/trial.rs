@@ -3,8 +3,8 @@
 
 use std::time::Instant;
 
-pub use fieldmark_api::releases::Trial;
 use fieldmark_protocol::release::Release;
+pub use fieldmark_results::Trial;
 use fieldmark_serving::{Model, Servable};
 use fieldmark_tensors::{Tensor, fits};
 

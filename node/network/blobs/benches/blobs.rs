@@ -20,8 +20,9 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Parser;
-use fieldmark_blobs::{BlobEndpoint, BlobHash, BlobServer, BlobStore, PlaneLimits, Provider};
+use fieldmark_blobs::{BlobEndpoint, BlobServer, PlaneLimits, Provider};
 use fieldmark_libp2p::public_key_of;
+use fieldmark_store::{BlobHash, BlobStore};
 use serde_json::json;
 
 const SERVER_KEY: [u8; 32] = [1; 32];

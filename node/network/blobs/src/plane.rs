@@ -14,13 +14,12 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use fieldmark_libp2p::NodeKey;
+use fieldmark_store::{BlobHash, BlobStore};
 use quinn::VarInt;
 use tokio::sync::Semaphore;
 
 use crate::error::PlaneError;
-use crate::geometry::BlobHash;
 use crate::provider::Carrier;
-use crate::store::BlobStore;
 
 mod answer;
 mod carried;

@@ -17,7 +17,7 @@
 //! answer has at most [`CARRIED_GROUPS_MAX`] groups and [`CARRIED_BYTES_MAX`] bytes, whatever was asked for;
 //! who asked asks again for the rest.
 
-use crate::geometry::{BLOB_BYTES_MAX, BlobHash, GROUP_BYTES, groups};
+use fieldmark_store::{BLOB_BYTES_MAX, BlobHash, GROUP_BYTES, groups};
 
 /// The only version there is.
 const VERSION: u8 = 1;

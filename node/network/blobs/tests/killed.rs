@@ -9,8 +9,9 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use fieldmark_blobs::{BlobEndpoint, BlobHash, BlobServer, BlobStore, Provider, groups};
+use fieldmark_blobs::{BlobEndpoint, BlobServer, Provider};
 use fieldmark_libp2p::public_key_of;
+use fieldmark_store::{BlobHash, BlobStore, groups};
 
 const SIZE: u64 = 32 << 20;
 const SERVER_KEY: [u8; 32] = [1; 32];

@@ -1,6 +1,6 @@
 //! How models answered: times, tokens and costs, as far as they are known.
 
-use fieldmark_api::runs::{Answering, LocalScores};
+use fieldmark_results::{Answering, LocalScores};
 use maud::{Markup, html};
 
 use crate::text;

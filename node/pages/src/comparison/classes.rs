@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_api::runs::{Evaluated, LocalScores};
+use fieldmark_results::{Evaluated, LocalScores};
 use maud::{Markup, html};
 
 use crate::text;

@@ -1,8 +1,8 @@
 //! The records on which models disagree, side by side: the first ones for everybody, and all for a script that finds and turns
 //! pages, so that a browser draws few however many there are.
 
-use fieldmark_api::runs::Evaluated;
-use fieldmark_imports::{Answer, Samples, Scored};
+use fieldmark_eval::{Answer, Samples, Scored};
+use fieldmark_results::Evaluated;
 use maud::{Markup, PreEscaped, html};
 use serde_json::json;
 

@@ -1,6 +1,6 @@
 //! Which model is better, in words.
 
-use fieldmark_api::runs::{Compared, Evaluated, LocalScores};
+use fieldmark_results::{Compared, Evaluated, LocalScores};
 use maud::{Markup, html};
 
 use crate::text;

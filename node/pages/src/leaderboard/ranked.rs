@@ -1,7 +1,7 @@
 //! Models that were compared on the same records: a row for each with its ranks, its score and the interval.
 
-use fieldmark_api::runs::LocalScores;
 use fieldmark_node_core::board::Fixed;
+use fieldmark_results::LocalScores;
 use maud::{Markup, html};
 
 use super::scale::Scale;

@@ -5,11 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use fieldmark_blobs::{BlobError, BlobHash, Collected};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_node_core::blobs;
 use fieldmark_node_core::io::{Command, Event, Reply};
 use fieldmark_package::PackageError;
+use fieldmark_store::{BlobError, BlobHash, Collected};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::Instant;
 

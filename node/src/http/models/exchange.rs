@@ -9,12 +9,12 @@ use std::sync::Arc;
 use axum::extract::State;
 use fieldmark_api::releases::{Publish, Published, Pull, Pulled};
 use fieldmark_api::runs::Inferred;
-use fieldmark_blobs::BlobHash;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
 use fieldmark_package::{self as package, Packed};
 use fieldmark_prediction::{predictions, told};
 use fieldmark_protocol::RecordId;
+use fieldmark_store::BlobHash;
 
 use super::{known, recorded, unexpected};
 use crate::handle::NodeHandle;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_imports::Samples;
+use fieldmark_eval::Samples;
 use fieldmark_prompts::{Judge, Preference, Question};
 
 use super::LONG_TOKENS;

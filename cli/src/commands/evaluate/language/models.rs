@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use fieldmark_api::runs::Answering;
 use fieldmark_prompts::Judge;
 use fieldmark_providers::{Engine, NoModel, Served, Server, that_have};
+use fieldmark_results::Answering;
 
 use super::own::{self, Own};
 use crate::args::language::Language;

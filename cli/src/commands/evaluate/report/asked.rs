@@ -1,6 +1,6 @@
 //! What is told of language models alone: who was asked, how fast they answer, and where they are wrong.
 
-use fieldmark_api::runs::{Answering, Evaluated, LocalScores};
+use fieldmark_results::{Answering, Evaluated, LocalScores};
 
 use super::{none, percent};
 use crate::commands::evaluate::language::cost;

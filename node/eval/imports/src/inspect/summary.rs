@@ -3,13 +3,13 @@
 use std::borrow::Cow;
 use std::path::Path;
 
+use fieldmark_eval::Answer;
 use serde::Deserialize;
 
 use crate::error::ScoresError;
 use crate::json::{Fields, Mark, Words};
 use crate::metric::Choice;
 use crate::run::{Found, kept, narrowed, print};
-use crate::samples::Answer;
 
 /// What is needed of a sample.
 #[derive(Deserialize)]

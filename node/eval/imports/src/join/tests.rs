@@ -1,8 +1,9 @@
 //! Answers of several files about the same record.
 
+use fieldmark_eval::Answer;
+
 use super::*;
 use crate::run::print;
-use crate::samples::Answer;
 
 /// Answers by id, each with its score and the text that it is about.
 fn run(model: &str, file: &str, task: &str, answers: &[(&str, f32)]) -> Run {

@@ -4,13 +4,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fieldmark_libp2p::NodeKey;
+use fieldmark_store::{BlobError, BlobReader, BlobStore};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 use super::Access;
-use crate::error::BlobError;
-use crate::store::{BlobReader, BlobStore};
 use crate::wire::{CARRIED_BYTES_MAX, CARRIED_GROUPS_MAX, FRAME_BYTES_MAX, Request, Status};
 
 /// Groups that are read in one go; while they are sent, the next ones are read.

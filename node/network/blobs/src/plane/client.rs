@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fieldmark_store::{AcceptError, BlobError, BlobHash, BlobStore, Opened, Partial, groups};
 use quinn::{Connection, VarInt};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
@@ -17,10 +18,8 @@ use super::intake::{Inlet, Intake};
 use super::order::Order;
 use super::progress::{FetchReport, Progress, Tally};
 use super::{BlobEndpoint, Inner, reach};
-use crate::error::{BlobError, FetchError};
-use crate::geometry::{BlobHash, groups};
+use crate::error::FetchError;
 use crate::provider::{Carrier, Provider};
-use crate::store::{AcceptError, BlobStore, Opened, Partial};
 
 /// Most addresses of a provider that are tried.
 const ADDRS_MAX: usize = 16;

@@ -4,11 +4,11 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use fieldmark_store::{AcceptError, Partial};
 use tokio::sync::mpsc::{self, Permit};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::progress::Tally;
-use crate::store::{AcceptError, Partial};
 use crate::wire::Frames;
 
 /// Rows that may wait to be written; a full queue holds the receiving task up, and by that the provider.

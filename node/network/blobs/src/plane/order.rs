@@ -9,10 +9,10 @@ use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fieldmark_libp2p::NodeKey;
+use fieldmark_store::{BlobHash, groups};
 use futures::future::try_join_all;
 
 use crate::error::FetchError;
-use crate::geometry::{BlobHash, groups};
 use crate::wire::{Request, Status};
 
 /// The groups of one blob that one provider is asked for.
@@ -153,7 +153,7 @@ impl Order {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::geometry::GROUP_BYTES;
+    use fieldmark_store::GROUP_BYTES;
 
     fn order(size_groups: u64, missing: &[(u32, u32)]) -> Order {
         let blob = (BlobHash::of(b""), size_groups * GROUP_BYTES);

@@ -3,9 +3,8 @@
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use fieldmark_store::{group_len, groups};
 use tokio::sync::mpsc;
-
-use crate::geometry::{group_len, groups};
 
 /// How far a fetch is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

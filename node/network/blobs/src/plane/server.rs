@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fieldmark_libp2p::NodeKey;
+use fieldmark_store::{BlobError, BlobReader, BlobStore};
 use quinn::{Connection, Incoming, RecvStream, SendStream, VarInt};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -14,8 +15,6 @@ use tokio::time::timeout;
 use super::answer::{Answers, read_ahead};
 use super::tls::proved_key;
 use super::{Access, PlaneLimits};
-use crate::error::BlobError;
-use crate::store::{BlobReader, BlobStore};
 use crate::wire::{REQUEST_BYTES, Request, Status};
 
 /// Time for a request's 49 bytes.

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use fieldmark_libp2p::public_key_of;
+use fieldmark_store::{BlobError, GROUP_BYTES, groups};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::error::{BlobError, FetchError};
-use crate::geometry::{GROUP_BYTES, groups};
+use crate::error::FetchError;
 use crate::provider::Provider;
 use crate::wire::{REQUEST_BYTES, Request, Status};
 
@@ -149,7 +149,9 @@ async fn misbehave(
     let mut reader = store.reader(&request.hash).ok()?;
     send.write_all(&[Status::Groups.byte()]).await.ok()?;
     for group in request.first..request.first + request.count {
-        let mut frame = reader.frame(group).ok()?;
+        let mut frames = Vec::new();
+        reader.append(group, &mut frames).ok()?;
+        let mut frame = frames.split_off(4);
         match deed {
             Deed::Corrupt(bad) if bad == group => *frame.last_mut()? ^= 1,
             Deed::Quit(after) if served.fetch_add(1, Ordering::SeqCst) >= after => {

@@ -37,8 +37,8 @@ mod space;
 
 pub use import::Imported;
 use layout::Layout;
-pub(crate) use partial::{AcceptError, Opened, Partial};
-pub(crate) use read::BlobReader;
+pub use partial::{AcceptError, Opened, Partial};
+pub use read::BlobReader;
 use space::{FreeBytes, StoredBlob};
 
 /// Where a store lives and how much it may hold.

@@ -28,7 +28,8 @@ const SYNC_GROUPS: u32 = 512;
 const TRAILS_MAX: usize = 32;
 
 /// The result of opening a download.
-pub(crate) enum Opened {
+#[derive(Debug)]
+pub enum Opened {
     /// There is nothing to do.
     Complete,
     /// Groups are missing.
@@ -37,7 +38,7 @@ pub(crate) enum Opened {
 
 /// Why groups were not taken.
 #[derive(Debug)]
-pub(crate) enum AcceptError {
+pub enum AcceptError {
     /// The bytes are not the group's. Those before it were written.
     Bad { group: u32 },
     /// They are, but could not be written.
@@ -46,7 +47,7 @@ pub(crate) enum AcceptError {
 
 /// An incomplete blob. While it exists no second one of the same blob is opened.
 #[derive(Debug)]
-pub(crate) struct Partial {
+pub struct Partial {
     claim: Claim,
     size: u64,
     data: File,
@@ -92,7 +93,7 @@ struct Claim {
 
 impl BlobStore {
     /// Opens or resumes a download of an announced size.
-    pub(crate) fn open_partial(&self, hash: &BlobHash, size: u64) -> Result<Opened, BlobError> {
+    pub fn open_partial(&self, hash: &BlobHash, size: u64) -> Result<Opened, BlobError> {
         check_size(size)?;
         if size == 0 && !self.contains(hash) {
             if *hash != BlobHash::of(&[]) {
@@ -206,18 +207,18 @@ impl Partial {
     }
 
     /// Number of groups that are there.
-    pub(crate) fn present(&self) -> u32 {
+    pub fn present(&self) -> u32 {
         self.state().bitmap.present()
     }
 
     /// The groups that are missing, in ascending ranges.
-    pub(crate) fn missing(&self) -> Vec<Range<u32>> {
+    pub fn missing(&self) -> Vec<Range<u32>> {
         self.state().bitmap.missing()
     }
 
     /// Checks the frames of consecutive groups against the hash and writes them; returns which groups they are. The
     /// first wrong one ends it, and nothing is written of its data.
-    pub(crate) fn accept<'a>(
+    pub fn accept<'a>(
         &self,
         first: u32,
         frames: impl IntoIterator<Item = &'a [u8]>,
@@ -273,7 +274,7 @@ impl Partial {
 
     /// What sends the written data to the disk, where enough are waiting and nothing does it yet. It blocks, and
     /// is meant to run beside [`Self::accept`].
-    pub(crate) fn sync_due(&self) -> Option<impl FnOnce() + Send + 'static + use<>> {
+    pub fn sync_due(&self) -> Option<impl FnOnce() + Send + 'static + use<>> {
         let mut state = self.state();
         if state.unsynced < SYNC_GROUPS || !self.behind.start() {
             return None;
@@ -284,7 +285,7 @@ impl Partial {
     }
 
     /// Gives the blob its name if every group is there; returns whether that is so.
-    pub(crate) fn finish(&self) -> Result<bool, BlobError> {
+    pub fn finish(&self) -> Result<bool, BlobError> {
         let state = self.state();
         if !state.bitmap.is_full() {
             return Ok(false);

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::panic::resume_unwind;
 use std::thread;
 
-use fieldmark_api::runs::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall};
 use fieldmark_fl::paired::Answers;
+use fieldmark_results::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall};
 
 use crate::samples::{Answer, Samples, Scored};
 

@@ -21,7 +21,7 @@ pub(super) struct GroupFiles {
 
 /// A complete blob opened for serving; it stays readable when the blob is removed meanwhile.
 #[derive(Debug)]
-pub(crate) struct BlobReader {
+pub struct BlobReader {
     hash: BlobHash,
     path: PathBuf,
     files: GroupFiles,
@@ -74,7 +74,7 @@ impl BlobStore {
     }
 
     /// Opens a complete blob, which counts as a use of it.
-    pub(crate) fn reader(&self, hash: &BlobHash) -> Result<BlobReader, BlobError> {
+    pub fn reader(&self, hash: &BlobHash) -> Result<BlobReader, BlobError> {
         let size = self.used(hash).ok_or(BlobError::NotFound { hash: *hash })?;
         self.reader_of(hash, size)
     }
@@ -94,13 +94,13 @@ impl BlobStore {
 }
 
 impl BlobReader {
-    pub(crate) fn size(&self) -> u64 {
+    pub fn size(&self) -> u64 {
         self.files.size
     }
 
     /// Appends a group as it is sent: the length of its frame, its way in the tree, its bytes. Where the files do
     /// not hold what the hash says, nothing is appended.
-    pub(crate) fn append(&mut self, group: u32, frames: &mut Vec<u8>) -> Result<(), BlobError> {
+    pub fn append(&mut self, group: u32, frames: &mut Vec<u8>) -> Result<(), BlobError> {
         match self.files.append(group, frames) {
             Ok(true) => Ok(()),
             Ok(false) => Err(self.damaged(group)),

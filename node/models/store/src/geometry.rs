@@ -72,7 +72,7 @@ pub(crate) fn group_start(group: u32) -> u64 {
 }
 
 /// Bytes of a group of a blob; 0 beyond its end.
-pub(crate) fn group_len(size: u64, group: u32) -> u64 {
+pub fn group_len(size: u64, group: u32) -> u64 {
     size.saturating_sub(group_start(group)).min(GROUP_BYTES)
 }
 

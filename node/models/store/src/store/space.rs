@@ -107,7 +107,7 @@ impl BlobStore {
     ///
     /// # Errors
     /// As [`Self::make_room_for`].
-    pub(crate) fn has_room_for(&self, hash: &BlobHash, size: u64) -> Result<(), BlobError> {
+    pub fn has_room_for(&self, hash: &BlobHash, size: u64) -> Result<(), BlobError> {
         let mut index = self.index();
         let needed = self.needed(&index, hash, size);
         self.room(&mut index, needed, |_| true).map(drop)

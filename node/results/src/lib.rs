@@ -1,0 +1,15 @@
+//! Result types that the data, model and evaluation libraries return, and that the HTTP API and `--json` serve unchanged.
+//!
+//! They are plain data below both, so that no library depends on the API. Field names and schema names are released
+//! interfaces: a type may be renamed in Rust only if `#[schema(as = …)]` keeps its name in the OpenAPI document.
+
+mod evaluation;
+pub mod number;
+mod prediction;
+mod profile;
+mod trial;
+
+pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall};
+pub use prediction::{Answered, LabelProbability, OutputTensor};
+pub use profile::{ColumnProfile, Profile, Spread};
+pub use trial::Trial;
