@@ -74,11 +74,8 @@ impl Client {
     }
 
     pub(crate) fn new(endpoint: Endpoint, data: &Path) -> Self {
-        let config = Agent::config_builder()
-            .proxy(None)
-            .http_status_as_error(false)
+        let config = fieldmark_http::client::config()
             .timeout_connect(Some(CONNECT_MAX))
-            .max_redirects(0)
             .build();
         Self {
             agent: Agent::new_with_config(config),

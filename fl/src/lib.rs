@@ -9,12 +9,11 @@
 //!
 //! Gradients are reported the same way ([`gradient`]), and [`training`] moves a model by what was released of them.
 //!
-//! [`audit`] bounds the ε of any mechanism from below by running it.
-//!
 //! Everything here is pure: no socket, file, clock, thread or entropy of its own; randomness
 //! arrives as seeds or generators. What the package deliberately does not know: identities,
 //! signatures, records of the ledger and wire messages.
 
+#[cfg(any(test, feature = "test-support"))]
 pub mod audit;
 pub mod board;
 pub mod bradley_terry;

@@ -156,7 +156,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
 
 /// The private API.
 pub fn api(handle: NodeHandle) -> Router {
-    let guard = Guard::new(handle.home.token());
+    let guard = Guard::new(Some(handle.home.token()), true);
     let (routes, _) = routes().split_for_parts();
     let routes = routes
         .fallback(|| async { Failure::not_found("there is nothing under this path of the API") })
@@ -171,7 +171,10 @@ pub fn api(handle: NodeHandle) -> Router {
     let page = Router::new()
         .route("/label", get(served::page))
         .merge(health::routes())
-        .layer(middleware::from_fn(guard::local_only));
+        .layer(middleware::from_fn_with_state(
+            Guard::new(None, true),
+            guard::check,
+        ));
     page.merge(guarded)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(handle)

@@ -13,7 +13,6 @@ use fieldmark_libp2p::{
 use fieldmark_node_core::io::{Input, Output, Verdict};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::address::MULTIADDRS_MAX;
-use fieldmark_protocol::machine::Topic;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -22,27 +21,6 @@ use crate::reach;
 
 /// Peers up to which another one may know much that this node does not.
 const TELLING_PEERS: usize = 4;
-
-/// The net's name for a topic.
-fn net_topic(topic: Topic) -> fieldmark_libp2p::Topic {
-    match topic {
-        Topic::Heads => fieldmark_libp2p::Topic::Heads,
-        Topic::Tasks => fieldmark_libp2p::Topic::Tasks,
-        Topic::Aggregates => fieldmark_libp2p::Topic::Aggregates,
-        Topic::Fraud => fieldmark_libp2p::Topic::Fraud,
-        _ => fieldmark_libp2p::Topic::Releases,
-    }
-}
-
-fn topic(topic: fieldmark_libp2p::Topic) -> Topic {
-    match topic {
-        fieldmark_libp2p::Topic::Heads => Topic::Heads,
-        fieldmark_libp2p::Topic::Tasks => Topic::Tasks,
-        fieldmark_libp2p::Topic::Aggregates => Topic::Aggregates,
-        fieldmark_libp2p::Topic::Fraud => Topic::Fraud,
-        fieldmark_libp2p::Topic::Releases => Topic::Releases,
-    }
-}
 
 /// The command for the net that an output asks for; the output itself where it is not the net's.
 pub(crate) fn command(output: Output, counters: &Counters) -> Result<Option<NetCommand>, Output> {
@@ -65,10 +43,7 @@ pub(crate) fn command(output: Output, counters: &Counters) -> Result<Option<NetC
         }
         Output::Broadcast { topic, data } => {
             sent(data.len());
-            NetCommand::Publish {
-                topic: net_topic(topic),
-                data,
-            }
+            NetCommand::Publish { topic, data }
         }
         Output::Verdict { message, verdict } => NetCommand::Verdict {
             message: GossipId(message),
@@ -139,7 +114,7 @@ fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
             data,
         } => Input::Gossip {
             message: message.0,
-            topic: topic(on),
+            topic: on,
             from: PublicKey::new(from),
             data,
         },

@@ -167,13 +167,9 @@ fn away(detail: impl ToString) -> Unsent {
 
 fn send(post: &Post, authorities: &Authorities) -> Result<(), Unsent> {
     check_address(&post.url, post.allow_private).map_err(away)?;
-    let config = Agent::config_builder()
-        .proxy(None)
-        .http_status_as_error(false)
-        .max_redirects(0)
+    let config = fieldmark_http::client::config()
         .timeout_global(Some(MESSAGE_MAX))
         .max_idle_connections(0)
-        .user_agent(concat!("fieldmark/", env!("CARGO_PKG_VERSION")))
         .tls_config(authorities.tls())
         .build();
     let connector = DefaultConnector::default();

@@ -247,9 +247,8 @@ impl Batch {
     }
 }
 
-/// A gossip topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
+/// A gossip topic. Messages are records or hashes, never weights, reports or updates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Topic {
     /// Profiles, certificates, releases, withdrawals, issues, comments, endorsements.
     Releases,
@@ -291,7 +290,7 @@ impl Topic {
         match self {
             Self::Releases | Self::Tasks => 16 * 1024,
             Self::Heads | Self::Fraud => 4 * 1024,
-            Self::Aggregates => 33 * 1024,
+            Self::Aggregates => 32 * 1024,
         }
     }
 

@@ -137,10 +137,7 @@ async fn here(servables: &Servables, args: &Bench, out: &Output) -> anyhow::Resu
 /// A running server, over HTTP with JSON, and whether its model [`writes`].
 fn remote(url: &str, args: &Bench) -> anyhow::Result<(HttpSystem, bool)> {
     let base = format!("{}/v2/models/{}", url.trim_end_matches('/'), encoded(&args.model));
-    let config = ureq::Agent::config_builder()
-        .proxy(None)
-        .http_status_as_error(false)
-        .max_redirects(0);
+    let config = fieldmark_http::client::config();
     let agent = config.timeout_global(Some(ANSWER_MAX)).build().new_agent();
     let mut headers = vec![("content-type".to_owned(), "application/json".to_owned())];
     let mut asking = agent.get(&base);

@@ -38,10 +38,7 @@ pub(crate) fn ps(global: &Global, args: &Ps, out: &Output) -> anyhow::Result<()>
 
 /// The state of a server.
 fn server(args: &Ps) -> anyhow::Result<Value> {
-    let config = ureq::Agent::config_builder()
-        .proxy(None)
-        .http_status_as_error(false)
-        .max_redirects(0);
+    let config = fieldmark_http::client::config();
     let agent = config.timeout_global(Some(ANSWER_MAX)).build().new_agent();
     let address = args.server.trim_start_matches("http://").trim_end_matches('/');
     let mut request = agent.get(format!("http://{address}/fieldmark/ps"));

@@ -5,10 +5,13 @@
 
 use std::cmp::Ordering;
 
+use chrono::{Datelike as _, NaiveDate};
 use serde::{Deserialize, Serialize};
 
 /// Seconds of a day.
 const DAY: i64 = 86_400;
+/// Days of the 400 years after which the calendar repeats.
+const CYCLE_DAYS: i64 = 146_097;
 
 /// Which part of a date such as `03/04/2026` is the month.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,31 +42,26 @@ pub(crate) enum Spelling {
     Open,
 }
 
-/// Days since 1970 of a date; months and days must be checked already.
-/// <https://howardhinnant.github.io/date_algorithms.html#days_from_civil>
-fn days(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let of_era = year - era * 400;
-    let of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    era * 146_097 + of_era * 365 + of_era / 4 - of_era / 100 + of_year - 719_468
+/// Days since 1970 of a date; `None` if there is no such date.
+fn days(year: i64, month: i64, day: i64) -> Option<i64> {
+    let date = NaiveDate::from_ymd_opt(
+        year.try_into().ok()?,
+        month.try_into().ok()?,
+        day.try_into().ok()?,
+    )?;
+    Some(date.to_epoch_days().into())
 }
 
-/// Year, month and day of days since 1970.
+/// Year, month and day of days since 1970, also beyond chrono's range: databases export "infinity" as the largest day.
 fn civil(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let era = days.div_euclid(146_097);
-    let of_era = days - era * 146_097;
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let shifted = (5 * of_year + 2) / 153;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    let year = year + era * 400 + i64::from(month <= 2);
-    (year, month, of_year - (153 * shifted + 2) / 5 + 1)
+    let within = i32::try_from(days.rem_euclid(CYCLE_DAYS)).unwrap_or_default();
+    let date = NaiveDate::from_epoch_days(within).unwrap_or_default();
+    let year = i64::from(date.year()) + 400 * days.div_euclid(CYCLE_DAYS);
+    (year, date.month().into(), date.day().into())
 }
 
 fn is_date(year: i64, month: i64, day: i64) -> bool {
-    (1..=12).contains(&month) && day >= 1 && civil(days(year, month, day)) == (year, month, day)
+    days(year, month, day).is_some()
 }
 
 impl Moment {
@@ -201,9 +199,8 @@ pub(crate) fn moment(text: &str, order: Option<Order>) -> Option<Moment> {
         (_, None) if first == second => (third, first, second),
         (_, None) => return None,
     };
-    is_date(year, month, day).then_some(())?;
     let (seconds, nanoseconds) = time(rest)?;
-    Some(Moment::new(days(year, month, day) * DAY + seconds, nanoseconds))
+    Some(Moment::new(days(year, month, day)? * DAY + seconds, nanoseconds))
 }
 
 /// A date as a condition has it: the one form, and whether it names a day only.
@@ -297,11 +294,16 @@ mod tests {
         assert_eq!(literal("20.12.2026"), None);
     }
 
+    #[test]
+    fn the_largest_day_of_a_parquet_file_is_a_date() {
+        assert_eq!(Moment::of_days(i32::MAX.into()).text(), "5881580-07-11");
+    }
+
     proptest! {
         #[test]
         fn days_and_dates_are_the_same(day in -800_000_i64..3_000_000) {
             let (year, month, of_month) = civil(day);
-            prop_assert_eq!(days(year, month, of_month), day);
+            prop_assert_eq!(days(year, month, of_month), Some(day));
         }
 
         #[test]

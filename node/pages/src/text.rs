@@ -1,5 +1,6 @@
 //! Words and numbers as the pages print them. Numbers use a real minus sign and commas; times are UTC.
 
+use chrono::{DateTime, Datelike as _, Timelike as _, Utc};
 use std::fmt::Write as _;
 
 use fieldmark_node_core::board::{Cell, Estimate, Fixed};
@@ -161,20 +162,15 @@ pub(crate) fn day(at_ms: u64) -> Markup {
     html! { time datetime=(date) { (date) } }
 }
 
-/// Date and clock of a time, by Howard Hinnant's `civil_from_days`.
+/// Date and time of day in UTC.
 pub(crate) fn utc(at_ms: u64) -> (String, String) {
-    let minutes = at_ms / 60_000;
-    let days = minutes / (24 * 60) + 719_468;
-    let (era, day_of_era) = (days / 146_097, days % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted + 2) / 5 + 1;
-    let month = if shifted < 10 { shifted + 3 } else { shifted - 9 };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
+    let at = i64::try_from(at_ms)
+        .ok()
+        .and_then(DateTime::from_timestamp_millis);
+    let at = at.unwrap_or(DateTime::<Utc>::MAX_UTC);
     (
-        format!("{year:04}-{month:02}-{day:02}"),
-        format!("{:02}:{:02}", minutes / 60 % 24, minutes % 60),
+        format!("{:04}-{:02}-{:02}", at.year(), at.month(), at.day()),
+        format!("{:02}:{:02}", at.hour(), at.minute()),
     )
 }
 

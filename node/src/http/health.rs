@@ -1,13 +1,12 @@
 //! For whoever watches over the node: whether it lives, whether it is ready, and its numbers for Prometheus. Like the public
 //! pages they tell nothing about datasets and budgets.
 
-use std::fmt::Write as _;
-
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use fieldmark_http::metrics::{CONTENT_TYPE, Exposition};
 
 use super::failure::Failure;
 use crate::handle::{NodeHandle, Status};
@@ -33,20 +32,17 @@ async fn ready(State(handle): State<NodeHandle>) -> Result<(StatusCode, &'static
 /// `GET metrics`
 async fn metrics(State(handle): State<NodeHandle>) -> Result<impl IntoResponse, Failure> {
     let status = super::blocking(move || Ok(handle.status())).await?;
-    let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4")];
+    let kind = [(header::CONTENT_TYPE, CONTENT_TYPE)];
     Ok((kind, exposition(status.as_ref())))
 }
 
 /// Prometheus' text format.
 fn exposition(status: Option<&Status>) -> String {
-    let mut out = String::new();
-    let mut tell = |name: &str, kind: &str, help: &str, value: u64| {
-        let _ = writeln!(
-            out,
-            "# HELP fieldmark_node_{name} {help}\n# TYPE fieldmark_node_{name} {kind}\nfieldmark_node_{name} {value}"
-        );
+    let mut out = Exposition::default();
+    let mut add = |name: &str, kind: &str, help: &str, value: u64| {
+        out.single(&format!("fieldmark_node_{name}"), kind, help, value);
     };
-    tell(
+    add(
         "up",
         "gauge",
         "1 once the node has started",
@@ -68,7 +64,7 @@ fn exposition(status: Option<&Status>) -> String {
             ("blob_bytes", "Bytes of stored models", status.blob_bytes_stored),
             ("memory_bytes", "Resident memory", status.memory_bytes),
         ] {
-            tell(name, "gauge", help, value);
+            add(name, "gauge", help, value);
         }
         for (name, help, value) in [
             (
@@ -82,8 +78,8 @@ fn exposition(status: Option<&Status>) -> String {
                 status.message_bytes_sent,
             ),
         ] {
-            tell(name, "counter", help, value);
+            add(name, "counter", help, value);
         }
     }
-    out
+    out.into()
 }

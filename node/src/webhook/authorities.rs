@@ -6,13 +6,14 @@
 //! the API's token could make the node trust anybody.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
+use fieldmark_http::client;
 use rustls::CertificateError;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use ureq::Error;
-use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
+use ureq::tls::{RootCerts, TlsConfig};
 
 /// Most bytes of a file of authorities.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -89,19 +90,7 @@ impl Authorities {
     }
 
     pub(super) fn tls(&self) -> TlsConfig {
-        let all = self.all.get_or_init(|| {
-            let system = rustls_native_certs::load_native_certs();
-            for error in &system.errors {
-                tracing::warn!(%error, "a certificate authority of the system cannot be read");
-            }
-            let owned = |der: &CertificateDer<'_>| Certificate::from_der(der).to_owned();
-            RootCerts::from(system.certs.iter().chain(&self.own).map(owned))
-        });
-        TlsConfig::builder()
-            .provider(TlsProvider::Rustls)
-            .root_certs(all.clone())
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .build()
+        client::tls(self.all.get_or_init(|| client::roots(&self.own)).clone())
     }
 }
 

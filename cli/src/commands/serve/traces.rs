@@ -63,9 +63,8 @@ pub(super) fn to(url: &str) -> anyhow::Result<(Traces, Posting)> {
     getrandom::fill(&mut seed).context("the operating system gives no randomness")?;
     let (sender, spans) = sync_channel(WAITING_MAX);
     let url = format!("{}/v1/traces", url.trim_end_matches('/'));
-    let config = Agent::config_builder()
-        .proxy(None)
-        .max_redirects(0)
+    let config = fieldmark_http::client::config()
+        .http_status_as_error(true)
         .timeout_global(Some(POST_WITHIN));
     let agent = Agent::new_with_config(config.build());
     let thread = std::thread::Builder::new()

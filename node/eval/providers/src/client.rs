@@ -1,12 +1,11 @@
 //! Requests to one server over HTTP: its key, time limits, and connections that stay open.
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use fieldmark_http::client;
 use serde_json::Value;
 use ureq::http::HeaderMap;
-use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 use ureq::unversioned::transport::DefaultConnector;
 use ureq::{Agent, Proxy};
 
@@ -80,17 +79,14 @@ impl Client {
         let proxy = (is_secure && !address.is_here)
             .then(Proxy::try_from_env)
             .flatten();
-        let mut config = Agent::config_builder()
+        let mut config = client::config()
             .proxy(proxy)
-            .http_status_as_error(false)
             .timeout_connect(Some(CONNECT_MAX))
-            // Another address than the one that was checked is not asked.
-            .max_redirects(0)
             .max_idle_connections(CONNECTIONS_MAX)
             .max_idle_connections_per_host(CONNECTIONS_MAX)
             .max_idle_age(IDLE_MAX);
         if is_secure {
-            config = config.tls_config(tls());
+            config = config.tls_config(client::tls(client::roots(&[])));
         }
         Self {
             url: address.url.clone(),
@@ -150,17 +146,6 @@ fn wait(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
     }
     let until = httpdate::parse_http_date(value).ok()?;
     Some(until.duration_since(now).unwrap_or_default())
-}
-
-/// Trusts the authorities of this system.
-fn tls() -> TlsConfig {
-    let found = rustls_native_certs::load_native_certs().certs;
-    let roots = found.iter().map(|der| Certificate::from_der(der).to_owned());
-    TlsConfig::builder()
-        .provider(TlsProvider::Rustls)
-        .root_certs(RootCerts::from(roots))
-        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .build()
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::error::NetError;
 use crate::identity::keypair_of;
 use crate::probe::Probe;
 use crate::scoring;
-use crate::topic::{Topic, message_id};
+use crate::topic::{self, Topic, message_id};
 use crate::traffic::Traffic;
 use crate::transport;
 
@@ -262,7 +262,7 @@ fn blobs(config: &NetConfig) -> Result<request_response::Behaviour<RpcCodec>, Ne
 fn gossip(network: &str) -> Result<Gossip, NetError> {
     let whitelist: HashSet<_> = Topic::ALL
         .into_iter()
-        .map(|topic| topic.ident(network).hash())
+        .map(|topic| topic::ident(topic, network).hash())
         .collect();
     let mut gossip = Gossip::new_with_subscription_filter(
         // Authorship is inside the records; the neighbour that sends a message is known anyway.
@@ -276,7 +276,7 @@ fn gossip(network: &str) -> Result<Gossip, NetError> {
         .map_err(|cause| settings("the gossip score", cause))?;
     for topic in Topic::ALL {
         gossip
-            .subscribe(&topic.ident(network))
+            .subscribe(&topic::ident(topic, network))
             .map_err(|cause| settings("gossipsub", cause))?;
     }
     Ok(gossip)
@@ -300,7 +300,7 @@ fn gossip_config(network: &str) -> Result<gossipsub::Config, NetError> {
         .max_transmit_size(GOSSIP_BUFFER_BYTES);
     for topic in Topic::ALL {
         let bytes_max = topic.bytes_max() + GOSSIP_FRAME_BYTES;
-        config.max_transmit_size_for_topic(bytes_max, topic.ident(network).hash());
+        config.max_transmit_size_for_topic(bytes_max, topic::ident(topic, network).hash());
     }
     config.build().map_err(|cause| settings("gossipsub", cause))
 }
@@ -346,7 +346,7 @@ mod tests {
     #[test]
     fn ids_of_gossip_fit_into_one_packet() {
         let config = gossip_config("main").unwrap();
-        let topic = Topic::Aggregates.string(&"x".repeat(32)).len();
+        let topic = topic::name(Topic::Aggregates, &"x".repeat(32)).len();
         assert!(config.max_control_messages_sent() * 34 + topic + 16 < config.max_control_message_size());
     }
 }

@@ -21,7 +21,7 @@ use libp2p::gossipsub::{
     PeerScoreParams, PeerScoreThresholds, TopicScoreParams, score_parameter_decay_with_base,
 };
 
-use crate::topic::Topic;
+use crate::topic::{self, Topic};
 
 /// Neighbours per topic that gossipsub aims for (D).
 pub const MESH_N: usize = 8;
@@ -74,7 +74,7 @@ pub fn thresholds() -> PeerScoreThresholds {
 pub fn params(network: &str) -> PeerScoreParams {
     let topics = Topic::ALL
         .into_iter()
-        .map(|topic| (topic.ident(network).hash(), topic_params(topic, None)))
+        .map(|topic| (topic::ident(topic, network).hash(), topic_params(topic, None)))
         .collect();
     PeerScoreParams {
         topics,

@@ -217,7 +217,7 @@ impl Shell {
     /// Lets the gossip score follow the traffic.
     fn retune(&mut self) {
         for (topic, params) in self.rates.tick() {
-            let ident = topic.ident(&self.network);
+            let ident = crate::topic::ident(topic, &self.network);
             if let Err(cause) = self.swarm.behaviour_mut().gossip.set_topic_params(ident, params) {
                 tracing::warn!(
                     topic = topic.name(),

@@ -1,73 +1,25 @@
-//! The fixed gossip topics and the ids of messages on them.
+//! The names of gossip topics, and the ids of messages on them.
 
 use std::fmt;
 
+pub use fieldmark_protocol::machine::Topic;
 use libp2p::gossipsub::{IdentTopic, Message, MessageId, TopicHash};
 
-/// A gossip topic. Payloads are records or hashes; weights, reports and updates never ride gossip.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Topic {
-    /// New releases: at most 16 KiB.
-    Releases,
-    /// New heads of logs: at most 4 KiB.
-    Heads,
-    /// New tasks: at most 16 KiB.
-    Tasks,
-    /// Aggregates: at most 32 KiB.
-    Aggregates,
-    /// Proofs of equivocation: at most 4 KiB.
-    Fraud,
+/// The name of a topic on a network.
+pub(crate) fn name(topic: Topic, network: &str) -> String {
+    format!("/fieldmark/{network}/v1/{}", topic.name())
 }
 
-impl Topic {
-    /// Every topic, in the order of their positions.
-    pub const ALL: [Self; 5] = [
-        Self::Releases,
-        Self::Heads,
-        Self::Tasks,
-        Self::Aggregates,
-        Self::Fraud,
-    ];
+/// The topic as gossipsub knows it.
+pub(crate) fn ident(topic: Topic, network: &str) -> IdentTopic {
+    IdentTopic::new(name(topic, network))
+}
 
-    /// The last part of the topic's string.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Releases => "releases",
-            Self::Heads => "heads",
-            Self::Tasks => "tasks",
-            Self::Aggregates => "aggregates",
-            Self::Fraud => "fraud",
-        }
-    }
-
-    /// Most bytes of a message's data.
-    #[must_use]
-    pub const fn bytes_max(self) -> usize {
-        match self {
-            Self::Releases | Self::Tasks => 16 << 10,
-            Self::Heads | Self::Fraud => 4 << 10,
-            Self::Aggregates => 32 << 10,
-        }
-    }
-
-    /// The topic's string on a network.
-    #[must_use]
-    pub fn string(self, network: &str) -> String {
-        format!("/fieldmark/{network}/v1/{}", self.name())
-    }
-
-    /// The topic as gossipsub knows it.
-    pub(crate) fn ident(self, network: &str) -> IdentTopic {
-        IdentTopic::new(self.string(network))
-    }
-
-    /// The topic of a hash; `None` for a topic that is not ours.
-    pub(crate) fn of_hash(hash: &TopicHash, network: &str) -> Option<Self> {
-        Self::ALL
-            .into_iter()
-            .find(|topic| topic.ident(network).hash() == *hash)
-    }
+/// The topic with this hash; `None` if it is not one of this network.
+pub(crate) fn of_hash(hash: &TopicHash, network: &str) -> Option<Topic> {
+    Topic::ALL
+        .into_iter()
+        .find(|topic| ident(*topic, network).hash() == *hash)
 }
 
 /// The id of a gossip message: the same bytes on the same topic have the same id everywhere.
@@ -109,8 +61,8 @@ mod tests {
     #[test]
     fn every_topic_is_found_by_its_hash() {
         for topic in Topic::ALL {
-            assert_eq!(Topic::of_hash(&topic.ident("main").hash(), "main"), Some(topic));
-            assert_eq!(Topic::of_hash(&topic.ident("main").hash(), "test"), None);
+            assert_eq!(of_hash(&ident(topic, "main").hash(), "main"), Some(topic));
+            assert_eq!(of_hash(&ident(topic, "main").hash(), "test"), None);
         }
     }
 
@@ -124,7 +76,7 @@ mod tests {
 
     #[test]
     fn the_id_of_a_known_message_is_fixed() {
-        let id = GossipId::of(&Topic::Heads.string("main"), b"hello");
+        let id = GossipId::of(&name(Topic::Heads, "main"), b"hello");
         let mut bytes = 24_u64.to_le_bytes().to_vec();
         bytes.extend_from_slice(b"/fieldmark/main/v1/headshello");
         assert_eq!(id.0, *blake3::hash(&bytes).as_bytes());

@@ -1,20 +1,19 @@
-//! Who may use a server: whoever has the token, where there is one; and no web page of another origin.
+//! Access to a model server: its middleware around [`fieldmark_http::guard`], with CORS and health probes.
 //!
-//! As the node's private API does (its `http/guard.rs`): tokens are compared by their hashes, in constant
-//! time; `Origin`, which browsers add, must be the server itself, or for `/v1` one that the owner names. Where only this machine is served and there is no token,
-//! `Host` must name it: a page whose name was rebound to loopback is refused by that alone, while with a token it could not
-//! know it. Probes are answered whoever asks, under whatever name: they tell nothing worth guarding.
+//! A server with a token accepts any `Host`, because a rebound page cannot know the token. Pages of the origins that the
+//! owner names may use `/v1`. Health probes are always answered: they reveal nothing worth protecting.
 
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_REQUEST_HEADERS, AUTHORIZATION, HOST, ORIGIN, VARY,
+    ACCESS_CONTROL_REQUEST_HEADERS, ORIGIN, VARY,
 };
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use fieldmark_http::guard::{self, Denial};
 
 use crate::rest::openai::refusal_at;
 use crate::{Failure, Kind, ServerOptions};
@@ -25,8 +24,7 @@ const HOST_SHOWN_MAX: usize = 80;
 /// What requests are checked against.
 #[derive(Clone)]
 pub(crate) struct Guard {
-    token: Option<blake3::Hash>,
-    local_only: bool,
+    checks: guard::Guard,
     /// Other origins, whose pages may use `/v1`.
     origins: Arc<[String]>,
     /// Whether failures are said as gRPC does.
@@ -36,8 +34,10 @@ pub(crate) struct Guard {
 impl Guard {
     pub(crate) fn new(options: &ServerOptions, grpc: bool) -> Self {
         Self {
-            token: options.token.as_ref().map(|token| blake3::hash(token.as_bytes())),
-            local_only: options.local_only,
+            checks: guard::Guard::new(
+                options.token.as_deref(),
+                options.local_only && options.token.is_none(),
+            ),
             origins: options.origins.clone().into(),
             grpc,
         }
@@ -56,38 +56,25 @@ impl Guard {
         if is_probe(method, uri.path()) {
             return Ok(());
         }
-        let host = headers.get(HOST).and_then(|host| host.to_str().ok());
-        let host = host.or_else(|| uri.authority().map(|authority| authority.as_str()));
-        if self.local_only && self.token.is_none() && !host.is_some_and(is_local) {
-            let shown: String = host.unwrap_or_default().chars().take(HOST_SHOWN_MAX).collect();
-            let message = format!(
-                "the Host header '{shown}' does not name this machine; use 127.0.0.1 or localhost. Behind a proxy, let it \
-                 send the backend's own name as Host, or start the server with --token, with which any Host is taken"
-            );
-            return Err(Failure::new(Kind::Forbidden, message));
-        }
-        if let Some(origin) = headers.get(ORIGIN) {
-            let own = |scheme: &str| {
-                host.is_some_and(|host| origin.as_bytes() == format!("{scheme}://{host}").as_bytes())
-            };
-            if !own("http") && !own("https") && self.welcomed(uri, headers).is_none() {
-                let message = "the request comes from a web page of another origin; --allow-origin lets a chat page use /v1";
-                return Err(Failure::new(Kind::Forbidden, message));
+        let any_origin = self.welcomed(uri, headers).is_some();
+        self.checks.check(uri, headers, any_origin).map_err(|denial| match denial {
+            Denial::Host(host) => {
+                let shown: String = host.chars().take(HOST_SHOWN_MAX).collect();
+                let message = format!(
+                    "the Host header '{shown}' does not name this machine; use 127.0.0.1 or localhost. Behind a proxy, have it \
+                     send the backend's own name as Host, or start the server with --token, which accepts any Host"
+                );
+                Failure::new(Kind::Forbidden, message)
             }
-        }
-        let Some(token) = self.token else {
-            return Ok(());
-        };
-        let given = headers
-            .get(AUTHORIZATION)
-            .map(HeaderValue::as_bytes)
-            .unwrap_or_default();
-        if blake3::hash(given.strip_prefix(b"Bearer ").unwrap_or_default()) == token {
-            return Ok(());
-        }
-        let message =
-            "the request has no or a wrong token; send 'Authorization: Bearer TOKEN' with this server's";
-        Err(Failure::new(Kind::Unauthorized, message))
+            Denial::Origin => Failure::new(
+                Kind::Forbidden,
+                "the request comes from a web page of another origin; --allow-origin lets a chat page use /v1",
+            ),
+            Denial::Token => Failure::new(
+                Kind::Unauthorized,
+                "the token is missing or wrong; send 'Authorization: Bearer TOKEN' with this server's token",
+            ),
+        })
     }
 }
 
@@ -135,22 +122,6 @@ fn is_probe(method: &Method, path: &str) -> bool {
             | ["v2", "models", _, "versions", _, "ready"]
     );
     is_open && [Method::GET, Method::HEAD].contains(method)
-}
-
-/// Whether a host with or without port is loopback, by number or as `localhost`.
-fn is_local(host: &str) -> bool {
-    let name = match host.rsplit_once(':') {
-        Some((name, port)) if !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit()) => name,
-        _ => host,
-    };
-    let name = name
-        .strip_prefix('[')
-        .and_then(|name| name.strip_suffix(']'))
-        .unwrap_or(name);
-    name.eq_ignore_ascii_case("localhost")
-        || name
-            .parse::<std::net::IpAddr>()
-            .is_ok_and(|address| address.is_loopback())
 }
 
 #[cfg(test)]
@@ -252,9 +223,12 @@ mod tests {
         let uri = "/v2/health/live".parse().unwrap();
         let posted = Guard::new(&open, false).admits(&Method::POST, &uri, &HeaderMap::new());
         assert_eq!(posted.unwrap_err().kind, Kind::Forbidden);
-        let foreign = [(HOST, HeaderValue::from_static("models.example"))]
-            .into_iter()
-            .collect();
+        let foreign = [(
+            axum::http::header::HOST,
+            HeaderValue::from_static("models.example"),
+        )]
+        .into_iter()
+        .collect();
         let refused = Guard::new(&open, false).admits(&Method::GET, &"/v2".parse().unwrap(), &foreign);
         let message = refused.unwrap_err().message;
         for part in ["'models.example'", "proxy", "--token"] {

@@ -1,8 +1,8 @@
 //! Metrics in the text format of Prometheus: under the names that Triton uses, and our own.
 
-use std::fmt::Write as _;
+use fieldmark_http::metrics::Exposition;
 
-use crate::{Counts, Kind, ReplicaSnapshot, Snapshot, VersionSnapshot};
+use crate::{Kind, ReplicaSnapshot, Snapshot, VersionSnapshot};
 
 /// A metric of each version.
 struct Family {
@@ -137,47 +137,42 @@ fn is_up(replica: &ReplicaSnapshot) -> bool {
     replica.state == "ready" || replica.state == "busy"
 }
 
-/// Every metric of a server. Writing to a text cannot fail, so what `write!` returns is dropped.
+/// Every metric of a server.
 pub(crate) fn text(snapshot: &Snapshot) -> String {
-    let mut out = String::new();
-    let labels: Vec<String> = snapshot.versions.iter().map(labels).collect();
+    let mut out = Exposition::default();
     for family in FAMILIES {
-        head(&mut out, family.name, family.kind, family.help);
-        for (version, labels) in snapshot.versions.iter().zip(&labels) {
-            let _ = writeln!(out, "{}{{{labels}}} {}", family.name, (family.value)(version));
+        out.family(family.name, family.kind, family.help);
+        for version in &snapshot.versions {
+            out.sample(family.name, &labels(version, None), (family.value)(version));
         }
     }
-    failures(&mut out, snapshot, &labels);
-    latency(&mut out, snapshot, &labels);
-    head(
-        &mut out,
+    failures(&mut out, snapshot);
+    latency(&mut out, snapshot);
+    out.single(
         "fieldmark_ready",
         "gauge",
-        "Whether every model can be asked",
+        "Whether every model is ready",
+        snapshot.ready.into(),
     );
-    let _ = writeln!(out, "fieldmark_ready {}", u8::from(snapshot.ready));
-    out
+    out.into()
 }
 
-fn failures(out: &mut String, snapshot: &Snapshot, labels: &[String]) {
+fn failures(out: &mut Exposition, snapshot: &Snapshot) {
     let name = "nv_inference_request_failure";
-    head(out, name, "counter", "Requests not answered, by reason");
-    for (version, labels) in snapshot.versions.iter().zip(labels) {
-        let Counts { failures, .. } = &version.counts;
-        if !failures.contains_key(&Kind::Internal) {
-            let reason = Kind::Internal.word();
-            let _ = writeln!(out, "{name}{{{labels},reason=\"{reason}\"}} 0");
-        }
-        for (kind, count) in failures {
-            let _ = writeln!(out, "{name}{{{labels},reason=\"{}\"}} {count}", kind.word());
+    out.family(name, "counter", "Failed requests, by reason");
+    for version in &snapshot.versions {
+        let failures = &version.counts.failures;
+        let none = (!failures.contains_key(&Kind::Internal)).then_some((&Kind::Internal, &0));
+        for (kind, count) in none.into_iter().chain(failures) {
+            out.sample(name, &labels(version, Some(("reason", kind.word()))), *count);
         }
     }
 }
 
-fn latency(out: &mut String, snapshot: &Snapshot, labels: &[String]) {
+fn latency(out: &mut Exposition, snapshot: &Snapshot) {
     let name = "fieldmark_request_latency_us";
-    head(out, name, "summary", "Microseconds from arrival to answer");
-    for (version, labels) in snapshot.versions.iter().zip(labels) {
+    out.family(name, "summary", "Request latency in microseconds");
+    for version in &snapshot.versions {
         let latency = &version.latency;
         for (quantile, value) in [
             ("0.5", latency.p50_us),
@@ -185,27 +180,17 @@ fn latency(out: &mut String, snapshot: &Snapshot, labels: &[String]) {
             ("0.99", latency.p99_us),
             ("0.999", latency.p999_us),
         ] {
-            let _ = writeln!(out, "{name}{{{labels},quantile=\"{quantile}\"}} {value}");
+            out.sample(name, &labels(version, Some(("quantile", quantile))), value);
         }
-        let _ = writeln!(out, "{name}_sum{{{labels}}} {}", latency.sum_us);
-        let _ = writeln!(out, "{name}_count{{{labels}}} {}", latency.count);
+        out.sample(&format!("{name}_sum"), &labels(version, None), latency.sum_us);
+        out.sample(&format!("{name}_count"), &labels(version, None), latency.count);
     }
 }
 
-fn head(out: &mut String, name: &str, kind: &str, help: &str) {
-    let _ = writeln!(out, "# HELP {name} {help}");
-    let _ = writeln!(out, "# TYPE {name} {kind}");
-}
-
-fn labels(version: &VersionSnapshot) -> String {
-    let quoted = |text: &str| {
-        text.replace('\\', "\\\\")
-            .replace('"', "\\\"")
-            .replace('\n', "\\n")
-    };
-    format!(
-        "model=\"{}\",version=\"{}\"",
-        quoted(&version.name),
-        quoted(&version.version)
-    )
+fn labels<'a>(version: &'a VersionSnapshot, extra: Option<(&'a str, &'a str)>) -> Vec<(&'a str, &'a str)> {
+    let own = [
+        ("model", version.name.as_str()),
+        ("version", version.version.as_str()),
+    ];
+    own.into_iter().chain(extra).collect()
 }

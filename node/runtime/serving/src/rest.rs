@@ -98,7 +98,7 @@ async fn processes(State(shared): State<Shared>) -> Response {
 
 async fn prometheus(State(shared): State<Shared>) -> Response {
     let text = metrics::text(&shared.repository.snapshot());
-    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+    ([(CONTENT_TYPE, fieldmark_http::metrics::CONTENT_TYPE)], text).into_response()
 }
 
 /// The model and version that a path names.

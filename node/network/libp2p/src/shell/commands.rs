@@ -10,7 +10,7 @@ use crate::identity::{NodeKey, peer_id_of};
 use crate::message::{Command, Event, PublishFailure, Verdict};
 use crate::reach::peer_of;
 use crate::scoring::APPLICATION_SCORE_RANGE;
-use crate::topic::{GossipId, Topic};
+use crate::topic::{self, GossipId, Topic};
 
 impl Shell {
     pub(super) fn obey(&mut self, command: Command) {
@@ -58,7 +58,7 @@ impl Shell {
         if bytes > bytes_max {
             return Err(PublishFailure::TooLarge { bytes, bytes_max });
         }
-        let hash = topic.ident(&self.network).hash();
+        let hash = topic::ident(topic, &self.network).hash();
         let published = self.swarm.behaviour_mut().gossip.publish(hash, data);
         published.map(|_| ()).map_err(|error| match error {
             PublishError::Duplicate => PublishFailure::Duplicate,

@@ -9,7 +9,7 @@ use crate::behaviour::PartsEvent;
 use crate::identity::node_key_of;
 use crate::message::Event;
 use crate::pending::Kind;
-use crate::topic::{GossipId, Topic};
+use crate::topic::{self, GossipId, Topic};
 
 impl Shell {
     pub(super) fn translate_part(&mut self, event: PartsEvent) {
@@ -63,7 +63,7 @@ impl Shell {
     }
 
     fn gossip_message(&mut self, source: PeerId, id: &gossipsub::MessageId, message: gossipsub::Message) {
-        let topic = Topic::of_hash(&message.topic, &self.network);
+        let topic = topic::of_hash(&message.topic, &self.network);
         let key = <[u8; 32]>::try_from(id.0.as_slice()).ok().map(GossipId);
         let (Some(topic), Some(key), Some(from)) = (topic, key, node_key_of(&source)) else {
             return;

@@ -1,0 +1,41 @@
+//! The configuration that every HTTP client starts from.
+
+use std::sync::Arc;
+
+use rustls::pki_types::CertificateDer;
+use ureq::Agent;
+use ureq::config::ConfigBuilder;
+use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
+use ureq::typestate::AgentScope;
+
+/// A client that contacts only the address that it is given: it ignores proxy variables and follows no redirects. An error
+/// status is returned as a response.
+#[must_use]
+pub fn config() -> ConfigBuilder<AgentScope> {
+    Agent::config_builder()
+        .proxy(None)
+        .max_redirects(0)
+        .http_status_as_error(false)
+        .user_agent(concat!("fieldmark/", env!("CARGO_PKG_VERSION")))
+}
+
+/// Reads the system's certificate authorities, and adds `extra` ones.
+#[must_use]
+pub fn roots(extra: &[CertificateDer<'_>]) -> RootCerts {
+    let system = rustls_native_certs::load_native_certs();
+    for error in &system.errors {
+        tracing::warn!(%error, "cannot read one of the system's certificate authorities");
+    }
+    let owned = |der: &CertificateDer<'_>| Certificate::from_der(der).to_owned();
+    RootCerts::from(system.certs.iter().map(owned).chain(extra.iter().map(owned)))
+}
+
+/// TLS that trusts these certificate authorities.
+#[must_use]
+pub fn tls(roots: RootCerts) -> TlsConfig {
+    TlsConfig::builder()
+        .provider(TlsProvider::Rustls)
+        .root_certs(roots)
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .build()
+}
