@@ -17,7 +17,7 @@ mod expect;
 mod moments;
 
 pub use answers::{Answers, Division, Pool};
-pub use draw::{Attendance, Window};
+pub use draw::{Attendance, Window, uniform};
 pub use expect::{Expected, PairChance};
 
 /// Rates are kept this far from 0 and 1.
@@ -33,6 +33,8 @@ pub struct Site {
     /// How severe the condition of each slice is there: at 2, models make twice as many errors as usual. Nothing where it has no
     /// views of the slice.
     pub severity: Vec<Option<f64>>,
+    /// True accuracy by model and slice, if it is known and not derived from [`Assumed`].
+    pub accuracy: Option<Vec<Vec<f64>>>,
     /// What is added to every model's rate there.
     pub bias: f64,
     /// The chance that it sends nothing in a window.
@@ -52,6 +54,7 @@ impl Site {
             name: name.into(),
             records,
             severity: vec![Some(1.0); slices],
+            accuracy: None,
             bias: 0.0,
             dropout: 0.0,
             late: 0.0,
@@ -133,6 +136,13 @@ impl Rehearsed {
         let Some(severity) = site.severity.get(slice).copied().flatten() else {
             return 0.0;
         };
+        if let Some(known) = site
+            .accuracy
+            .as_ref()
+            .and_then(|rows| rows.get(model)?.get(slice))
+        {
+            return *known;
+        }
         let Assumed { score, gap, .. } = self.assumed;
         let place = (self.schema.models() as f64 - 1.0) / 2.0 - model as f64;
         let rate = score + gap * place - (1.0 - score) * (severity - 1.0) + site.bias;

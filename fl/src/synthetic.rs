@@ -1,6 +1,6 @@
 //! A seeded statistical model of contributors: outcomes without data or models.
 //!
-//! The simulator and the coverage tests use it in the place of datasets and runners. Each record
+//! The network simulator and the coverage tests use it in the place of datasets and runners. Each record
 //! has a difficulty that all models share, an affinity per model and a trouble per slice; each
 //! contributor has its own severity. Model m is correct on slice s of a record of contributor c if
 //!
@@ -114,28 +114,14 @@ impl Scenario {
     /// Draws all contributors' records. Time and memory are proportional to
     /// contributors × records × models × slices.
     pub fn sample(&self, seed: u64) -> Population {
-        self.draw(&mut Draws::seeded(seed), |draws| self.size(draws))
-    }
-
-    /// Draws new records of contributors who come again: the first seed says how many each has, the second what they are.
-    pub fn sample_again(&self, contributors: u64, seed: u64) -> Population {
-        let mut sizes = Draws::seeded(contributors);
-        self.draw(&mut Draws::seeded(seed), |_| self.size(&mut sizes))
-    }
-
-    /// Number of records of a contributor.
-    fn size(&self, draws: &mut Draws) -> u32 {
-        let spread = self.records / 2;
-        self.records - spread / 2 + draws.below(spread + 1)
-    }
-
-    fn draw(&self, draws: &mut Draws, mut size: impl FnMut(&mut Draws) -> u32) -> Population {
+        let draws = &mut Draws::seeded(seed);
         let table = PhiTable::new();
         let contributors: Vec<Vec<RecordOutcome>> = self
             .severity
             .iter()
             .map(|&severity| {
-                let count = size(draws);
+                let spread = self.records / 2;
+                let count = self.records - spread / 2 + draws.below(spread + 1);
                 (0..count).map(|_| self.record(severity, &table, draws)).collect()
             })
             .collect();

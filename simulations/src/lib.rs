@@ -26,7 +26,6 @@
 //! | `journal` | the event log |
 //! | `coverage` | the study of how often intervals and rank sets are right, without a network |
 //! | `rehearsal` | a real challenge with the sites that its operator expects, without a network |
-//! | `field` | many statistical clients of one challenge, without a network |
 //! | `examples` | what every program carries |
 //! | `parallel` | independent jobs on many cores |
 
@@ -39,7 +38,6 @@ mod draws;
 mod equivocator;
 mod error;
 mod examples;
-mod field;
 mod host;
 mod journal;
 mod lessons;
@@ -62,11 +60,10 @@ use std::path::{Path, PathBuf};
 pub use coverage::{Coverage, CoverageOptions, CoverageRow, Range};
 pub use error::SimulationError;
 pub use examples::{EXAMPLES, Example};
-pub use field::{FieldCell, FieldError, FieldReport, FieldScenario, is_challenge_level};
 pub use many::{FAILURES_MAX, Many, run_many};
 pub use rehearsal::{
-    ASSUMED, Counts, PairReport, PlayedWindow, Rehearsal, RehearsalError, ShownReport, Study, StudyReport,
-    WINDOWS_MAX,
+    ASSUMED, Counts, FieldCell, FieldError, FieldReport, FieldScenario, PairReport, PlayedWindow, Rehearsal,
+    RehearsalError, ShownReport, Study, StudyReport, WINDOWS_MAX, is_challenge_level,
 };
 pub use report::Report;
 pub use scenario::{Scenario, ScenarioError};

@@ -21,11 +21,12 @@ use crate::parallel;
 
 mod counts;
 mod page;
+mod population;
 mod report;
 
 pub use counts::Counts;
 use counts::{Rates, Shown};
-pub(crate) use page::run;
+pub use population::{FieldCell, FieldError, FieldReport, FieldScenario, is_challenge_level};
 pub use report::{PairReport, ShownReport, StudyReport};
 
 /// Seeds in one job: short enough that cores stay busy to the end.

@@ -90,6 +90,23 @@ impl Rehearsed {
         noise: &DiscreteGaussian,
         rng: &mut ChaCha8Rng,
     ) -> Result<Window, MeasureError> {
+        let mut window = self.measure(present, pools, rng, |_| ())?;
+        self.add_noise(&mut window, noise, rng);
+        Ok(window)
+    }
+
+    /// Draws the records of the sites that take part; `noisy` stays empty. `observe` sees each synthetic record: for every model,
+    /// the slices on which it is correct, as bits.
+    ///
+    /// # Errors
+    /// As [`Rehearsed::window`].
+    pub fn measure(
+        &self,
+        present: &[usize],
+        pools: &[Pool],
+        rng: &mut ChaCha8Rng,
+        mut observe: impl FnMut(&[u32]),
+    ) -> Result<Window, MeasureError> {
         let mut clear = vec![0i128; self.schema.len()];
         let mut truth = vec![vec![0.0; self.schema.slices()]; self.schema.models()];
         let mut records = vec![0.0; self.schema.slices()];
@@ -101,7 +118,7 @@ impl Rehearsed {
             let pool = pools.get(at).filter(|_| !site.dishonest);
             let report = match (&self.answers, pool) {
                 (Some(answers), Some(pool)) => answers.report((pool, self.counted(site)), &mut left, rng),
-                _ => self.report(site, rng),
+                _ => self.report(site, rng, &mut observe),
             };
             let released = self.schema.release(&Measurement::new(&self.schema, report)?);
             clear
@@ -112,13 +129,18 @@ impl Rehearsed {
                 self.add_truth(site, pool, &mut truth, &mut records);
             }
         }
-        let noises = |rng: &mut ChaCha8Rng| (0..self.noise.count).map(|_| noise.sample(rng)).sum::<i128>();
         Ok(Window {
-            noisy: clear.iter().map(|value| value + noises(rng)).collect(),
+            noisy: Vec::new(),
             clear,
             truth,
             records,
         })
+    }
+
+    /// Releases a measured window: draws the noise of the whole committee.
+    pub fn add_noise(&self, window: &mut Window, noise: &DiscreteGaussian, rng: &mut ChaCha8Rng) {
+        let mut noises = || (0..self.noise.count).map(|_| noise.sample(rng)).sum::<i128>();
+        window.noisy = window.clear.iter().map(|value| value + noises()).collect();
     }
 
     /// Adds the right answers that a site's records have on average.
@@ -147,7 +169,7 @@ impl Rehearsed {
     }
 
     /// What a site measures: the sums of its records.
-    fn report(&self, site: &Site, rng: &mut ChaCha8Rng) -> Vec<u64> {
+    fn report(&self, site: &Site, rng: &mut ChaCha8Rng, observe: &mut impl FnMut(&[u32])) -> Vec<u64> {
         let records = self.counted(site);
         let views = Views::new(self, site);
         let mut sums: Vec<u64> = (self.schema.entries().iter())
@@ -157,6 +179,7 @@ impl Rehearsed {
         let mut right = vec![0u32; self.schema.models()];
         for _ in 0..records {
             views.draw(&mut right, rng);
+            observe(&right);
             for (at, part) in &parts {
                 if let Some(sum) = sums.get_mut(*at) {
                     *sum += part.of(&right);
@@ -302,8 +325,8 @@ fn threshold(chance: f64) -> u32 {
     threshold
 }
 
-/// In 0..1.
-pub(super) fn uniform(rng: &mut ChaCha8Rng) -> f64 {
+/// A uniform number in 0..1.
+pub fn uniform(rng: &mut ChaCha8Rng) -> f64 {
     f64::from(rng.next_u32()) / 4_294_967_296.0
 }
 

@@ -101,7 +101,7 @@ impl Study {
 }
 
 /// The board and trend of a page, or why there are none.
-pub(crate) fn run(boards: &Result<(Board, Trend), PaperError>) -> Result<(&Board, &Trend), String> {
+pub(super) fn run(boards: &Result<(Board, Trend), PaperError>) -> Result<(&Board, &Trend), String> {
     let found = boards.as_ref().map(|(board, trend)| (board, trend));
     found.map_err(ToString::to_string)
 }

@@ -119,6 +119,7 @@ impl Draft<'_> {
             dropout: site.dropout,
             late: site.hours.map_or(0.0, |hours| late(window, hours)),
             dishonest: site.dishonest,
+            accuracy: None,
         };
         Ok(Rehearsed {
             noise: Noise {

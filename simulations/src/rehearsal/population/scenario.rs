@@ -1,8 +1,8 @@
-//! A challenge-level scenario: its file, its checks, the layout of its reports, and which views records lack.
+//! A challenge-level scenario: its file, its checks, and the layout of its reports.
 
 use std::path::Path;
 
-use fieldmark_fl::schema::{Details, Extra, RecordOutcome, Schema, SchemaParams, Statistics, ViewOutcome};
+use fieldmark_fl::schema::{Extra, Schema, SchemaParams, Statistics};
 use fieldmark_node_core::challenges::{ChallengeSpec, SliceSpec};
 use serde::Deserialize;
 
@@ -188,29 +188,5 @@ impl FieldScenario {
             feedback: None,
             slice: self.slice.iter().map(slice).collect(),
         }
-    }
-
-    /// What is left of outcomes where records lack views.
-    pub(super) fn with_views(
-        &self,
-        outcomes: &[RecordOutcome],
-        mut unit: impl FnMut() -> f64,
-    ) -> Vec<RecordOutcome> {
-        let view = |right: bool| ViewOutcome {
-            correct: right,
-            ..ViewOutcome::default()
-        };
-        let seen = |outcome: &RecordOutcome| {
-            let has: Vec<bool> = self.slice.iter().map(|slice| unit() < slice.share).collect();
-            let views = |row: &Vec<bool>| {
-                let cells = row.iter().zip(&has);
-                cells.map(|(right, has)| has.then(|| view(*right))).collect()
-            };
-            RecordOutcome::detailed(Details {
-                views: outcome.correct.iter().map(views).collect(),
-                ..Details::default()
-            })
-        };
-        outcomes.iter().map(seen).collect()
     }
 }

@@ -1,28 +1,28 @@
-//! Challenge-level simulation: many statistical clients, no cryptography, the code that
-//! contributors measure with and boards are read with.
+//! Rehearses a scenario file with `level = "challenge"`, which describes a population of up to ten million sites instead of
+//! listing them.
 //!
-//! A scenario file with `level = "challenge"` names models, slices, clients, privacy and windows. In every
-//! window the same clients measure new records, each of its own severity; a client's report falls into one of the
-//! replicate groups; every group's sum gets the whole committee's noise. Groups are read as boards of
-//! their own, and together (groups cost noise times their number), with one group left out, and over
-//! windows. Beside it every record compares one pair of models, for Bradley–Terry strengths.
-//!
-//! Everything follows from the seed, on any number of threads: clients are drawn in blocks of their own
-//! generators, and sums are of integers.
+//! The sites are generated in blocks and measured by the same engine as any rehearsal ([`Rehearsed`]). Each report falls into
+//! one replicate group, and each group's sum gets the whole committee's noise. Every record also compares one pair of models,
+//! for Bradley–Terry strengths. Each block has its own generator and sums are integers, so the result does not depend on the
+//! number of threads.
+
+use std::collections::BTreeMap;
 
 use fieldmark_fl::board::{BoardError, Direction, Series, SeriesWindow};
 use fieldmark_fl::bradley_terry::{self, Dependence, Fit, FitError, PairCount};
 use fieldmark_fl::interval::{Estimate, Score};
 use fieldmark_fl::noise::{DiscreteGaussian, NoiseError, Ratio};
+use fieldmark_fl::normal::cdf;
 use fieldmark_fl::privacy::{Delta, Epsilon, PrivacyError, calibrate};
-use fieldmark_fl::schema::{MeasureError, RecordOutcome, Schema, SchemaError};
-use fieldmark_fl::synthetic::Scenario as Clients;
+use fieldmark_fl::rehearsal::{Assumed, Noise, Rehearsed, Site, Window, uniform};
+use fieldmark_fl::schema::{MeasureError, Schema, SchemaError};
 use fieldmark_node_core::challenges::ChallengeSpec;
 use fieldmark_node_core::paper::PaperWindow;
-use rand_chacha::ChaCha20Rng;
-use rand_core::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use rand_core::Rng;
 use serde::Serialize;
 
+use super::generator;
 use crate::parallel;
 
 mod report;
@@ -146,13 +146,15 @@ pub struct FieldReport {
     posed: (ChallengeSpec, Vec<PaperWindow>),
 }
 
-/// What a block of clients, or a window of them, adds up to: per group the vector, per pair the wins of either side.
-struct FieldTotals {
-    sums: Vec<Vec<i128>>,
-    contributors: Vec<u64>,
+/// The totals of some clients in one window.
+#[derive(Clone)]
+struct Totals {
+    /// By replicate group: the sum of its reports, and their number.
+    groups: Vec<(Window, u64)>,
+    /// By pair of models: the wins of either side.
     wins: Vec<[u64; 2]>,
-    /// Σ over records of the true rates, per model and slice.
-    truth: Vec<Vec<f64>>,
+    /// By model and slice: the true accuracy, summed over records.
+    accuracy: Vec<Vec<f64>>,
     records: u64,
 }
 
@@ -170,133 +172,159 @@ impl FieldScenario {
         let (epsilon, delta) = (Epsilon::new(self.epsilon)?, Delta::new(self.delta)?);
         let sigma_squared = calibrate(schema.l2_sensitivity_squared(), epsilon, delta)?.sigma_squared;
         let noise = DiscreteGaussian::new(Ratio::from(sigma_squared))?;
+        let rehearsed = Rehearsed {
+            schema,
+            noise: Noise {
+                sigma_squared,
+                count: self.aggregators,
+            },
+            sites: Vec::new(),
+            assumed: Assumed::default(),
+            answers: None,
+            least_reports: 0,
+            reports_expected: 0,
+        };
         let mut hasher = blake3::Hasher::new();
-        let mut all = report::Reading::new(self, &models, &slices)?;
-        let mut wins = vec![[0u64; 2]; pairs(models.len()).len()];
+        let mut reading = report::Reading::new(self, &models, &slices)?;
+        let mut all = self.empty();
         for window in 1..=self.windows {
-            let totals = self.window(&schema, seed, window, threads)?;
-            let rates: Vec<Vec<f64>> = totals
-                .truth
-                .iter()
-                .map(|row| row.iter().map(|sum| sum / totals.records.max(1) as f64).collect())
-                .collect();
-            let mut rng = generator(seed, window, u32::MAX);
+            let mut totals = self.window(&rehearsed, seed, window, threads)?;
+            all.add(totals.clone());
+            let mut rng = stream(seed, window, 0);
             let mut groups = Vec::new();
-            for (sum, contributors) in totals.sums.iter().zip(&totals.contributors) {
-                sum.iter().for_each(|value| {
+            for (sum, contributors) in &mut totals.groups {
+                for value in &sum.clear {
                     hasher.update(&value.to_be_bytes());
-                });
-                let mut noisy = |value: &i128| {
-                    value
-                        + (0..self.aggregators)
-                            .map(|_| noise.sample(&mut rng))
-                            .sum::<i128>()
-                };
+                }
+                rehearsed.add_noise(sum, &noise, &mut rng);
                 groups.push(SeriesWindow {
-                    aggregate: sum.iter().map(&mut noisy).collect(),
+                    aggregate: sum.noisy.clone(),
                     sigma_squared,
                     aggregators: self.aggregators,
                     contributors: *contributors,
                 });
             }
-            all.window(window, &groups, &rates, totals.records)?;
-            for (sum, more) in wins.iter_mut().zip(&totals.wins) {
-                sum.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
-            }
+            let mean = |row: &Vec<f64>| row.iter().map(|sum| sum / totals.records.max(1) as f64).collect();
+            let accuracy: Vec<Vec<f64>> = totals.accuracy.iter().map(mean).collect();
+            reading.window(window, &groups, &accuracy, totals.records)?;
         }
-        let strengths = self.strengths(&wins, models.len(), seed)?;
-        let hash = hasher.finalize().to_hex().to_string();
-        Ok(all.report(self, seed, strengths, hash))
+        let strengths = self.strengths(&all.wins, models.len(), seed)?;
+        Ok(reading.report(self, seed, strengths, hasher.finalize().to_hex().to_string()))
     }
 
-    /// The sums of one window, before noise.
+    /// The totals of one window, before noise.
     fn window(
         &self,
-        schema: &Schema,
+        rehearsed: &Rehearsed,
         seed: u64,
         window: u16,
         threads: usize,
-    ) -> Result<FieldTotals, FieldError> {
+    ) -> Result<Totals, FieldError> {
         let blocks = self.clients.div_ceil(BLOCK);
         let jobs = usize::try_from(blocks.div_ceil(JOB)).unwrap_or(usize::MAX);
-        let sums = parallel::map(jobs, parallel::threads(threads), |at| {
+        let parts = parallel::map(jobs, parallel::threads(threads), |at| {
             let first = u32::try_from(at).unwrap_or(u32::MAX).saturating_mul(JOB);
-            let mut sum = self.empty(schema);
+            let mut totals = self.empty();
             for block in first..blocks.min(first.saturating_add(JOB)) {
-                sum.add(&self.block(schema, seed, window, block)?);
+                totals.add(self.block(rehearsed.clone(), seed, window, block)?);
             }
-            Ok::<_, FieldError>(sum)
+            Ok::<_, FieldError>(totals)
         })?;
-        let mut whole = self.empty(schema);
-        sums.iter().for_each(|sum| whole.add(sum));
+        let mut whole = self.empty();
+        parts.into_iter().for_each(|part| whole.add(part));
         Ok(whole)
     }
 
-    fn empty(&self, schema: &Schema) -> FieldTotals {
-        FieldTotals {
-            sums: vec![vec![0; schema.len()]; usize::from(self.groups)],
-            contributors: vec![0; usize::from(self.groups)],
-            wins: vec![[0; 2]; pairs(schema.models()).len()],
-            truth: vec![vec![0.0; schema.slices()]; schema.models()],
+    fn empty(&self) -> Totals {
+        Totals {
+            groups: vec![(Window::default(), 0); usize::from(self.groups)],
+            wins: vec![[0; 2]; pairs(self.model.len()).len()],
+            accuracy: vec![vec![0.0; self.slice.len()]; self.model.len()],
             records: 0,
         }
     }
 
-    fn block(&self, schema: &Schema, seed: u64, window: u16, block: u32) -> Result<FieldTotals, FieldError> {
-        let (mut sites, mut rng) = (generator(seed, 0, block), generator(seed, window, block));
-        let clients = BLOCK.min(self.clients - block * BLOCK);
-        let unit = |rng: &mut ChaCha20Rng| f64::from(rng.next_u32()) / 4_294_967_296.0;
-        let scenario = Clients {
-            skill: self
-                .model
-                .iter()
-                .map(|model| model.skill + model.drift * f64::from(window - 1))
-                .collect(),
-            harshness: self.slice.iter().map(|slice| slice.harshness).collect(),
-            severity: (0..clients).map(|_| 0.5 + unit(&mut sites)).collect(),
-            records: self.records,
-            ..Clients::standard()
-        };
-        let population = scenario.sample_again(sites.next_u64(), rng.next_u64());
-        let mut totals = self.empty(schema);
-        let pairs = pairs(schema.models());
-        for outcomes in &population.contributors {
-            let group = usize::try_from(rng.next_u32() % u32::from(self.groups)).unwrap_or(0);
-            let measured = if schema.has_missing_views() {
-                schema.measure(&self.with_views(outcomes, || unit(&mut rng)))?
-            } else {
-                schema.measure(outcomes)?
-            };
-            let released = schema.release(&measured);
-            for (sum, value) in totals.sums.get_mut(group).into_iter().flatten().zip(released) {
-                *sum += value;
+    fn block(
+        &self,
+        mut rehearsed: Rehearsed,
+        seed: u64,
+        window: u16,
+        block: u32,
+    ) -> Result<Totals, FieldError> {
+        // Window 0 holds what a client keeps in all windows: its severity and its size.
+        let (mut clients, mut rng) = (stream(seed, 0, block + 1), stream(seed, window, block + 1));
+        let mut totals = self.empty();
+        let mut members = vec![Vec::new(); totals.groups.len()];
+        for _ in 0..BLOCK.min(self.clients - block * BLOCK) {
+            let client = self.client(window, &mut clients);
+            let known = client.accuracy.iter().flatten().flatten();
+            for (sum, accuracy) in totals.accuracy.iter_mut().flatten().zip(known) {
+                *sum += accuracy * f64::from(client.records);
             }
-            totals
-                .contributors
-                .get_mut(group)
-                .into_iter()
-                .for_each(|count| *count += 1);
-            for outcome in outcomes {
-                let at = usize::try_from(totals.records).unwrap_or(0) % pairs.len().max(1);
-                if let (Some(&(a, b)), Some(wins)) = (pairs.get(at), totals.wins.get_mut(at)) {
-                    compare(outcome, a, b, wins);
-                }
-                totals.records += 1;
+            totals.records += u64::from(client.records);
+            let group = usize::try_from(rng.next_u32() % u32::from(self.groups)).unwrap_or(0);
+            let first = rehearsed.sites.len();
+            rehearsed.sites.extend(self.by_views(client, &mut rng));
+            if let (Some(sites), Some((_, count))) = (members.get_mut(group), totals.groups.get_mut(group)) {
+                sites.extend(first..rehearsed.sites.len());
+                *count += 1;
             }
         }
-        for (sums, rates) in totals.truth.iter_mut().zip(&population.true_slices) {
-            for (sum, rate) in sums.iter_mut().zip(rates) {
-                *sum += rate * totals.records as f64;
-            }
+        let pairs = pairs(self.model.len());
+        let mut turns = pairs.iter().enumerate().cycle();
+        for ((sum, _), sites) in totals.groups.iter_mut().zip(&members) {
+            *sum = rehearsed.measure(sites, &[], &mut rng, |correct| {
+                if let Some((at, pair)) = turns.next()
+                    && let Some(wins) = totals.wins.get_mut(at)
+                {
+                    compare(correct, *pair, wins);
+                }
+            })?;
         }
         Ok(totals)
+    }
+
+    /// Draws a client: its severity is 0.5 to 1.5, and its size varies by a quarter.
+    fn client(&self, window: u16, rng: &mut ChaCha8Rng) -> Site {
+        let severity = 0.5 + uniform(rng);
+        let spread = self.records / 2;
+        let records = self.records - spread / 2 + rng.next_u32() % (spread + 1);
+        let accuracy = self.model.iter().map(|model| {
+            let skill = model.skill + model.drift * f64::from(window - 1);
+            let slices = self.slice.iter();
+            slices
+                .map(|slice| cdf(skill - slice.harshness * severity))
+                .collect()
+        });
+        Site {
+            accuracy: Some(accuracy.collect()),
+            ..Site::usual("", records, self.slice.len())
+        }
+    }
+
+    /// Divides a client's records by the slices in which they have a view, because all records of a [`Site`] have the same views.
+    fn by_views(&self, client: Site, rng: &mut ChaCha8Rng) -> Vec<Site> {
+        if self.slice.iter().all(|slice| slice.share >= 1.0) {
+            return vec![client];
+        }
+        let mut counts: BTreeMap<Vec<bool>, u32> = BTreeMap::new();
+        for _ in 0..client.records {
+            let views = self.slice.iter().map(|slice| uniform(rng) < slice.share);
+            *counts.entry(views.collect()).or_default() += 1;
+        }
+        let part = |(views, records): (Vec<bool>, u32)| Site {
+            records,
+            severity: views.into_iter().map(|has| has.then_some(1.0)).collect(),
+            ..client.clone()
+        };
+        counts.into_iter().map(part).collect()
     }
 
     /// Strengths from the noisy counts of wins: one record adds one to one count.
     fn strengths(&self, wins: &[[u64; 2]], models: usize, seed: u64) -> Result<Option<Fit>, FieldError> {
         let scale = calibrate(1, Epsilon::new(self.epsilon)?, Delta::new(self.delta)?)?;
         let noise = DiscreteGaussian::new(Ratio::from(scale.sigma_squared))?;
-        let mut rng = generator(seed, 0, u32::MAX);
+        let mut rng = stream(seed, 0, 0);
         let blocks = f64::from(self.windows);
         let mut noisy = |count: u64| {
             let added = u64::from(self.aggregators) * u64::from(self.windows);
@@ -320,30 +348,33 @@ impl FieldScenario {
     }
 }
 
-impl FieldTotals {
-    fn add(&mut self, other: &Self) {
-        let rows = self.sums.iter_mut().flatten().zip(other.sums.iter().flatten());
-        rows.for_each(|(sum, more)| *sum += more);
-        let counts = self.contributors.iter_mut().zip(&other.contributors);
-        counts.for_each(|(sum, more)| *sum += more);
+impl Totals {
+    fn add(&mut self, other: Self) {
+        for ((sum, count), (more, reports)) in self.groups.iter_mut().zip(other.groups) {
+            sum.add(more);
+            *count += reports;
+        }
         let wins = self.wins.iter_mut().flatten().zip(other.wins.iter().flatten());
         wins.for_each(|(sum, more)| *sum += more);
-        let rates = self.truth.iter_mut().flatten().zip(other.truth.iter().flatten());
-        rates.for_each(|(sum, more)| *sum += more);
+        let accuracy = self
+            .accuracy
+            .iter_mut()
+            .flatten()
+            .zip(other.accuracy.iter().flatten());
+        accuracy.for_each(|(sum, more)| *sum += more);
         self.records += other.records;
     }
 }
 
-/// The better model on a record is the one that is right on more slices; ties count for neither.
-fn compare(outcome: &RecordOutcome, first: u16, second: u16, wins: &mut [u64; 2]) {
-    let right = |model: u16| {
-        let row = outcome.correct.get(usize::from(model));
-        row.map_or(0, |row| row.iter().filter(|&&right| right).count())
+/// A model wins a record if it is correct on more slices than the other; ties count for neither.
+fn compare(correct: &[u32], (first, second): (u16, u16), [won, lost]: &mut [u64; 2]) {
+    let slices = |model: u16| {
+        correct
+            .get(usize::from(model))
+            .map_or(0, |bits| bits.count_ones())
     };
-    let (one, other) = (right(first), right(second));
-    let [won, lost] = wins;
-    *won += u64::from(one > other);
-    *lost += u64::from(other > one);
+    *won += u64::from(slices(first) > slices(second));
+    *lost += u64::from(slices(second) > slices(first));
 }
 
 /// All pairs of models, in order.
@@ -354,14 +385,11 @@ fn pairs(models: usize) -> Vec<(u16, u16)> {
         .collect()
 }
 
-/// A generator of its own for each block of each window. Window 0 is for what belongs to all windows: the sites.
-fn generator(seed: u64, window: u16, block: u32) -> ChaCha20Rng {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(b"fieldmark/field/v1\0");
-    hasher.update(&seed.to_be_bytes());
-    hasher.update(&window.to_be_bytes());
-    hasher.update(&block.to_be_bytes());
-    ChaCha20Rng::from_seed(*hasher.finalize().as_bytes())
+/// One of the independent streams of a window's generator: 0 for noise, the others for blocks of clients.
+fn stream(seed: u64, window: u16, stream: u32) -> ChaCha8Rng {
+    let mut rng = generator(seed, window.into());
+    rng.set_stream(stream.into());
+    rng
 }
 
 /// An empty series of a scenario's layout.

@@ -7,8 +7,8 @@ use fieldmark_pages::{Comparison, SimulationPage};
 use fieldmark_tables::{Table, TableError, Values};
 
 use crate::coverage::thousands;
+use crate::rehearsal::page::run;
 
-use super::super::rehearsal::run;
 use super::{FieldCell, FieldError, FieldReport, FieldScenario, ends, series};
 
 /// The boards of a simulation as its windows arrive.
