@@ -16,7 +16,7 @@ use std::time::Instant;
 use fieldmark_node::rehearsal::{Lab, Plan, Rehearsed};
 use fieldmark_node_data::{CorruptionRule, Range, ReadOptions, Source as Record, open_with};
 use fieldmark_package::{Package, RunnerBuilder, Source};
-use fieldmark_prediction::{Given, Signature};
+use fieldmark_prediction::{DatasetSchema, Signature};
 use fieldmark_protocol::campaign::Loss;
 use fieldmark_supervisor::SupervisorConfig;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
@@ -58,7 +58,7 @@ async fn lab(package: &Path, data: &Path, processes: usize) -> Lab {
         ..ReadOptions::default()
     };
     let file = open_with(data, &options).expect("the images");
-    let (given, summary) = (Given::of(&file), file.summary().clone());
+    let (given, summary) = (DatasetSchema::of(&file), file.summary().clone());
     let records: Result<Vec<Record>, _> = file.records_with(&[1; 32]).expect("views").collect();
     let rehearsed = Rehearsed {
         spec: spec.expect("a runner"),

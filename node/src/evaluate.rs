@@ -12,7 +12,7 @@ use fieldmark_ledger::tasks;
 use fieldmark_node_core::datasets::{self, Pinned};
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataError, DatasetFile, ReadOptions, Source, View};
-use fieldmark_prediction::Given;
+use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::Statistic;
@@ -129,7 +129,7 @@ impl Judged {
 /// A dataset that is read in chunks, off the async threads.
 struct Reading {
     /// What its records have.
-    given: Given,
+    given: DatasetSchema,
     chunks: mpsc::Receiver<Vec<Source>>,
     reader: JoinHandle<Result<(), CommandError>>,
     /// Tells the reader to go on, where it does not read ahead.
@@ -159,7 +159,7 @@ impl Reading {
 
     fn start(file: DatasetFile, secret: &[u8; 32], wishes: Option<Receiver<()>>) -> Self {
         let (send, chunks) = mpsc::channel(1);
-        let (given, secret) = (Given::of(&file), *secret);
+        let (given, secret) = (DatasetSchema::of(&file), *secret);
         Self {
             given,
             chunks,
@@ -220,7 +220,7 @@ fn fit(
     node: &NodeHandle,
     id: RecordId,
     data: &Dataset,
-    (given, question): (&Given, &Question<'_>),
+    (given, question): (&DatasetSchema, &Question<'_>),
 ) -> Result<Fit, CommandError> {
     let bins = match question.extra.collected.contains(&Statistic::InputDrift) {
         true => node.runners.input_bins(&node.runners.release(id)?),

@@ -3,7 +3,7 @@
 
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{Source, Target};
-use fieldmark_prediction::{Classifier, Given, Preparation, Record, Regressor, Signature};
+use fieldmark_prediction::{Classifier, DatasetSchema, Preparation, Record, Regressor, Signature};
 use fieldmark_protocol::campaign::Loss;
 use fieldmark_protocol::manifest::Role;
 use fieldmark_supervisor::{InferError, Runner, RunnerSpec, SupervisorConfig, Training};
@@ -46,7 +46,7 @@ impl Learner {
         config: &SupervisorConfig,
         spec: RunnerSpec,
         signature: &Signature,
-        of: (&Given, &[String]),
+        of: (&DatasetSchema, &[String]),
         trained: Trained<'_>,
     ) -> Result<Self, CommandError> {
         Self::of(config, spec, signature, of, trained, None).await
@@ -61,7 +61,7 @@ impl Learner {
         config: &SupervisorConfig,
         spec: RunnerSpec,
         signature: &Signature,
-        of: (&Given, &[String]),
+        of: (&DatasetSchema, &[String]),
         trained: Trained<'_>,
         sample: (Vec<Tensor>, &[f32]),
     ) -> Result<Self, CommandError> {
@@ -72,7 +72,7 @@ impl Learner {
         config: &SupervisorConfig,
         spec: RunnerSpec,
         signature: &Signature,
-        (given, labels): (&Given, &[String]),
+        (given, labels): (&DatasetSchema, &[String]),
         trained: Trained<'_>,
         sample: Option<(Vec<Tensor>, &[f32])>,
     ) -> Result<Self, CommandError> {

@@ -220,7 +220,7 @@ impl Reached {
     }
 
     /// What others are told, best first.
-    pub(crate) fn told(&self) -> Vec<Multiaddr> {
+    pub(crate) fn describe(&self) -> Vec<Multiaddr> {
         let mut told = reach::told(&[&self.announce[..], &self.forwarded].concat(), &self.listening);
         // A node's signed address has no room for more.
         told.truncate(MULTIADDRS_MAX.saturating_sub(self.relayed.len()));
@@ -230,7 +230,7 @@ impl Reached {
 
     /// The same for the machines, and for whoever asks for the node's state.
     pub(crate) fn tell(&self, counters: &Counters, node: &NodeKey) -> Input {
-        let told = self.told();
+        let told = self.describe();
         // Routers pass on libp2p's ports alone.
         let blobs = reach::blobs(&reach::told(&self.announce, &self.listening), self.blobs);
         let multiaddrs: Vec<_> = told.iter().map(ToString::to_string).collect();

@@ -14,7 +14,7 @@ use fieldmark_node_core::compute::gradient_shape;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{Source, Target};
 use fieldmark_package::{Weights, parameters};
-use fieldmark_prediction::{Classifier, Given, Preparation, Record, Regressor, Signature};
+use fieldmark_prediction::{Classifier, DatasetSchema, Preparation, Record, Regressor, Signature};
 use fieldmark_protocol::campaign::Loss;
 use fieldmark_supervisor::{Runner, RunnerSpec, SupervisorConfig};
 use fieldmark_tensors::Tensor;
@@ -73,7 +73,7 @@ pub struct Lab {
     signature: Signature,
     loss: Loss,
     labels: Vec<String>,
-    given: Given,
+    given: DatasetSchema,
     slices: Vec<String>,
     names: Vec<String>,
     base: Vec<f32>,
@@ -114,7 +114,7 @@ impl Lab {
     pub async fn open(
         config: SupervisorConfig,
         rehearsed: Rehearsed<'_>,
-        (given, labels): (Given, Vec<String>),
+        (given, labels): (DatasetSchema, Vec<String>),
         sources: Vec<Source>,
         slices: Vec<String>,
     ) -> Result<Self, CommandError> {

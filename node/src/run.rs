@@ -318,7 +318,7 @@ impl Bound {
     }
 
     fn ready(&self, home: &Home, reached: &Reached) -> Ready {
-        let told = reached.told();
+        let told = reached.describe();
         Ready {
             event: "ready".to_owned(),
             identity: home.identity.public(),

@@ -96,7 +96,7 @@ impl Work {
         let mut chosen: Vec<(&Example, Option<&str>)> =
             records.named.iter().map(|example| (example, None)).collect();
         if args.record.is_empty() {
-            report.notes.extend(records.told());
+            report.notes.extend(records.describe());
             let studied = study(model, (&setting, &budget), &records.some, &report.correlated)?;
             let [few, fewer] = EXAMPLES.map(|count| if args.html.is_some() { count } else { 0 });
             let count = args

@@ -79,7 +79,7 @@ pub(crate) fn export(global: &Global, args: &Export, out: &Output) -> anyhow::Re
     spinner.finish_and_clear();
     let exported =
         exported.with_context(|| format!("{}@{} is not exported", release.name, release.version))?;
-    out.result(&exported, || exported.told())
+    out.result(&exported, || exported.describe())
 }
 
 impl Work<'_> {
@@ -261,7 +261,7 @@ fn large(args: &Export, bytes: u64) -> String {
 }
 
 impl Exported {
-    fn told(&self) -> String {
+    fn describe(&self) -> String {
         let folder = self.folder.display();
         let (all, own) = (text::bytes(self.size_bytes), text::bytes(self.model_bytes));
         let first = format!(

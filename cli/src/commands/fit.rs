@@ -52,7 +52,7 @@ impl Fits {
         }
     }
 
-    pub(super) fn told(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let place = match self.fit {
             Fit::Gpu(device) => format!("which the GPU {device} has"),
             Fit::Partly(device) => {

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use fieldmark_api::runs::{Infer as Ask, Inferred};
 use fieldmark_package::{Package, Source};
-use fieldmark_prediction::{Request, Signature, predictions, told};
+use fieldmark_prediction::{Request, Signature, output_tensors, predictions};
 use fieldmark_protocol::manifest::Manifest;
-use fieldmark_results::{Answered, LabelProbability, OutputTensor};
+use fieldmark_results::{LabelProbability, OutputTensor, Prediction};
 use fieldmark_serving::Model;
 use fieldmark_tensors::values;
 use serde_json::{Value, json};
@@ -175,7 +175,7 @@ async fn answer(model: &Model, signature: &Signature, requests: Vec<Request>) ->
         let answer = Inferred {
             release: None,
             name: signature.title.clone(),
-            outputs: told(&outputs)?,
+            outputs: output_tensors(&outputs)?,
             predictions: predictions(signature, &outputs),
             request_ids: Vec::new(),
         };
@@ -232,7 +232,7 @@ fn answer_text(answer: &Inferred) -> String {
     if !written.is_empty() {
         return written.join("\n\n");
     }
-    let said = |answered: &Answered| match (&answered.label, answered.probability, answered.value) {
+    let said = |answered: &Prediction| match (&answered.label, answered.probability, answered.value) {
         _ if !answered.labels.is_empty() => several(&answered.labels),
         (Some(label), Some(probability), _) => {
             format!("{} (probability {probability:.4})", text::plain(label))
@@ -292,7 +292,7 @@ fn several(labels: &[LabelProbability]) -> String {
 mod tests {
     use super::*;
 
-    fn answer(shape: &[i64], data: &[f64], predictions: Vec<Answered>) -> Inferred {
+    fn answer(shape: &[i64], data: &[f64], predictions: Vec<Prediction>) -> Inferred {
         Inferred {
             release: None,
             name: "m@1".to_owned(),
@@ -309,11 +309,11 @@ mod tests {
 
     #[test]
     fn a_score_is_never_shown_for_a_probability() {
-        let of = |label: Option<&str>, probability, value| Answered {
+        let of = |label: Option<&str>, probability, value| Prediction {
             label: label.map(str::to_owned),
             probability,
             value,
-            ..Answered::default()
+            ..Prediction::default()
         };
         let text = answer_text(&answer(
             &[1, 2],
@@ -360,9 +360,9 @@ mod tests {
     #[test]
     fn answers_to_several_requests_are_one_about_their_records() {
         let answer = |values: [f64; 2]| {
-            let value = |value| Answered {
+            let value = |value| Prediction {
                 value: Some(value),
-                ..Answered::default()
+                ..Prediction::default()
             };
             answer(&[2, 1], &values, values.map(value).into())
         };

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_node_data::{DataKind, Range, View};
-use fieldmark_prediction::{Given, PixelRange, Preparation, Record, Request, Signature};
+use fieldmark_prediction::{DatasetSchema, PixelRange, Preparation, Record, Request, Signature};
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_tensors::{Tensor, TensorSpec, fits, values};
 use serde_json::{Value, json};
@@ -70,7 +70,7 @@ pub(crate) fn read(
         "npy" => Ok(vec![whole(vec![array(path, signature)?])]),
         "jsonl" | "ndjson" if compares_texts => {
             let (pair, rows) = texts::pairs(path, &text()?, note)?;
-            let given = Given {
+            let given = DatasetSchema {
                 words: pair.to_vec(),
                 pair: Some(pair),
                 ..given(DataKind::Table, None)
@@ -80,7 +80,7 @@ pub(crate) fn read(
         }
         "csv" | "tsv" if !takes_texts => {
             let rows = fieldmark_node_data::request_rows(path, &signature.columns())?;
-            let given = Given {
+            let given = DatasetSchema {
                 columns: rows.columns,
                 pair: texts::pair_of(&rows.words, &rows.rows),
                 words: rows.words,
@@ -123,8 +123,8 @@ pub(crate) fn text(text: &str, signature: &Signature) -> anyhow::Result<Vec<Requ
 }
 
 /// What records of a kind have that are not from a table.
-pub(crate) fn given(kind: DataKind, range: Option<Range>) -> Given {
-    Given {
+pub(crate) fn given(kind: DataKind, range: Option<Range>) -> DatasetSchema {
+    DatasetSchema {
         kind,
         columns: Vec::new(),
         words: Vec::new(),
@@ -145,7 +145,7 @@ fn records<'r>(views: &'r [View], words: &'r BTreeMap<String, String>) -> Vec<Re
 fn requests(
     path: &Path,
     signature: &Signature,
-    given: &Given,
+    given: &DatasetSchema,
     records: &[Record<'_>],
 ) -> anyhow::Result<Vec<Request>> {
     let unfit = |error: &dyn std::fmt::Display| Failure::usage(format!("{}: {error}", path.display()));

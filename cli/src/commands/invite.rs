@@ -288,7 +288,7 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
         format!("the {what} '{}' in ", to.name)
     });
     let node = match &done.unanswered {
-        Some(advice) => advice.told(),
+        Some(advice) => advice.describe(),
         None if done.connected => "connected".to_owned(),
         None if done.connecting => "connects now".to_owned(),
         None => "does not run yet, and connects when it does".to_owned(),

@@ -56,14 +56,14 @@ pub(crate) fn publish(global: &Global, args: &Package, out: &Output) -> anyhow::
             published.name, published.version, published.release
         )
     })?;
-    out.note(&spread.told());
+    out.note(&spread.describe());
     super::packages::warn(&advice, out);
     Ok(())
 }
 
 impl Spread {
     /// Where a release that was just published can be fetched from.
-    fn told(&self) -> String {
+    fn describe(&self) -> String {
         match super::pull::holders(&self.holders) {
             Some(others) => format!("It is held by {others}, too."),
             None if self.published.served => {
@@ -127,7 +127,7 @@ pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Re
     }
     if found.peers == 0 {
         let why =
-            reach::why_alone(global, &client).map_or_else(String::new, |why| format!(" {}", why.told()));
+            reach::why_alone(global, &client).map_or_else(String::new, |why| format!(" {}", why.describe()));
         out.note(&format!(
             "This node is connected to no other, so it knows only what it has heard before.{why}"
         ));
@@ -217,7 +217,7 @@ fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
         ("outputs", tensors(&release.outputs)),
         ("labels", text::joined(&release.labels)),
         ("here", held),
-        ("fits", fits.map(Fits::told).unwrap_or_default()),
+        ("fits", fits.map(Fits::describe).unwrap_or_default()),
         ("published", text::when(row.published_at_ms)),
         ("summary", row.summary.clone()),
         (

@@ -124,8 +124,8 @@ pub(crate) fn status(global: &Global, out: &Output) -> anyhow::Result<()> {
 fn status_text(status: &Status) -> String {
     let ready = &status.ready;
     let pages = ready.pages.map(|pages| pages.to_string());
-    let clock = reach::clock(status).map(|wrong| wrong.told());
-    let silent = reach::unanswered(status).map(|unanswered| unanswered.told());
+    let clock = reach::clock(status).map(|wrong| wrong.describe());
+    let silent = reach::unanswered(status).map(|unanswered| unanswered.describe());
     let mut lines = text::fields(&[
         ("name", status.name.clone()),
         ("identity", ready.identity.to_string()),

@@ -40,7 +40,7 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
     let release = client.get::<ReleaseDetail>(&path)?;
     let fits = Fits::of(&Machine::here(), &release.row);
     if let Some(fits) = &fits {
-        out.note(&format!("{} {}.", title(&release.row), fits.told()));
+        out.note(&format!("{} {}.", title(&release.row), fits.describe()));
     }
     let pulled = fetch(&client, &release.row, out, true)?;
     let copied = args.out.as_ref().map(|folder| {

@@ -63,7 +63,7 @@ pub(super) struct Advice {
 
 impl Advice {
     /// Both in sentences.
-    pub(super) fn told(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         format!("{}: {}.", self.detail, self.fix)
     }
 }
@@ -220,10 +220,10 @@ mod tests {
     #[test]
     fn a_node_without_peers_is_told_what_does_not_answer() {
         let mut lone = status(&[PRIVATE], false);
-        assert!(alone(&lone, &[]).unwrap().told().contains("fieldmark join"));
+        assert!(alone(&lone, &[]).unwrap().describe().contains("fieldmark join"));
         let joined = [format!("{PRIVATE}/p2p/{PEER}")];
         let connecting = alone(&lone, &joined).unwrap();
-        assert!(connecting.detail.ends_with(PRIVATE) && !connecting.told().contains("join"));
+        assert!(connecting.detail.ends_with(PRIVATE) && !connecting.describe().contains("join"));
         lone.unreached = vec![Unreached {
             address: joined[0].clone(),
             cause: format!("/ip4/10.0.0.1/tcp/1: no route; {}: timed out.", joined[0]),

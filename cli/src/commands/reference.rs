@@ -11,7 +11,7 @@ use fieldmark_fl::privacy::Epsilon;
 use fieldmark_node::drift::Features;
 use fieldmark_node_data::{DataError, DataKind, Source, Target, View};
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
-use fieldmark_prediction::{Classifier, Given, Preparation, Record, Signature};
+use fieldmark_prediction::{Classifier, DatasetSchema, Preparation, Record, Signature};
 use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Release;
 use fieldmark_serving::Model;
@@ -96,7 +96,7 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
 
 /// The author's data.
 struct Records {
-    given: Given,
+    given: DatasetSchema,
     count: u64,
     all: Box<dyn Iterator<Item = Result<Source, DataError>>>,
 }
@@ -110,7 +110,7 @@ impl Records {
         if !is_text || !Signature::of(package.manifest()).is_language {
             let file = fieldmark_node_data::open_with(data, &datasets::reading::options(&args.reading)?)?;
             return Ok(Self {
-                given: Given::of(&file),
+                given: DatasetSchema::of(&file),
                 count: file.summary().records,
                 all: Box::new(file.records()?),
             });
@@ -280,7 +280,7 @@ fn binning(features: usize, epsilon: Option<Epsilon>) -> anyhow::Result<Binning>
 }
 
 /// The manifest with `[drift]`, and with the names of the columns that its only input takes; nothing if it has them.
-fn manifest_with_reference(folder: &Path, given: &Given) -> anyhow::Result<Option<String>> {
+fn manifest_with_reference(folder: &Path, given: &DatasetSchema) -> anyhow::Result<Option<String>> {
     let path = folder.join(MANIFEST_FILE);
     let manifest =
         fs::read_to_string(&path).with_context(|| format!("{}: cannot read it", path.display()))?;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use fieldmark_protocol::{RecordId, ServedId};
-use fieldmark_results::{Answered, OutputTensor};
+use fieldmark_results::{OutputTensor, Prediction};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
@@ -31,7 +31,7 @@ pub struct Inferred {
     /// All that it gives.
     pub outputs: Vec<OutputTensor>,
     /// What that says of each record; nothing for a model whose outputs are neither classes, numbers nor free text.
-    pub predictions: Vec<Answered>,
+    pub predictions: Vec<Prediction>,
     /// Names of the predictions that were kept, under which their truth can be told.
     #[serde(default)]
     pub request_ids: Vec<ServedId>,

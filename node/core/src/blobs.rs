@@ -348,8 +348,8 @@ impl Blobs {
                 let message = format!(
                     "release {} could not be fetched so far: {}{}; the node goes on trying",
                     release.short(),
-                    download.ways.told(),
-                    download.help.told()
+                    download.ways.describe(),
+                    download.help.describe()
                 );
                 ctx.reply(command, Err(CommandError::new("unreachable", message)));
             }

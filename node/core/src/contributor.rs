@@ -182,7 +182,7 @@ impl Contribution {
 
     /// That this node took part in a challenge, what became of it, and how to see the proof.
     #[must_use]
-    pub fn told(&self, challenge: &str) -> String {
+    pub fn describe(&self, challenge: &str) -> String {
         let (became, has_report) = match self.state {
             State::Joined => ("the models are being fetched and tried on their samples", false),
             State::Reserved => (
@@ -340,7 +340,10 @@ impl Contributor {
             if before.state != State::Lost && before.dataset == dataset {
                 return Ok(Ok(Reply::JoinedBefore(Box::new(before))));
             }
-            return Ok(Err(CommandError::new("conflict", before.told(&view.task.name))));
+            return Ok(Err(CommandError::new(
+                "conflict",
+                before.describe(&view.task.name),
+            )));
         }
         // The report of a node that is still unknown to others would be refused, and its charge wasted.
         if let Some(why) = own_log::silence(ctx)? {

@@ -121,7 +121,7 @@ impl Divided {
         Ok(())
     }
 
-    fn told(&self) -> (Vec<String>, Vec<String>) {
+    fn describe(&self) -> (Vec<String>, Vec<String>) {
         let few = |names: &[String]| {
             let shown: Vec<String> = names
                 .iter()
@@ -220,7 +220,7 @@ impl Columns {
             });
         }
         divided.check(path)?;
-        let (mut notes, warnings) = divided.told();
+        let (mut notes, warnings) = divided.describe();
         notes.extend(told_classes(&layout.classes));
         notes.extend(roles.told.iter().cloned());
         if let Some(text) = roles

@@ -63,7 +63,7 @@ impl Count {
         self.pictures += u64::from(done);
     }
 
-    fn told(&self, what: &str) -> Option<String> {
+    fn describe(&self, what: &str) -> Option<String> {
         (self.pictures > 0).then(|| {
             format!(
                 "{} pictures {what}, the first is {}",
@@ -445,17 +445,17 @@ impl Rows for ImageRows {
             notes.extend(rows.notes());
         }
         let turned = "were stored on their side or mirrored and are turned as their files say";
-        notes.extend(self.turned.told(turned));
+        notes.extend(self.turned.describe(turned));
         let transparent = "are transparent in parts, where white is put behind them";
-        notes.extend(self.transparent.told(transparent));
+        notes.extend(self.transparent.describe(transparent));
         notes
     }
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.columns().warnings.clone();
         let reduced = "have more than 8 bits a channel and are reduced to 8";
-        warnings.extend(self.reduced.told(reduced));
-        warnings.extend(self.moving.told("move, and only their first frame is read"));
+        warnings.extend(self.reduced.describe(reduced));
+        warnings.extend(self.moving.describe("move, and only their first frame is read"));
         warnings
     }
 }

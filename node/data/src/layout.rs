@@ -114,7 +114,7 @@ impl Layout {
     }
 
     /// In a few words: `UTF-8, ';' between values, decimal comma; id 'Record ID', label 'target'`.
-    pub(crate) fn told(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let mut parts = Vec::new();
         parts.extend(self.encoding.clone());
         parts.extend(self.separator.map(|sign| match sign {

@@ -162,7 +162,7 @@ impl Profiler {
             groups: counts.groups,
             features: columns(self.features, &self.feature_sums),
             attributes: columns(self.attributes, &self.attribute_sums),
-            read: options.layout.as_ref().map(Layout::told).unwrap_or_default(),
+            read: options.layout.as_ref().map(Layout::describe).unwrap_or_default(),
             notes: rows.notes(),
             warnings: rows.warnings(),
         };

@@ -10,6 +10,6 @@ mod profile;
 mod trial;
 
 pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall};
-pub use prediction::{Answered, LabelProbability, OutputTensor};
+pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use trial::Trial;

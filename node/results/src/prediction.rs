@@ -19,7 +19,8 @@ pub struct OutputTensor {
 
 /// What a model says of one record.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
-pub struct Answered {
+#[schema(as = Answered)]
+pub struct Prediction {
     /// The class that it answers; nothing if a score is no number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,

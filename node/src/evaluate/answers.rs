@@ -8,7 +8,7 @@ use fieldmark_fl::schema::RecordOutcome;
 use fieldmark_node_core::contributor;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DatasetFile, Source, View, alike};
-use fieldmark_prediction::Given;
+use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::task::Extra;
 
 use super::candidate::{Candidate, Fit};
@@ -95,7 +95,7 @@ fn note(name: &str, file: &DatasetFile) -> Dataset {
 fn candidate(
     entrant: &Entrant,
     data: (&str, &[String]),
-    given: &Given,
+    given: &DatasetSchema,
     question: &super::Question<'_>,
 ) -> Result<Candidate, CommandError> {
     let signature = &entrant.signature;

@@ -10,7 +10,7 @@ use fieldmark_fl::privacy::{Delta, Epsilon, NoiseScale, calibrate};
 use fieldmark_fl::schema::{Measurement, Schema, SchemaParams, Statistics};
 use fieldmark_node_data::{DataKind, Source, Target, View};
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
-use fieldmark_prediction::{Given, Signature};
+use fieldmark_prediction::{DatasetSchema, Signature};
 use fieldmark_protocol::task::Extra;
 use fieldmark_serving::{Model, Servable};
 use fieldmark_supervisor::{RunnerSpec, SupervisorConfig};
@@ -248,7 +248,7 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
     };
     let private = (way == Way::Forks).then(sample);
     let (signature, servable) = curious.servable(folder.path(), private).await;
-    let given = Given {
+    let given = DatasetSchema {
         kind: DataKind::Table,
         columns: (0..curious.width).map(|at| format!("x{at}")).collect(),
         words: Vec::new(),

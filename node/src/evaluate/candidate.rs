@@ -8,8 +8,8 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Source, Target};
 use fieldmark_prediction::{
-    Classification, Classifier, Given, Preparation, Record, RecordError, Regressor, Request, Signature,
-    Unfit, meant, written,
+    Classification, Classifier, DatasetSchema, Preparation, Record, RecordError, Regressor, Request,
+    Signature, Unfit, meant, written,
 };
 use fieldmark_serving::Model;
 use fieldmark_tensors::Tensor;
@@ -27,7 +27,7 @@ const LABELS_TOLD_MAX: usize = 8;
 
 /// What a model said of one view.
 #[derive(Debug, Clone)]
-pub(super) enum Said {
+pub(super) enum Prediction {
     /// Scores by class, in the order of the candidate's.
     Class(Classification),
     Value(f64),
@@ -69,11 +69,19 @@ impl Reader {
         }
     }
 
-    pub(super) fn read(&self, outputs: &[Tensor]) -> Result<Vec<Said>, RecordError> {
+    pub(super) fn read(&self, outputs: &[Tensor]) -> Result<Vec<Prediction>, RecordError> {
         Ok(match self {
-            Self::Class(classifier) => classifier.read(outputs)?.into_iter().map(Said::Class).collect(),
-            Self::Value(regressor) => regressor.read(outputs)?.into_iter().map(Said::Value).collect(),
-            Self::Text => written(outputs).into_iter().map(Said::Text).collect(),
+            Self::Class(classifier) => classifier
+                .read(outputs)?
+                .into_iter()
+                .map(Prediction::Class)
+                .collect(),
+            Self::Value(regressor) => regressor
+                .read(outputs)?
+                .into_iter()
+                .map(Prediction::Value)
+                .collect(),
+            Self::Text => written(outputs).into_iter().map(Prediction::Text).collect(),
         })
     }
 }
@@ -115,7 +123,7 @@ impl Fit {
     pub(super) fn own(
         signature: &Signature,
         (dataset, labels, order): (&str, &[String], &[String]),
-        given: &Given,
+        given: &DatasetSchema,
         question: &Question<'_>,
     ) -> Result<Self, CommandError> {
         let known = Classifier::new(signature, &[]).map(|classifier| classifier.classes);
@@ -163,7 +171,7 @@ impl Fit {
         signature: &Signature,
         bins: Option<InputBins>,
         (dataset, labels): (&str, &[String]),
-        given: &Given,
+        given: &DatasetSchema,
         question: &Question<'_>,
     ) -> Result<Self, CommandError> {
         let name = signature.title.clone();
@@ -247,7 +255,7 @@ impl Candidate {
         chunk: &Arc<Vec<Source>>,
         slice: &str,
         records: Vec<usize>,
-    ) -> Result<Vec<(Said, Option<u16>)>, CommandError> {
+    ) -> Result<Vec<(Prediction, Option<u16>)>, CommandError> {
         // The next request is made while the model works on one.
         let (send, mut requests) = mpsc::channel(1);
         let (asking, chunk, slice) = (Arc::clone(&self.fit.asking), Arc::clone(chunk), slice.to_owned());

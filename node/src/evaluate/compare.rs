@@ -12,7 +12,7 @@ use fieldmark_fl::paired::Answers;
 use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{DatasetFile, Source, Summary, TargetKind};
-use fieldmark_prediction::{Given, Signature};
+use fieldmark_prediction::{DatasetSchema, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Extra;
 use fieldmark_results::{Baseline, Evaluated, LocalScores, Overall};
@@ -61,7 +61,7 @@ impl Scores {
     }
 
     /// The scores by slice and their mean; for numbers, how far they are off as well.
-    fn told(&self, summary: &Summary, entrant: &Entrant) -> LocalScores {
+    fn describe(&self, summary: &Summary, entrant: &Entrant) -> LocalScores {
         let are_numbers = !self.errors.is_empty();
         let scores: Vec<Option<f64>> = if are_numbers {
             self.errors.iter().map(Errors::explained).collect()
@@ -134,7 +134,7 @@ pub async fn compare(
     let mut models: Vec<LocalScores> = scores
         .iter()
         .zip(entrants)
-        .map(|(model, entrant)| model.told(&summary, entrant))
+        .map(|(model, entrant)| model.describe(&summary, entrant))
         .collect();
     answers.tell(&mut models);
     let complete = summary
@@ -160,7 +160,7 @@ pub async fn compare(
 fn candidates(
     entrants: &[Entrant],
     data: (&str, &[String], &[String]),
-    given: &Given,
+    given: &DatasetSchema,
     question: &Question<'_>,
 ) -> Result<(Vec<Candidate>, Vec<String>), CommandError> {
     let (mut notes, mut candidates) = (Vec::new(), Vec::with_capacity(entrants.len()));

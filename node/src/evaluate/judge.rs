@@ -12,7 +12,7 @@ use fieldmark_node_data::{Preference, Source, Target};
 use fieldmark_prediction::Named;
 use fieldmark_protocol::task::{Extra, ScoreKind};
 
-use super::candidate::Said;
+use super::candidate::Prediction;
 
 /// What a task asks of a dataset and its models.
 #[derive(Debug, Clone, Copy)]
@@ -66,14 +66,19 @@ impl Question<'_> {
     }
 
     /// What a model with these classes made of one view.
-    pub(super) fn view(&self, own: &[String], target: &Target, said: &Said) -> Result<ViewOutcome, String> {
+    pub(super) fn view(
+        &self,
+        own: &[String],
+        target: &Target,
+        said: &Prediction,
+    ) -> Result<ViewOutcome, String> {
         let nan = || "the model returned NaN".to_owned();
         let answer = match (said, self.extra.target_range) {
-            (Said::Value(prediction), Some(range)) => {
+            (Prediction::Value(prediction), Some(range)) => {
                 let target = target.value().ok_or("the dataset's labels are no numbers")?;
                 return ViewOutcome::of_value(*prediction, target, range.ends()).ok_or_else(nan);
             }
-            (Said::Value(prediction), None) if self.raw_errors => {
+            (Prediction::Value(prediction), None) if self.raw_errors => {
                 let target = target.value().ok_or("the dataset's labels are no numbers")?;
                 let error = prediction - target;
                 return error
@@ -85,11 +90,11 @@ impl Question<'_> {
                     })
                     .ok_or_else(nan);
             }
-            (Said::Text(answer), None) => {
+            (Prediction::Text(answer), None) => {
                 let truth = target.class().ok_or("the dataset's labels are no texts")?;
                 return Ok(of_text(text::is_right(answer, truth)));
             }
-            (Said::Class(answer), None) => answer,
+            (Prediction::Class(answer), None) => answer,
             _ => return Err("it answers with something else than the task measures".to_owned()),
         };
         let classes = self.classes(own);

@@ -12,13 +12,13 @@ use fieldmark_fl::schema::{Measurement, Schema, SchemaParams, ViewOutcome};
 use fieldmark_node_core::datasets::Pinned;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataKind, ReadOptions, Source};
-use fieldmark_prediction::{Given, PixelRange, Request};
+use fieldmark_prediction::{DatasetSchema, PixelRange, Request};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{Extra, Statistics};
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_serving::{Kind, Model};
 
-use super::candidate::{Fit, Reader, Said};
+use super::candidate::{Fit, Prediction, Reader};
 use super::judge::Question;
 use super::{Reading, fit, interrupted, joined, pace, rounds, served};
 use crate::handle::NodeHandle;
@@ -104,7 +104,7 @@ pub(super) fn question<'q>(slices: &'q [String], extra: &'q Extra) -> Question<'
 }
 
 /// What the note on a dataset says that its records have; nothing in notes of old.
-pub(super) fn declared(data: &Dataset) -> Option<Given> {
+pub(super) fn declared(data: &Dataset) -> Option<DatasetSchema> {
     let reading = ReadOptions::of_note(&data.reading).ok()?;
     let range = reading.range.map(|range| PixelRange {
         low: range.low.into(),
@@ -114,7 +114,7 @@ pub(super) fn declared(data: &Dataset) -> Option<Given> {
     // Of very wide tables the note does not name the columns.
     let complete = kind != DataKind::Table || data.columns.len() as u64 == data.features;
     let layout = reading.layout.as_ref();
-    complete.then(|| Given {
+    complete.then(|| DatasetSchema {
         kind,
         prose: layout.and_then(|layout| layout.prose().map(str::to_owned)),
         pair: layout.and_then(|layout| layout.pair().cloned()),
@@ -278,7 +278,12 @@ async fn window(
 }
 
 /// What counts of an answer, or of none.
-fn judged(question: &Question<'_>, reader: &Reader, source: &Source, said: Option<Said>) -> ViewOutcome {
+fn judged(
+    question: &Question<'_>,
+    reader: &Reader,
+    source: &Source,
+    said: Option<Prediction>,
+) -> ViewOutcome {
     let read = said.and_then(|said| question.view(reader.classes(), &source.target, &said).ok());
     read.unwrap_or_else(|| question.unanswered(source))
 }
@@ -291,7 +296,7 @@ async fn ask(
     model: &Model,
     reader: &Reader,
     mut request: Request,
-) -> Result<Option<Vec<Said>>, CommandError> {
+) -> Result<Option<Vec<Prediction>>, CommandError> {
     match model.infer(std::mem::take(&mut request.inputs)).await {
         Ok(outputs) => {
             let read = reader.read(&outputs);
@@ -310,7 +315,7 @@ async fn alone(
     batch: BatchId,
     releases: &[RecordId],
     data: &Dataset,
-    (given, question): (&Given, &Question<'_>),
+    (given, question): (&DatasetSchema, &Question<'_>),
 ) -> Result<Vec<Alone>, CommandError> {
     let models = match node.tried.take(&batch) {
         Some(models) => models,

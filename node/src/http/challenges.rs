@@ -152,7 +152,7 @@ pub(super) async fn join(
         dataset,
         joined: true,
         before: before.as_ref().map(|before| before.name().to_owned()),
-        told: before.map(|before| before.told(&named)),
+        told: before.map(|before| before.describe(&named)),
         notes,
     }))
 }

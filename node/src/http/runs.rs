@@ -9,7 +9,7 @@ use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
-use fieldmark_prediction::{predictions, told};
+use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::RELEASES_MAX;
 use fieldmark_results::Evaluated;

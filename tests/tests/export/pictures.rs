@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_node_data::{DataKind, View, picture_file};
-use fieldmark_prediction::{Given, Preparation, Record, Signature, recipe};
+use fieldmark_prediction::{DatasetSchema, Preparation, Record, Signature, recipe};
 use fieldmark_protocol::manifest::Manifest;
 use serde_json::{Value, json};
 
@@ -109,7 +109,7 @@ fn signature((datatype, shape, picture): &(&str, &str, &str)) -> Result<Signatur
 
 /// The shape and the bytes of what Fieldmark gives the model.
 fn tensor(signature: &Signature, view: &View) -> Result<Value> {
-    let given = Given {
+    let given = DatasetSchema {
         kind: DataKind::Pictures,
         columns: Vec::new(),
         words: Vec::new(),

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use fieldmark_node::rehearsal::{self, Lab, Rehearsed};
 use fieldmark_node_data::{Source as Record, TargetKind};
 use fieldmark_package::{Package, Source as Files};
-use fieldmark_prediction::{Given, Signature};
+use fieldmark_prediction::{DatasetSchema, Signature};
 use fieldmark_protocol::campaign::Loss;
 use serde_json::json;
 
@@ -69,7 +69,7 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
                 .map_or(1, usize::from)
                 .min(PROCESSES_MAX),
         };
-        let of = (Given::of(&file), file.summary().labels.clone());
+        let of = (DatasetSchema::of(&file), file.summary().labels.clone());
         let records: Vec<Record> = file.records_with(&VIEWS)?.collect::<Result<_, _>>()?;
         let lab = Lab::open(builder.config.clone(), rehearsed, of, records, slices.clone()).await?;
         rows(&lab, args, |text| spinner.set_message(text)).await

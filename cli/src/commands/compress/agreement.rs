@@ -20,7 +20,7 @@ const NUMBERS_MAX: usize = 1 << 27;
 
 /// What a model said of one view.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Said {
+pub(super) enum Prediction {
     Classes(BTreeSet<usize>),
     Words(String),
     Number(f64),
@@ -62,26 +62,30 @@ impl Reader {
     }
 
     /// An answer for each of so many rows.
-    fn read(&self, outputs: &[Tensor], rows: usize) -> anyhow::Result<Vec<Said>> {
+    fn read(&self, outputs: &[Tensor], rows: usize) -> anyhow::Result<Vec<Prediction>> {
         Ok(match self {
             Self::Labels(labels) => {
-                let held = |row: &Vec<f64>| Said::Classes(Independent::held(row));
+                let held = |row: &Vec<f64>| Prediction::Classes(Independent::held(row));
                 labels.read(outputs)?.iter().map(held).collect()
             }
             Self::Class(classifier) => {
                 let answers = classifier.read(outputs)?;
                 answers
                     .iter()
-                    .map(|answer| Said::Classes(answer.class().into_iter().collect()))
+                    .map(|answer| Prediction::Classes(answer.class().into_iter().collect()))
                     .collect()
             }
-            Self::Number(regressor) => regressor.read(outputs)?.into_iter().map(Said::Number).collect(),
+            Self::Number(regressor) => regressor
+                .read(outputs)?
+                .into_iter()
+                .map(Prediction::Number)
+                .collect(),
             Self::Words => {
                 let at = outputs
                     .iter()
                     .position(|output| !output.text_elements().is_empty());
                 let words = written(outputs.get(at.unwrap_or(0)..).unwrap_or_default());
-                words.into_iter().map(Said::Words).collect()
+                words.into_iter().map(Prediction::Words).collect()
             }
             Self::Vector(name) => {
                 let output = outputs.iter().find(|output| output.name == *name);
@@ -91,7 +95,7 @@ impl Reader {
                 let each = (numbers.len() / rows.max(1)).max(1);
                 numbers
                     .chunks(each)
-                    .map(|row| Said::Vector(row.to_vec()))
+                    .map(|row| Prediction::Vector(row.to_vec()))
                     .collect()
             }
         })
@@ -104,7 +108,7 @@ pub(super) async fn answers(
     data: &Data,
     taken: &[bool],
     advance: impl Fn(usize),
-) -> anyhow::Result<Vec<(usize, Said)>> {
+) -> anyhow::Result<Vec<(usize, Prediction)>> {
     let reader = Reader::new(&entrant.signature);
     let records = data
         .records()?
@@ -124,7 +128,7 @@ pub(super) async fn answers(
             let outputs = entrant.model.infer(std::mem::take(&mut request.inputs)).await?;
             said.extend(request.answers(reader.read(&outputs, request.rows)?)?);
         }
-        numbers += said.iter().map(Said::numbers).sum::<usize>();
+        numbers += said.iter().map(Prediction::numbers).sum::<usize>();
         anyhow::ensure!(
             numbers <= NUMBERS_MAX,
             "its answers have more than {NUMBERS_MAX} numbers, which is too much to compare; score fewer records with --limit {done}"
@@ -136,7 +140,7 @@ pub(super) async fn answers(
     Ok(all)
 }
 
-impl Said {
+impl Prediction {
     fn numbers(&self) -> usize {
         match self {
             Self::Vector(numbers) => numbers.len(),
@@ -146,7 +150,10 @@ impl Said {
 }
 
 /// How far answers agree with those of the original.
-pub(super) fn scores(answers: &[(usize, Said)], original: &[(usize, Said)]) -> anyhow::Result<Scores> {
+pub(super) fn scores(
+    answers: &[(usize, Prediction)],
+    original: &[(usize, Prediction)],
+) -> anyhow::Result<Scores> {
     let pairs = || {
         answers
             .iter()
@@ -154,19 +161,19 @@ pub(super) fn scores(answers: &[(usize, Said)], original: &[(usize, Said)]) -> a
             .map(|((record, own), (_, other))| (*record, own, other))
     };
     let numbers = pairs().map(|pair| match pair {
-        (record, Said::Number(own), Said::Number(other)) => Some((record, *other, own - other)),
+        (record, Prediction::Number(own), Prediction::Number(other)) => Some((record, *other, own - other)),
         _ => None,
     });
-    let row = |(record, own, other): (usize, &Said, &Said)| match (own, other) {
+    let row = |(record, own, other): (usize, &Prediction, &Prediction)| match (own, other) {
         _ if own == other => (record, 1.0),
-        (Said::Vector(own), Said::Vector(other)) => (record, cosine(own, other)),
+        (Prediction::Vector(own), Prediction::Vector(other)) => (record, cosine(own, other)),
         _ => (record, 0.0),
     };
     let scores = match (numbers.collect::<Option<Vec<_>>>(), original.first()) {
         (Some(numbers), _) => Scores::explained("agreement-r2", &numbers)?,
         (None, first) => Scores {
             metric: match first {
-                Some((_, Said::Vector(_))) => "agreement-cosine".to_owned(),
+                Some((_, Prediction::Vector(_))) => "agreement-cosine".to_owned(),
                 _ => "agreement".to_owned(),
             },
             rows: pairs().map(row).collect(),
@@ -194,25 +201,25 @@ fn cosine(one: &[f64], other: &[f64]) -> f64 {
 mod tests {
     use super::*;
 
-    fn agreement(own: Vec<Said>, original: Vec<Said>) -> (String, f64) {
-        let rows = |said: Vec<Said>| said.into_iter().enumerate().collect::<Vec<_>>();
+    fn agreement(own: Vec<Prediction>, original: Vec<Prediction>) -> (String, f64) {
+        let rows = |said: Vec<Prediction>| said.into_iter().enumerate().collect::<Vec<_>>();
         let found = scores(&rows(own), &rows(original)).unwrap();
         (found.metric.clone(), found.mean())
     }
 
     #[test]
     fn each_kind_of_answer_agrees_in_its_own_way() {
-        let classes = |all: [usize; 4]| all.map(|class| Said::Classes([class].into())).to_vec();
+        let classes = |all: [usize; 4]| all.map(|class| Prediction::Classes([class].into())).to_vec();
         assert_eq!(
             agreement(classes([0, 1, 2, 2]), classes([0, 1, 2, 3])),
             ("agreement".into(), 0.75)
         );
-        let numbers = |all: [f64; 2]| all.map(Said::Number).to_vec();
+        let numbers = |all: [f64; 2]| all.map(Prediction::Number).to_vec();
         assert_eq!(
             agreement(numbers([0.5, 2.0]), numbers([0.0, 2.0])),
             ("agreement-r2".into(), 0.875)
         );
-        let vectors = |all: [[f64; 2]; 2]| all.map(|row| Said::Vector(row.to_vec())).to_vec();
+        let vectors = |all: [[f64; 2]; 2]| all.map(|row| Prediction::Vector(row.to_vec())).to_vec();
         let (own, original) = (vectors([[3.0, 4.0], [f64::NAN, 0.0]]), vectors([[2.0, 0.0]; 2]));
         assert_eq!(agreement(own, original), ("agreement-cosine".into(), 0.3));
     }

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use fieldmark_compress::{Method, own_records};
 use fieldmark_node_data::{DatasetFile, Source, open_with};
 use fieldmark_package::{CalibratedOn, Package};
-use fieldmark_prediction::{Given, Preparation, Record, Signature};
+use fieldmark_prediction::{DatasetSchema, Preparation, Record, Signature};
 use fieldmark_tensors::Tensor;
 use tempfile::TempDir;
 
@@ -62,7 +62,7 @@ impl Data {
             has_labels,
             laid_out,
         } = unlabelled::open(global, (name, &args.reading), model)?;
-        let preparation = Preparation::new(model, &Given::of(&file)).map_err(|error| {
+        let preparation = Preparation::new(model, &DatasetSchema::of(&file)).map_err(|error| {
             Failure::new(
                 Exit::Failed,
                 "invalid",

@@ -11,7 +11,7 @@ use fieldmark_package::Package;
 use fieldmark_prediction::Signature;
 use fieldmark_tensors::Tensor;
 
-use super::agreement::{self, Said};
+use super::agreement::{self, Prediction};
 use super::data::{Calibration, Chosen, Data};
 use super::paired::Scores;
 use super::report::Report;
@@ -38,7 +38,7 @@ pub(super) struct Scorer<'a> {
     is_language: bool,
     is_by_labels: bool,
     /// The answers that others are compared with where labels do not count.
-    original: Option<Vec<(usize, Said)>>,
+    original: Option<Vec<(usize, Prediction)>>,
     /// What is worth knowing about how the original was scored.
     pub(super) notes: Vec<String>,
     is_first: bool,

@@ -87,7 +87,7 @@ pub(super) fn compared(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         .map(|model| model.name.clone())
         .collect();
     for (model, replies) in models.contestants.iter().zip(&replies) {
-        samples.notes.extend(replies.told(&model.name));
+        samples.notes.extend(replies.describe(&model.name));
         samples.notes.extend(other_scores(
             &data,
             replies,

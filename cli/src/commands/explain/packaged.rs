@@ -7,7 +7,9 @@ use fieldmark_explain::{
     Answer, Column, Example, Form, Input, Model, Place, Reader, Report, Shape, Truth, Weight,
 };
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, TargetKind, View};
-use fieldmark_prediction::{Classifier, Given, Preparation, Record, Regressor, Signature, Unfit, meant};
+use fieldmark_prediction::{
+    Classifier, DatasetSchema, Preparation, Record, Regressor, Signature, Unfit, meant,
+};
 use indicatif::ProgressBar;
 use tokio::runtime::Handle;
 
@@ -171,7 +173,7 @@ fn pixels(
 
 /// How the records of a dataset are put to a model, and its answers read.
 struct Fit {
-    given: Given,
+    given: DatasetSchema,
     preparation: Preparation,
     reader: Reader,
     /// The classes that labels mean which are written otherwise.
@@ -184,7 +186,7 @@ struct Fit {
 impl Fit {
     fn new(signature: &Signature, opened: &Opened, notes: &mut Vec<String>) -> Result<Self, Unfit> {
         let (file, has_labels) = (&opened.file, opened.has_labels);
-        let (summary, given) = (file.summary(), Given::of(file));
+        let (summary, given) = (file.summary(), DatasetSchema::of(file));
         let preparation = Preparation::new(signature, &given)?;
         let (reader, meant) = match summary.target {
             TargetKind::Value => (Reader::Value(Regressor::new(signature)?), BTreeMap::new()),

@@ -81,7 +81,7 @@ impl Records {
     }
 
     /// That not all records are looked at.
-    pub(super) fn told(&self) -> Option<String> {
+    pub(super) fn describe(&self) -> Option<String> {
         let (some, all) = (self.some.len(), self.all);
         (self.limit < all).then(|| format!("{some} of {all} records are looked at, evenly spread (--limit)"))
     }

@@ -77,8 +77,8 @@ fn suspects(overview: &Overview) -> String {
         vec![
             format!("  {}", cut(&suspect.what, NAME_MAX)),
             with.records.to_string(),
-            with.told(),
-            without.told(),
+            with.describe(),
+            without.describe(),
         ]
     };
     let rows: Vec<Vec<String>> = suspects.found.iter().map(row).collect();

@@ -109,7 +109,7 @@ impl Help {
     }
 
     /// What came of it, for people; goes behind what else was tried.
-    pub(super) fn told(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let told = self.refusals.iter().filter(|(_, cause)| !cause.is_empty());
         let told: String = told
             .map(|(node, cause)| format!("; node {}, asked to fetch it first: {cause}", node.short()))

@@ -165,7 +165,7 @@ impl Node {
         }
     }
 
-    fn told(&self) -> String {
+    fn describe(&self) -> String {
         let [(1, Err(error))] = &self.replies[..] else {
             panic!("{:?}", self.replies)
         };
@@ -194,7 +194,7 @@ fn who_waits_in_vain_is_told_soon_what_was_tried_and_the_download_goes_on() {
     let begin = node.now;
     node.pull();
     node.fail_for(60_000);
-    let told = node.told();
+    let told = node.describe();
     for part in [
         &adas().short(),
         "of its author",
@@ -228,7 +228,7 @@ fn without_anybody_to_ask_the_answer_comes_after_twenty_seconds() {
     let begin = node.now;
     node.pull();
     node.fail_for(60_000);
-    assert!(node.told().contains("no node of its author can be reached"));
+    assert!(node.describe().contains("no node of its author can be reached"));
     assert_eq!(node.now - begin, PATIENCE_MS);
 }
 

@@ -189,7 +189,7 @@ impl Ways {
     }
 
     /// What was tried, for people. Nodes that were asked on the off chance are only counted.
-    pub(super) fn told(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let mut nodes: Vec<(&PublicKey, &Way)> = self.nodes.iter().collect();
         nodes.retain(|(_, way)| !way.failure.is_empty());
         nodes.sort_by_key(|(_, way)| way.reason);

@@ -63,7 +63,7 @@ impl Node {
     }
 
     /// What is told of a file, in the order of its lines.
-    fn told(&self, text: &str) -> Vec<String> {
+    fn describe(&self, text: &str) -> Vec<String> {
         let file = match SpecFile::<ChallengeSpec>::read(text.as_bytes()) {
             Ok(file) => file,
             Err(mistakes) => return mistakes,
@@ -76,6 +76,8 @@ impl Node {
 #[test]
 fn mistakes_are_told_in_the_same_words() {
     let node = Node::new();
-    assert_eq!(node.told(SOUND), Vec::<String>::new());
-    testing::told_as_in(include_str!("golden/mistakes.txt"), SOUND, |text| node.told(text));
+    assert_eq!(node.describe(SOUND), Vec::<String>::new());
+    testing::told_as_in(include_str!("golden/mistakes.txt"), SOUND, |text| {
+        node.describe(text)
+    });
 }

@@ -56,7 +56,10 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str) -> Comma
 fn refusal(ctx: &Context<'_>, view: &TaskView, dataset: &str) -> Result<Option<CommandError>, StoreError> {
     let mut before = contributions(&ctx.view)?.into_iter();
     if let Some(before) = before.find(|one| one.batch() == view.batch() && one.state != State::Failed) {
-        return Ok(Some(CommandError::new("conflict", before.told(&view.task.name))));
+        return Ok(Some(CommandError::new(
+            "conflict",
+            before.describe(&view.task.name),
+        )));
     }
     if let Some(why) = own_log::silence(ctx)? {
         return Ok(Some(CommandError::new("refused", why)));

@@ -230,7 +230,7 @@ impl Contributor {
         if contribution.state.ended() || charge != Some(ChargeState::Reserved) {
             let message = format!(
                 "'{name}' has no charge that waits for an abort: {}",
-                contribution.told(name)
+                contribution.describe(name)
             );
             return no("conflict", message);
         }

@@ -197,7 +197,7 @@ fn a_report_says_why_it_waits_until_it_leaves() {
     assert_eq!(taking.sends(OPENS_AT_MS + 20_000), None);
     let waits = taking.contribution().explained();
     assert!(waits.contains("could not be reached so far"), "{waits}");
-    assert!(taking.contribution().told("cats").contains(&waits));
+    assert!(taking.contribution().describe("cats").contains(&waits));
 
     taking.connect();
     let request = taking.sends(OPENS_AT_MS + 22_000).unwrap();

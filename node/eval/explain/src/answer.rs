@@ -76,7 +76,7 @@ impl Answer {
         }
     }
 
-    pub(crate) fn told(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::Class { label: text, .. } | Self::Text { text, .. } => text.clone(),
             Self::Value(value) => number(*value),
@@ -85,7 +85,7 @@ impl Answer {
 }
 
 impl Truth {
-    pub(crate) fn told(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::Label(label) => label.clone(),
             Self::Value(value) => number(*value),
@@ -243,7 +243,7 @@ impl Quantity {
         }
     }
 
-    pub(crate) fn told(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         match self {
             Self::Probability(class, _) => format!("the probability of “{class}”"),
             Self::Says(class) => format!("how often it says “{class}”"),

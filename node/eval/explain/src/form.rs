@@ -93,7 +93,7 @@ impl Place {
         }
     }
 
-    pub(crate) fn told(&self, input: &Input) -> String {
+    pub(crate) fn describe(&self, input: &Input) -> String {
         let text = || self.text(input).unwrap_or_default().to_owned();
         self.number(input).map_or_else(text, number)
     }

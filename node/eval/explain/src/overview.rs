@@ -115,7 +115,10 @@ impl Studied {
             let mut seen = BTreeSet::new();
             let kind = |at: usize| {
                 let truth = examples.get(at).and_then(|example| example.truth.as_ref());
-                (self.answers.get(at).map(Answer::told), truth.map(Truth::told))
+                (
+                    self.answers.get(at).map(Answer::describe),
+                    truth.map(Truth::describe),
+                )
             };
             let (first, again): (Vec<usize>, Vec<usize>) =
                 places.iter().partition(|at| seen.insert(kind(**at)));

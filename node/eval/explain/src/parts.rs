@@ -133,7 +133,7 @@ impl Parts {
     fn of_columns(columns: &[Column], own: &Input) -> Self {
         let named = |column: &Column| Part {
             name: column.name.clone(),
-            holds: Some(column.place.told(own)),
+            holds: Some(column.place.describe(own)),
             ..Part::default()
         };
         Self {

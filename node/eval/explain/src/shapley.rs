@@ -68,10 +68,10 @@ pub fn explain<M: Model>(
     Ok(Explanation {
         record: example.id.clone(),
         chosen_as: None,
-        answer: answer.told(),
-        truth: example.truth.as_ref().map(crate::Truth::told),
+        answer: answer.describe(),
+        truth: example.truth.as_ref().map(crate::Truth::describe),
         is_right: is_judged.then(|| answer.loss(example.truth.as_ref()) == 0.0),
-        quantity: quantity.told(),
+        quantity: quantity.describe(),
         is_share: quantity != Quantity::Value,
         value: quantity.read(&answer),
         baseline,

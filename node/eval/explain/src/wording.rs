@@ -267,7 +267,7 @@ impl Suspects {
 impl Rate {
     /// `12.5% [8.1, 18.9]`
     #[must_use]
-    pub fn told(&self) -> String {
+    pub fn describe(&self) -> String {
         format!(
             "{:.1}% [{:.1}, {:.1}]",
             100.0 * self.share,

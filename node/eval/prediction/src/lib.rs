@@ -12,7 +12,6 @@
 mod classification;
 mod classifier;
 mod error;
-mod given;
 mod independent;
 mod labels;
 mod numbers;
@@ -22,6 +21,7 @@ mod prediction;
 mod preparation;
 pub mod recipe;
 mod regressor;
+mod schema;
 mod signature;
 mod table;
 #[cfg(test)]
@@ -30,10 +30,10 @@ mod tests;
 pub use classification::{Classification, Named};
 pub use classifier::Classifier;
 pub use error::{RecordError, Unfit};
-pub use given::{Given, PixelRange, Record};
 pub use independent::Independent;
 pub use labels::meant;
-pub use prediction::{predictions, told, written};
+pub use prediction::{output_tensors, predictions, written};
 pub use preparation::{Preparation, Request};
 pub use regressor::Regressor;
+pub use schema::{DatasetSchema, PixelRange, Record};
 pub use signature::Signature;

@@ -4,8 +4,8 @@ use fieldmark_images::{Filter, Middle, Picture};
 use fieldmark_protocol::manifest::{self, Colour, Input, Resize, Rounding};
 use fieldmark_tensors::Datatype;
 
-use crate::given::{PixelRange, Rows};
 use crate::numbers::push;
+use crate::schema::{PixelRange, Rows};
 
 /// Where channels, height and width lie in a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! What a model says of each record of a request, in words that need no manifest: a label with its probability, a
 //! number, or a text. A score is never shown for a probability.
 
-use fieldmark_results::{Answered, LabelProbability, OutputTensor};
+use fieldmark_results::{LabelProbability, OutputTensor, Prediction};
 use fieldmark_tensors::Tensor;
 use fieldmark_tensors::values::{self, ValueError};
 
@@ -11,7 +11,7 @@ use crate::{Classifier, Independent, Regressor, Signature};
 ///
 /// # Errors
 /// [`ValueError::Text`] for a text that is not UTF-8.
-pub fn told(outputs: &[Tensor]) -> Result<Vec<OutputTensor>, ValueError> {
+pub fn output_tensors(outputs: &[Tensor]) -> Result<Vec<OutputTensor>, ValueError> {
     let output = |tensor: &Tensor| {
         Ok(OutputTensor {
             name: tensor.name.clone(),
@@ -25,11 +25,11 @@ pub fn told(outputs: &[Tensor]) -> Result<Vec<OutputTensor>, ValueError> {
 
 /// One for each record that outputs are about; none for a model whose outputs are neither classes, numbers nor free text.
 #[must_use]
-pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Answered> {
+pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Prediction> {
     if signature.writes() {
-        let text = |text| Answered {
+        let text = |text| Prediction {
             text: Some(text),
-            ..Answered::default()
+            ..Prediction::default()
         };
         return written(outputs).into_iter().map(text).collect();
     }
@@ -44,9 +44,9 @@ pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Answered> {
     let Ok(regressor) = Regressor::new(signature) else {
         return Vec::new();
     };
-    let value = |value| Answered {
+    let value = |value| Prediction {
         value: Some(value),
-        ..Answered::default()
+        ..Prediction::default()
     };
     let values = regressor.read(outputs).unwrap_or_default();
     values.into_iter().map(value).collect()
@@ -61,30 +61,30 @@ pub fn written(outputs: &[Tensor]) -> Vec<String> {
         .collect()
 }
 
-fn classes(classifier: &Classifier, outputs: &[Tensor]) -> Vec<Answered> {
+fn classes(classifier: &Classifier, outputs: &[Tensor]) -> Vec<Prediction> {
     let answers = classifier.read(outputs);
     let prediction = |answer: crate::Classification| {
         let class = answer.class();
         let probabilities = answer.probabilities().filter(|_| classifier.has_scores());
-        Answered {
+        Prediction {
             label: class.and_then(|class| classifier.classes.get(class).cloned()),
             probability: class.and_then(|class| probabilities?.get(class).copied()),
-            ..Answered::default()
+            ..Prediction::default()
         }
     };
     answers.unwrap_or_default().into_iter().map(prediction).collect()
 }
 
 /// Of a model that may give several labels at once.
-fn several(independent: &Independent, outputs: &[Tensor]) -> Vec<Answered> {
+fn several(independent: &Independent, outputs: &[Tensor]) -> Vec<Prediction> {
     let prediction = |probabilities: Vec<f64>| {
         let label = |(label, probability): (&String, f64)| LabelProbability {
             label: label.clone(),
             probability,
         };
-        Answered {
+        Prediction {
             labels: independent.labels.iter().zip(probabilities).map(label).collect(),
-            ..Answered::default()
+            ..Prediction::default()
         }
     };
     let read = independent.read(outputs).unwrap_or_default();

@@ -8,10 +8,10 @@ use fieldmark_protocol::manifest::Input;
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 
 use crate::error::FIXED_BYTES_MAX;
-use crate::given::Rows;
 use crate::picture::Pixels;
+use crate::schema::Rows;
 use crate::table::Columns;
-use crate::{Given, Record, RecordError, Signature, Unfit};
+use crate::{DatasetSchema, Record, RecordError, Signature, Unfit};
 
 /// Bytes of inputs from which on a request takes no further record.
 const BYTES_MAX: usize = 16 << 20;
@@ -68,7 +68,7 @@ impl Preparation {
     ///
     /// # Errors
     /// [`Unfit`] naming the input.
-    pub fn new(signature: &Signature, given: &Given) -> Result<Self, Unfit> {
+    pub fn new(signature: &Signature, given: &DatasetSchema) -> Result<Self, Unfit> {
         let (mut inputs, mut counts) = (Vec::new(), Vec::new());
         for input in &signature.inputs {
             let (datatype, feed, rows) = feed(input, given, &signature.inputs)?;
@@ -256,7 +256,7 @@ fn pictures(pixels: &Pixels, records: &[Record<'_>]) -> (Vec<i64>, Elements) {
     (sizes, Elements::Dense(out.into()))
 }
 
-fn feed(input: &Input, given: &Given, inputs: &[Input]) -> Result<(Datatype, Feed, Rows), Unfit> {
+fn feed(input: &Input, given: &DatasetSchema, inputs: &[Input]) -> Result<(Datatype, Feed, Rows), Unfit> {
     let unfit = |what| Unfit::Kind {
         input: input.name.clone(),
         datatype: input.datatype.clone(),

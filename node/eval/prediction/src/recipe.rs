@@ -5,9 +5,9 @@ use fieldmark_protocol::manifest::{Input, Resize, Role, Rounding};
 use fieldmark_tensors::Datatype;
 use serde_json::{Value, json};
 
-use crate::given::Rows;
 use crate::outputs::Share;
 use crate::picture::{Layout, Pixels, scale};
+use crate::schema::Rows;
 use crate::{Classifier, Independent, PixelRange, Regressor, Signature};
 
 /// How a picture becomes an input; `None` if it takes none. Sizes are height, then width. `tables` has, for each channel,

@@ -5,10 +5,10 @@ use fieldmark_node_data::{DataKind, View};
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
 use fieldmark_tensors::{Datatype, Elements};
 
-use crate::given::Rows;
 use crate::labels::plain;
 use crate::numbers::push;
-use crate::{Given, Record, RecordError, Unfit};
+use crate::schema::Rows;
+use crate::{DatasetSchema, Record, RecordError, Unfit};
 
 /// Name of the column that holds the texts of a dataset of texts.
 const TEXT: &str = "text";
@@ -51,7 +51,7 @@ impl Columns {
     pub(crate) fn new(
         input: &Input,
         datatype: Datatype,
-        given: &Given,
+        given: &DatasetSchema,
         inputs: &[Input],
     ) -> Result<(Self, Rows), Unfit> {
         let names = names(input, datatype, given, inputs)?;
@@ -61,7 +61,7 @@ impl Columns {
             input: input.name.clone(),
             shape: input.shape.clone(),
             found: names.len(),
-            columns: given.told(&names),
+            columns: given.describe(&names),
         })?;
         let column = |name: &String| {
             let own = given.spelled(name);
@@ -205,9 +205,9 @@ impl Column {
     }
 }
 
-impl Given {
+impl DatasetSchema {
     /// Columns that fill an input, with those that hold something else than numbers.
-    fn told(&self, names: &[String]) -> String {
+    fn describe(&self, names: &[String]) -> String {
         let others = self.words.iter().filter(|word| !names.contains(word));
         let others: Vec<String> = others.cloned().collect();
         match others.as_slice() {
@@ -254,7 +254,7 @@ impl Given {
 fn names(
     input: &Input,
     datatype: Datatype,
-    given: &Given,
+    given: &DatasetSchema,
     inputs: &[Input],
 ) -> Result<Option<Vec<String>>, Unfit> {
     if !input.columns.is_empty() {

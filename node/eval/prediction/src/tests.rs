@@ -8,8 +8,8 @@ use fieldmark_protocol::manifest::Manifest;
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 
 use crate::{
-    Classifier, Given, Named, PixelRange, Preparation, Record, RecordError, Regressor, Request, Signature,
-    Unfit,
+    Classifier, DatasetSchema, Named, PixelRange, Preparation, Record, RecordError, Regressor, Request,
+    Signature, Unfit,
 };
 
 /// A signature from the tables of a manifest.
@@ -32,9 +32,9 @@ fn input(rest: &str) -> Signature {
     signature(&[], &format!("[[input]]\nname = \"x\"\n{rest}\n{output}"))
 }
 
-fn table(columns: &[&str], words: &[&str]) -> Given {
+fn table(columns: &[&str], words: &[&str]) -> DatasetSchema {
     let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-    Given {
+    DatasetSchema {
         kind: DataKind::Table,
         columns: own(columns),
         words: own(words),
@@ -45,8 +45,8 @@ fn table(columns: &[&str], words: &[&str]) -> Given {
     }
 }
 
-fn pictures(range: Option<PixelRange>) -> Given {
-    Given {
+fn pictures(range: Option<PixelRange>) -> DatasetSchema {
+    DatasetSchema {
         kind: DataKind::Pictures,
         range,
         ..table(&[], &[])
@@ -54,7 +54,7 @@ fn pictures(range: Option<PixelRange>) -> Given {
 }
 
 /// The inputs made of views with the same words.
-fn made(signature: &Signature, given: &Given, views: &[View], words: &[(&str, &str)]) -> Vec<Tensor> {
+fn made(signature: &Signature, given: &DatasetSchema, views: &[View], words: &[(&str, &str)]) -> Vec<Tensor> {
     let words: BTreeMap<String, String> = words.iter().map(|(k, v)| ((*k).into(), (*v).into())).collect();
     let records: Vec<Record<'_>> = views.iter().map(|view| Record { view, words: &words }).collect();
     Preparation::new(signature, given)
@@ -273,7 +273,7 @@ fn a_model_that_always_takes_several_records_gets_the_last_one_again() {
 
 #[test]
 fn texts_are_taken_in_the_shapes_that_converters_write() {
-    let given = Given {
+    let given = DatasetSchema {
         kind: DataKind::Texts,
         ..table(&[], &["language"])
     };

@@ -34,6 +34,6 @@ mod work;
 
 pub use ask::AskError;
 pub use kept::{Forgotten, Kept};
-pub use listing::{Found, Listed, NoModel, Served, that_have};
+pub use listing::{Listed, ModelServers, NoModel, Served, that_have};
 pub use server::{Engine, Server, ServerError};
 pub use work::{Effort, Stopped, Unanswered, ask_all};

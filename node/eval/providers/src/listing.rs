@@ -57,7 +57,7 @@ impl Served {
 
 /// The servers that have a model.
 #[derive(Debug, Clone)]
-pub struct Found {
+pub struct ModelServers {
     /// Servers with the same weights behind the same engine; they share the work.
     pub served: Vec<Served>,
     /// Servers that would answer differently, so that they are not asked.
@@ -145,7 +145,7 @@ fn listed(model: &Value) -> Option<Listed> {
 ///
 /// # Errors
 /// [`NoModel`], which says what there is.
-pub fn that_have(named: &str, servers: &[Server]) -> Result<Found, NoModel> {
+pub fn that_have(named: &str, servers: &[Server]) -> Result<ModelServers, NoModel> {
     let lists: Vec<(&Server, Vec<Listed>)> = servers.iter().map(|server| (server, server.models())).collect();
     let mut served = Vec::new();
     let mut refused = None;
@@ -173,7 +173,7 @@ pub fn that_have(named: &str, servers: &[Server]) -> Result<Found, NoModel> {
         });
     };
     let (served, others) = served.into_iter().partition(|served| served.identity() == first);
-    Ok(Found { served, others })
+    Ok(ModelServers { served, others })
 }
 
 /// The model of exactly this name, else the only one that it can mean: servers add where a model is stored, and a tag.

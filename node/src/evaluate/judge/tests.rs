@@ -23,8 +23,8 @@ fn own(labels: &[&str]) -> Vec<String> {
     labels.iter().map(|label| (*label).to_owned()).collect()
 }
 
-fn scores(logits: &[f32]) -> Said {
-    Said::Class(Classification {
+fn scores(logits: &[f32]) -> Prediction {
+    Prediction::Class(Classification {
         logits: logits.to_vec(),
         named: None,
     })
@@ -79,7 +79,7 @@ fn the_class_that_a_model_names_is_its_answer_however_likely() {
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     let said = |named| {
         let logits = vec![3.0, 1.0];
-        let said = Said::Class(Classification {
+        let said = Prediction::Class(Classification {
             logits,
             named: Some(named),
         });
@@ -157,7 +157,9 @@ fn a_number_is_judged_within_the_declared_range() {
         raw_errors: false,
     };
     let source = source(Target::Value(5.0), &["clean"]);
-    let view = question.view(&[], &source.target, &Said::Value(15.0)).unwrap();
+    let view = question
+        .view(&[], &source.target, &Prediction::Value(15.0))
+        .unwrap();
     assert_eq!((view.error, view.place), (0.5, 0.75));
     let outcome = question.outcome(&source, &[Some(view)], &[]).unwrap();
     assert_eq!(outcome.details.unwrap().target, Some(0.25));
@@ -203,7 +205,7 @@ fn raw_errors_are_for_this_node_alone() {
         },
         ["clean".to_owned()],
     );
-    let (source, said) = (source(Target::Value(2.0), &["clean"]), Said::Value(902.0));
+    let (source, said) = (source(Target::Value(2.0), &["clean"]), Prediction::Value(902.0));
     let view = |raw_errors| {
         Question {
             slices: &slices,
@@ -225,7 +227,10 @@ fn free_text_is_compared_with_its_own_truth() {
         raw_errors: false,
     };
     let view = |truth: &str| {
-        let (truth, said) = (Target::Class(truth.to_owned()), Said::Text("Paris".to_owned()));
+        let (truth, said) = (
+            Target::Class(truth.to_owned()),
+            Prediction::Text("Paris".to_owned()),
+        );
         question.view(&[], &truth, &said).unwrap()
     };
     assert_eq!(

@@ -12,7 +12,7 @@ use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
 use fieldmark_package::{self as package, Packed};
-use fieldmark_prediction::{predictions, told};
+use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
 use fieldmark_store::BlobHash;
 
@@ -140,7 +140,7 @@ pub(in crate::http) async fn sample(
     Ok(Json(Inferred {
         release: Some(view.id),
         name: view.label(),
-        outputs: told(&outputs)?,
+        outputs: output_tensors(&outputs)?,
         predictions,
         request_ids: Vec::new(),
     }))

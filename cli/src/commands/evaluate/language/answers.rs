@@ -251,7 +251,7 @@ fn now() -> f64 {
 
 impl Replies {
     /// Questions without an answer, with why the first has none, and answers that were cut.
-    pub(super) fn told(&self, model: &str) -> Vec<String> {
+    pub(super) fn describe(&self, model: &str) -> Vec<String> {
         let cut = (self.1 > 0).then(|| {
             format!("{} answers of {model} were cut before they said enough; max_tokens in a task gives them more", self.1)
         });

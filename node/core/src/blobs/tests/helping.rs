@@ -113,7 +113,7 @@ fn a_pull_in_vain_says_why_no_other_node_helps_and_asks_two() {
         detail: "it has\nno room".into(),
     });
     node.helped_for(60_000, &refusal);
-    let told = node.told();
+    let told = node.describe();
     assert_eq!(
         told.matches("asked to fetch it first: it hasno room").count(),
         2,
@@ -137,7 +137,7 @@ fn released_nodes_do_not_know_the_question_and_others_are_asked() {
     assert_eq!(asked.len(), 4);
     node.fail_for(60_000);
     assert!(
-        node.told()
+        node.describe()
             .ends_with("says that it holds it; the node goes on trying")
     );
 }
@@ -158,9 +158,9 @@ fn where_the_helping_node_is_gone_the_next_one_is_asked() {
     assert_ne!(asked.first(), asked.last());
     node.fail_for(120_000);
     assert!(
-        node.told().contains("does not answer any more"),
+        node.describe().contains("does not answer any more"),
         "{}",
-        node.told()
+        node.describe()
     );
 }
 

@@ -88,7 +88,7 @@ impl Beside {
         let modules = self.json(folders, "modules.json")?;
         let file = sentences::pooling_file(modules.as_ref());
         if let Some(pooling) = self.json(folders, &file)? {
-            self.vector = self.told(&file, sentences::vector(modules.as_ref(), &pooling));
+            self.vector = self.describe(&file, sentences::vector(modules.as_ref(), &pooling));
         }
         if let Some(config) = self.json(folders, "config_sentence_transformers.json")? {
             let (prefix, open) = sentences::prompts(&config);
@@ -99,7 +99,7 @@ impl Beside {
     }
 
     fn read_preprocessor(&mut self, file: &Value, model_type: Option<&str>) {
-        self.picture = self.told(PREPROCESSOR_FILE, picture::from_preprocessor(file, model_type));
+        self.picture = self.describe(PREPROCESSOR_FILE, picture::from_preprocessor(file, model_type));
         if let Some(name) = picture::unknown_processor(file).filter(|_| self.picture.is_some()) {
             self.unused.push(format!(
                 "{PREPROCESSOR_FILE}: {name}; pictures are prepared by the keys that most processors have"
@@ -137,12 +137,12 @@ impl Beside {
         self.channels = config.get("num_channels").and_then(Value::as_i64).unwrap_or(3);
         if let Some(timm) = config.get("pretrained_cfg") {
             let read = picture::from_timm(timm);
-            self.picture = self.told("config.json", read);
+            self.picture = self.describe("config.json", read);
         }
         self.length_max = length(config, "max_position_embeddings").filter(|length| *length < 512);
     }
 
-    fn told<T>(&mut self, file: &str, read: Result<T, String>) -> Option<T> {
+    fn describe<T>(&mut self, file: &str, read: Result<T, String>) -> Option<T> {
         read.map_err(|problem| self.unused.push(format!("{file}: {problem}")))
             .ok()
     }
@@ -153,7 +153,7 @@ impl Beside {
             return Ok(None);
         };
         let read = serde_json::from_str(&files::read_text(&path)?);
-        Ok(self.told(name, read.map_err(|error| format!("it is no JSON ({error})"))))
+        Ok(self.describe(name, read.map_err(|error| format!("it is no JSON ({error})"))))
     }
 }
 

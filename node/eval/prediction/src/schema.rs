@@ -20,7 +20,7 @@ pub struct PixelRange {
 
 /// What the records of a dataset have.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Given {
+pub struct DatasetSchema {
     pub kind: DataKind,
     /// Columns of numbers, in the order of their values.
     pub columns: Vec<String>,
@@ -36,7 +36,7 @@ pub struct Given {
     pub range: Option<PixelRange>,
 }
 
-impl Given {
+impl DatasetSchema {
     /// What the records of a checked dataset have.
     #[must_use]
     pub fn of(file: &DatasetFile) -> Self {
