@@ -109,7 +109,7 @@ impl Asked {
         Ok(Inferred {
             release: Some(id),
             name: self.name,
-            outputs: told(&inferred.outputs)?,
+            outputs: output_tensors(&inferred.outputs)?,
             predictions,
             request_ids,
         })

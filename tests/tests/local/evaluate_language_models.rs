@@ -1,15 +1,6 @@
 //! `evaluate` with language models, as somebody uses it who has a table and a server: against a server that knows the answers, and
 //! against real ones.
 
-#[expect(
-    dead_code,
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "this server has no faults, and may fail as tests do"
-)]
-#[path = "../../node/eval/providers/tests/faults/server.rs"]
-mod server;
-
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -18,8 +9,9 @@ use std::process::Output;
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{LanguageServer, Programs, SMOL, SMOL_Q4};
 use serde_json::{Value, json};
-use server::{Answer, Faulty, full};
 use tempfile::TempDir;
+
+use crate::server::{Answer, Faulty, full};
 
 const MODELS: (&str, &str) = (
     "/v1/models",

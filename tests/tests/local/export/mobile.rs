@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::answer;
 use serde_json::Value;
 
-use crate::{Author, COMMAND_MAX, TOLERANCE, named};
+use super::{Author, COMMAND_MAX, TOLERANCE, named};
 
 /// Has ONNX Runtime load `model.ort` and compare its outputs with those in the `model.json` beside it, which are Fieldmark's.
 const SCRIPT: &str = "

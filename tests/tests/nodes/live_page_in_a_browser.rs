@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::Result;
 use fieldmark_tests::{Browser, Programs};
 
-const SCRIPT: &str = include_str!("../../node/pages/src/live.js");
+const SCRIPT: &str = include_str!("../../../node/pages/src/live.js");
 /// How long a page is watched that nothing happens to.
 const CALM: Duration = Duration::from_secs(600);
 

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{Hosts, Programs, Running, Server, or_skip, smol_weights};
 use serde_json::Value;
 
-use crate::{FOUND_MAX, invite, newcomer};
+use super::{FOUND_MAX, invite, newcomer};
 
 /// On a machine that runs other tests as well.
 const WORK_MAX: Duration = Duration::from_secs(600);

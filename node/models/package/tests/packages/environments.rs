@@ -80,7 +80,7 @@ fn in_a_process_of_its_own(test: &str) -> Option<PathBuf> {
     // Started as root, the builder is another user by the time it reads the index.
     std::fs::set_permissions(folder.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
     let status = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture"])
+        .args(["--exact", &format!("environments::{test}"), "--nocapture"])
         .env("PIP_NO_INDEX", "1")
         .env("PIP_FIND_LINKS", folder.path())
         .env(FOLDER, folder.path())

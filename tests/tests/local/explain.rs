@@ -1,15 +1,6 @@
 //! `explain` on real models in an empty home: beside what `shap` and scikit-learn say (`fixtures/explain/make.py`), and for
 //! texts, pictures and a language model's server, whose reasons are known.
 
-#[expect(
-    dead_code,
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "this server has no faults, and may fail as tests do"
-)]
-#[path = "../../node/eval/providers/tests/faults/server.rs"]
-mod server;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,8 +8,9 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{Browser, Digits, Programs};
 use serde_json::Value;
-use server::{Faulty, says};
 use tempfile::TempDir;
+
+use crate::server::{Faulty, says};
 
 /// Standard errors by which two estimates may differ. Seeds are fixed, so this is no matter of luck.
 const ERRORS: f64 = 4.0;

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use fieldmark_tests::{Hosts, Programs, Running, or_skip, until};
 use serde_json::{Value, json};
 
-use crate::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
+use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 #[test]
 fn others_go_on_without_the_host_through_which_they_met() -> Result<()> {

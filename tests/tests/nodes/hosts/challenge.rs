@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use fieldmark_tests::{Home, Host, Hosts, Participant, Programs, Running, or_skip, together};
 use serde_json::Value;
 
-use crate::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
+use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 const RECORDS: usize = 200;
 

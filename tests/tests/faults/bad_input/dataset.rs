@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::Result;
 use fieldmark_tests::{Digits, Node, NodeOptions, user_cache};
 
-use crate::{COMPANY, FAILED, NOT_FOUND, alone, refused, trained_package};
+use super::{COMPANY, FAILED, NOT_FOUND, alone, refused, trained_package};
 
 #[test]
 fn a_dataset_that_does_not_fit_the_model_is_told_by_its_columns() -> Result<()> {

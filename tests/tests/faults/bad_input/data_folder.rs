@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use fieldmark_tests::{Node, NodeOptions};
 
-use crate::{COMPANY, FAILED, LIMIT, alone, edit, refused, trained_package};
+use super::{COMPANY, FAILED, LIMIT, alone, edit, refused, trained_package};
 
 #[test]
 fn a_second_node_on_a_data_folder_is_refused_and_the_first_goes_on() -> Result<()> {

@@ -9,7 +9,7 @@ use fieldmark_prediction::{DatasetSchema, Preparation, Record, Signature, recipe
 use fieldmark_protocol::manifest::Manifest;
 use serde_json::{Value, json};
 
-use crate::{Author, SITE, answered, fixture, named, press, same};
+use super::{Author, SITE, answered, fixture, named, press, same};
 
 /// Datatypes, shapes and descriptions of inputs. The first leaves a picture as it is decoded.
 const INPUTS: [(&str, &str, &str); 8] = [

@@ -11,7 +11,7 @@ use fieldmark_tests::{Host, Hosts, Line, Participant, Programs, Running, or_skip
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
-use crate::{FOUND_MAX, invite, model, newcomer};
+use super::{FOUND_MAX, invite, model, newcomer};
 
 /// Size of the model, and how fast its provider sends: two seconds, in which something can happen.
 const WEIGHTS_BYTES: usize = 24 << 20;

@@ -11,8 +11,8 @@ use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{Hosts, Participant, Programs, Running, or_skip, smol_weights, until, user_cache};
 use serde_json::Value;
 
-use crate::challenge::released;
-use crate::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
+use super::challenge::released;
+use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released/844cc1d");
 /// Publishing loads the model, on a machine that runs other tests as well.

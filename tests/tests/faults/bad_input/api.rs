@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::Result;
 use fieldmark_tests::{Node, NodeOptions, Participant};
 
-use crate::{COMPANY, FAILED, NO_NODE, alone, refused};
+use super::{COMPANY, FAILED, NO_NODE, alone, refused};
 
 #[test]
 fn a_command_without_a_node_says_how_to_start_one() -> Result<()> {

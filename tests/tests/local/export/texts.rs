@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 
-use crate::{Author, SITE, enter, fixture, press, same};
+use super::{Author, SITE, enter, fixture, press, same};
 
 const FILES: [&str; 4] = [
     "model.onnx",

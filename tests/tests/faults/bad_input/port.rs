@@ -5,7 +5,7 @@ use std::net::{TcpListener, UdpSocket};
 use anyhow::Result;
 use fieldmark_tests::{Node, NodeOptions};
 
-use crate::{COMPANY, FAILED, LIMIT, alone, refused};
+use super::{COMPANY, FAILED, LIMIT, alone, refused};
 
 #[test]
 fn a_port_in_use_is_named_and_another_one_asked_for() -> Result<()> {

@@ -4,7 +4,7 @@
 use anyhow::{Result, bail};
 use fieldmark_tests::{Home, Hosts, Programs, Running, or_skip, together};
 
-use crate::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
+use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 /// Somebody in the first home publishes a model, and whoever is in the others pulls it.
 fn pulled_between(homes: &[Home]) -> Result<()> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use fieldmark_tests::{Node, NodeOptions};
 
-use crate::{COMPANY, FAILED, NOT_FOUND, alone, edit, refused, trained_package};
+use super::{COMPANY, FAILED, NOT_FOUND, alone, edit, refused, trained_package};
 
 /// A way to spoil a package, and what the refusal says.
 struct Damage {

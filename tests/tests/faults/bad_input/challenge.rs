@@ -6,7 +6,7 @@ use anyhow::Result;
 use fieldmark_tests::{CommandOutput, Nodes, People, Programs, Spec};
 use tempfile::TempDir;
 
-use crate::{AGGREGATOR, COMPANY, FAILED, LIMIT, NOT_FOUND, refused, trained_package};
+use super::{AGGREGATOR, COMPANY, FAILED, LIMIT, NOT_FOUND, refused, trained_package};
 
 /// An operator and those around it, all with nodes.
 struct Market {

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{Node, NodeOptions, Participant, Programs};
 
-use crate::{COMPANY, LIMIT};
+use super::{COMPANY, LIMIT};
 
 /// Room for a fresh node, several times over.
 const DISK_BYTES: u64 = 64 << 20;

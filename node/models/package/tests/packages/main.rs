@@ -1,0 +1,6 @@
+//! Packages that are built and run by real runners.
+
+mod environments;
+mod exports;
+mod language;
+mod starting;

@@ -1,0 +1,5 @@
+//! Scenarios on the virtual network.
+
+mod campaign;
+mod committee;
+mod scenarios;

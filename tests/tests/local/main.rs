@@ -1,0 +1,21 @@
+//! End-to-end tests of the commands that work on one machine: evaluate, serve, compress, explain, export and simulate.
+
+mod clients;
+mod compress;
+mod evaluate;
+mod evaluate_language_models;
+mod explain;
+mod export;
+mod frameworks;
+mod gpus;
+mod input_drift;
+mod language_models;
+#[expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    dead_code,
+    reason = "shared with the tests of providers"
+)]
+#[path = "../../../node/eval/providers/tests/faults/server.rs"]
+mod server;
+mod simulate;

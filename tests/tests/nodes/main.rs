@@ -1,0 +1,17 @@
+//! End-to-end tests of nodes: their commands, pages and API, alone and in networks.
+
+mod browser;
+mod gguf_in_use;
+mod health;
+mod hosts;
+mod invite_and_identity;
+mod issues_and_news;
+mod labelling_in_a_browser;
+mod life_of_a_model;
+mod live_page_in_a_browser;
+mod many_labels;
+mod pages_in_a_browser;
+mod python;
+mod released;
+mod texts;
+mod weights;
