@@ -13,8 +13,8 @@ fn main() {
     // RocksDB's interface is read with it.
     if let Err(error) = clang_sys::load() {
         println!(
-            "cargo::error=libclang, which compiling fieldmark needs beside g++ and make, is missing: run `apt install g++ make \
-             libclang-dev`, `dnf install gcc-c++ make clang-devel` or `pacman -S gcc make clang`. {error}"
+            "cargo::error=libclang not found. Building fieldmark requires libclang, g++ and make: run `apt install g++ \
+             make libclang-dev`, `dnf install gcc-c++ make clang-devel` or `pacman -S gcc make clang`. {error}"
         );
     }
     let compiler = std::env::var_os("CXX").unwrap_or_else(|| "g++".into());

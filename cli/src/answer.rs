@@ -16,10 +16,14 @@ pub(crate) struct Answer<T> {
 
 impl<T: DeserializeOwned> Answer<T> {
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
-        let sent: Value =
-            serde_json::from_str(text).context("the node's answer is not JSON; is it of another version?")?;
-        let read =
-            T::deserialize(&sent).context("the node's answer cannot be read; is it of another version?")?;
+        let sent: Value = serde_json::from_str(text).context(
+            "the node's response is not JSON; check that the node runs the same \
+                 version as this command",
+        )?;
+        let read = T::deserialize(&sent).context(
+            "cannot parse the node's response; check that the node runs the same version \
+                 as this command",
+        )?;
         Ok(Self { read, sent })
     }
 }

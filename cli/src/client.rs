@@ -50,8 +50,9 @@ pub(crate) fn data_dir(global: &Global) -> anyhow::Result<PathBuf> {
             .map(PathBuf::from)
     };
     let base = var("XDG_DATA_HOME").or_else(|| var("HOME").map(|home| home.join(".local/share")));
-    let base =
-        base.ok_or_else(|| Failure::usage("neither --home nor HOME is set; name a data folder with --home"))?;
+    let base = base.ok_or_else(|| {
+        Failure::usage("neither --home nor HOME is set; specify a data directory with --home")
+    })?;
     Ok(base.join("fieldmark"))
 }
 
@@ -248,7 +249,7 @@ impl Client {
 
     fn answer(&self, result: Result<Response<Body>, ureq::Error>) -> anyhow::Result<String> {
         let bytes = self.answer_bytes(result)?;
-        String::from_utf8(bytes).context("the node's answer is no text")
+        String::from_utf8(bytes).context("the node's response is not valid UTF-8")
     }
 
     fn answer_bytes(&self, result: Result<Response<Body>, ureq::Error>) -> anyhow::Result<Vec<u8>> {
@@ -259,7 +260,7 @@ impl Client {
             .with_config()
             .limit(ANSWER_BYTES_MAX)
             .read_to_vec();
-        let bytes = body.context("the node's answer was cut off")?;
+        let bytes = body.context("the node's response was truncated")?;
         if status.is_success() {
             Ok(bytes)
         } else {
@@ -270,7 +271,7 @@ impl Client {
     fn unreachable(&self, error: &ureq::Error) -> anyhow::Error {
         let (address, data) = (self.endpoint.address, self.data.display());
         let message = format!(
-            "the node of {data} does not answer at {address}: {error}; start it with `fieldmark node run --home {data}`"
+            "the node for {data} is not responding at {address}: {error}; start it with `fieldmark node run --home {data}`"
         );
         Failure::new(Exit::NoNode, "no-node", message).into()
     }
@@ -290,7 +291,7 @@ fn refused(status: StatusCode, text: &str) -> Failure {
             mistakes,
             ..Failure::new(Exit::of_code(&error.code), &error.code, error.message)
         },
-        Err(_) => Failure::new(Exit::Failed, "failed", format!("the node answered {status}")),
+        Err(_) => Failure::new(Exit::Failed, "failed", format!("the node returned {status}")),
     }
 }
 

@@ -63,9 +63,7 @@ pub(crate) fn man(args: &Man) -> anyhow::Result<()> {
 /// The absolute path of something that exists, for the node, whose folder is another.
 fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
     if !path.exists() {
-        return Err(
-            Failure::not_found(format!("{}: there is no such file or folder", path.display())).into(),
-        );
+        return Err(Failure::not_found(format!("{}: no such file or directory", path.display())).into());
     }
     path.canonicalize()
         .with_context(|| format!("{}: cannot resolve the path", path.display()))
@@ -88,7 +86,7 @@ fn user_cache() -> anyhow::Result<PathBuf> {
         .map(PathBuf::from)
         .filter(|path| path.is_absolute());
     let base = base.or_else(|| Some(std::env::home_dir()?.join(".cache")));
-    let base = base.context("no HOME; set XDG_CACHE_HOME to an absolute path")?;
+    let base = base.context("HOME is not set; set XDG_CACHE_HOME to an absolute path")?;
     Ok(base.join("fieldmark"))
 }
 

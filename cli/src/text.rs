@@ -12,7 +12,7 @@ pub(crate) use crate::table::table;
 /// A number from a flag, as JSON can hold it: it has no NaN and no infinity.
 pub(crate) fn finite(text: &str) -> Result<f64, String> {
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite());
-    number.ok_or_else(|| "a finite number is needed, such as 4 or 1e-6".to_owned())
+    number.ok_or_else(|| "expected a finite number, such as 4 or 1e-6".to_owned())
 }
 
 /// Lines of `name  value`, names padded to the same width; what has no value is left out.

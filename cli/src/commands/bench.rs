@@ -67,10 +67,10 @@ pub(crate) fn bench(global: &Global, args: &Bench, out: &Output) -> anyhow::Resu
         let picture = plot(&format!("{title}: latency by scenario"), &reports);
         file.write_all(picture.as_bytes())
             .with_context(|| unwritten(path))?;
-        out.note(&format!("the plot is {}", path.display()));
+        out.note(&format!("wrote the plot to {}", path.display()));
     }
     match reports.iter().find(|report| report.figure.value.is_none()) {
-        Some(silent) => anyhow::bail!("{}: nothing was answered", silent.scenario.name()),
+        Some(silent) => anyhow::bail!("{}: no request succeeded", silent.scenario.name()),
         None => Ok(()),
     }
 }
@@ -148,9 +148,9 @@ fn remote(url: &str, args: &Bench) -> anyhow::Result<(HttpSystem, bool)> {
     }
     let mut answer = asking
         .call()
-        .with_context(|| format!("no server answers at {url}"))?;
+        .with_context(|| format!("cannot connect to a server at {url}"))?;
     let described: Value = serde_json::from_str(&answer.body_mut().read_to_string()?)
-        .with_context(|| format!("{url} is no server of the Open Inference Protocol"))?;
+        .with_context(|| format!("{url} is not an Open Inference Protocol server"))?;
     if !answer.status().is_success() {
         anyhow::bail!("{url}: {}", text::plain(&text::string(&described, "error")));
     }
@@ -209,7 +209,7 @@ async fn scenarios<S: System>(system: &Arc<S>, writes: bool, args: &Bench, out: 
 
 fn figure(figure: &Figure) -> String {
     let value = figure.value.map(|value| format!("{value:.3} {}", figure.unit));
-    let value = value.unwrap_or_else(|| "nothing was answered".to_owned());
+    let value = value.unwrap_or_else(|| "no request succeeded".to_owned());
     format!("{}: {value}", figure.name)
 }
 
@@ -236,7 +236,7 @@ fn shown(title: &str, reports: &[Report]) -> String {
             at(99.9),
             report
                 .joules_per_sample
-                .map_or_else(|| "not told".to_owned(), |joules| format!("{joules:.4} J")),
+                .map_or_else(|| "unavailable".to_owned(), |joules| format!("{joules:.4} J")),
         ];
         let tokens = report.tokens_per_second.map(|rate| format!("{rate:.1}"));
         row.extend(has_tokens.then(|| tokens.unwrap_or_else(|| "-".to_owned())));
@@ -245,7 +245,7 @@ fn shown(title: &str, reports: &[Report]) -> String {
     let rows: Vec<Vec<String>> = reports.iter().map(row).collect();
     let mut head = vec![
         "scenario",
-        "figure",
+        "result",
         "queries",
         "failed",
         "samples/s",

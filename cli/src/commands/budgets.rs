@@ -31,7 +31,7 @@ fn show(global: &Global, name: Option<&str>, out: &Output) -> anyhow::Result<()>
         .budgets
         .retain(|budget| budget.source == name || budget.datasets.iter().any(|dataset| dataset == name));
     if found.budgets.is_empty() {
-        let message = format!("no dataset or source '{name}'; `fieldmark data list` shows them");
+        let message = format!("dataset or source '{name}' not found; list them with `fieldmark data list`");
         return Err(Failure::not_found(message).into());
     }
     out.result(&json!(found), || table(&found))
@@ -46,7 +46,7 @@ fn set_limit(global: &Global, limit: &BudgetLimit, out: &Output) -> anyhow::Resu
     let found = Client::connect(global)?.post::<Budgets>("budgets/limit", &body)?;
     out.result(&found, || {
         format!(
-            "the organisation's budget is ε = {} at δ = {:e}, over all data sources\n{}",
+            "the organisation's privacy budget is ε = {} at δ = {:e}, across all data sources\n{}",
             limit.epsilon,
             limit.delta,
             table(&found)
@@ -62,7 +62,7 @@ fn give_back(global: &Global, refund: &BudgetRefund, out: &Output) -> anyhow::Re
     let found = Client::connect(global)?.post::<Budgets>("budgets/refund", &body)?;
     out.result(&found, || {
         format!(
-            "the charge of '{}' was given back\n{}",
+            "refunded the charge for '{}'\n{}",
             refund.challenge,
             table(&found)
         )
@@ -70,13 +70,12 @@ fn give_back(global: &Global, refund: &BudgetRefund, out: &Output) -> anyhow::Re
 }
 
 /// What adds up and what does not.
-const PARTS: &str = "ε stated: what the tasks stated, added up. ε spent: what all of them tell together, whenever you look; \
-                     that costs a little more at first and far less after many. Used, reserved, committed, refunded and \
-                     left are parts of the whole budget, which do add up. --json has them in ρ.";
+const PARTS: &str = "ε stated: the sum of the ε values that the tasks declared. ε spent: their composed privacy loss, \
+     valid at any point in time; it is slightly higher than the sum at first and much lower after many tasks. Used, \
+     reserved, committed, refunded and remaining are additive fractions of the total budget. --json reports them in ρ.";
 
 /// Why a budget can be above its limit.
-const ABOVE: &str = "More than the limit was spent: a batch was released after its charge had been given back, and was \
-                     charged again.";
+const ABOVE: &str = "The limit was exceeded: a batch was released after its charge had been refunded, so it was charged again.";
 
 /// Budgets by source and the organisation's. What is spent is told by the odometer.
 fn table(found: &Budgets) -> String {
@@ -94,7 +93,7 @@ fn table(found: &Budgets) -> String {
             "reserved",
             "committed",
             "refunded",
-            "left",
+            "remaining",
             "charges",
             "accounting",
         ],

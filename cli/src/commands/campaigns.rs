@@ -37,7 +37,8 @@ fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Result<()> {
     let campaign = file.spec();
     out.result(&created, || {
         format!(
-            "campaign '{}' is signed; its first round opens when {} companies have joined, or with at least {} on {}\n\n{}",
+            "created campaign '{}'; the first round opens when {} companies have joined, or with at least {} companies \
+             {}\n\n{}",
             campaign.name,
             created.summary.participants_expected,
             created.summary.min_batch,
@@ -46,7 +47,7 @@ fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Result<()> {
         )
     })?;
     out.note(&format!(
-        "Companies take part with `fieldmark campaign join {} --dataset NAME --epsilon-max {:.1}`.",
+        "Companies join with `fieldmark campaign join {} --dataset NAME --epsilon-max {:.1}`.",
         campaign.name,
         ceiling(created.summary.epsilon_total)
     ));
@@ -58,7 +59,7 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
     let found = Client::connect(global)?.get_patiently("campaigns", is_empty)?;
     out.result(&found, || {
         if found.campaigns.is_empty() {
-            return "no campaigns are known here".to_owned();
+            return "no campaigns found".to_owned();
         }
         let row = |c: &CampaignSummary| {
             vec![
@@ -79,8 +80,8 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
         let header = [
             "campaign",
             "stage",
-            "by",
-            "improves",
+            "author",
+            "base model",
             "rounds",
             "companies",
             "ε",
@@ -101,7 +102,14 @@ fn show(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
     out.result(&found, || {
         let steps = found.summary.steps.iter();
         let rows: Vec<Vec<String>> = steps.map(|step| row(&found, step)).collect();
-        let header = ["round", "phase", "reports", "step", "noise", "charged here"];
+        let header = [
+            "round",
+            "phase",
+            "reports",
+            "step norm",
+            "noise norm",
+            "your charge",
+        ];
         let steps = if rows.is_empty() {
             String::new()
         } else {
@@ -116,7 +124,7 @@ fn row(campaign: &CampaignDetail, step: &CampaignStep) -> Vec<String> {
     let charges = campaign.own.iter().flat_map(|own| &own.charges);
     let charge = charges.into_iter().find(|charge| charge.task == step.task);
     let charged = charge.map_or_else(String::new, |charge| {
-        let given_back = if charge.refunded { ", given back" } else { "" };
+        let given_back = if charge.refunded { ", refunded" } else { "" };
         format!("ρ = {:.5}{given_back}", charge.rho)
     });
     vec![
@@ -145,7 +153,7 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         None => String::new(),
     };
     let steps = format!(
-        "{}, clipped to {}, learning rate {}, mean over {} records",
+        "{}, clip norm {}, learning rate {}, averaged over {} records",
         campaign.loss,
         text::decimal(campaign.clip),
         text::decimal(campaign.learning_rate),
@@ -160,10 +168,13 @@ fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         ("author", format!("{} {author}", campaign.author)),
         ("about", campaign.about.clone()),
         ("stage", format!("{} {stopped}", campaign.stage)),
-        ("improves", release(&campaign.base)),
+        ("base model", release(&campaign.base)),
         ("result", release(&campaign.result)),
-        ("trains", format!("{parameters} ({} numbers)", campaign.numbers)),
-        ("steps", steps),
+        (
+            "trains",
+            format!("{parameters} ({} parameters)", campaign.numbers),
+        ),
+        ("training", steps),
         ("slices", text::joined(&campaign.slices)),
         (
             "rounds",
@@ -183,7 +194,7 @@ fn terms(campaign: &CampaignDetail) -> Vec<(&'static str, String)> {
         names.join(", ")
     };
     let privacy = format!(
-        "ε = {} for all rounds and {} for the comparison, {:.2} together, at δ = {} per source record",
+        "ε = {} for all rounds and {} for the comparison, {:.2} in total, at δ = {} per source record",
         text::decimal(campaign.epsilon),
         text::decimal(campaign.epsilon_comparison),
         ceiling(campaign.epsilon_total),
@@ -202,7 +213,7 @@ fn terms(campaign: &CampaignDetail) -> Vec<(&'static str, String)> {
     });
     let own = own.as_ref().map(|own| {
         format!(
-            "with '{}': ε = {:.3} spent, at most {} allowed",
+            "dataset '{}': ε = {:.3} spent, limit {}",
             own.dataset,
             own.epsilon_spent,
             text::decimal(own.epsilon_max)
@@ -215,8 +226,8 @@ fn terms(campaign: &CampaignDetail) -> Vec<(&'static str, String)> {
         ("companies", companies),
         ("committee", names(&campaign.committee)),
         ("comparison", comparison.unwrap_or_default()),
-        ("rehearsed", rehearsed.unwrap_or_default()),
-        ("you take part", own.unwrap_or_default()),
+        ("rehearsal", rehearsed.unwrap_or_default()),
+        ("your data", own.unwrap_or_default()),
     ]
 }
 
@@ -229,7 +240,8 @@ fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joined = Client::connect(global)?.post::<CampaignDetail>(&path, &body)?;
     out.result(&joined, || {
         format!(
-            "'{}' takes part in '{}': the node reports to every round by itself; follow it with `fieldmark campaign show {}`",
+            "dataset '{}' joined campaign '{}'; the node reports in every round automatically. Track progress with \
+             `fieldmark campaign show {}`",
             args.dataset,
             text::plain(&joined.summary.name),
             args.campaign.reference
@@ -241,7 +253,8 @@ fn leave(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
     let path = format!("campaigns/{}/leave", encoded(reference));
     let left = Client::connect(global)?.post::<LeftCampaign>(&path, &json!({}))?;
     out.result(&left, || {
-        "this node reports to no further round; what was released stays charged".to_owned()
+        "left the campaign: this node will send no more reports; rounds already released remain charged"
+            .to_owned()
     })
 }
 
@@ -252,7 +265,10 @@ fn stop(global: &Global, args: &Stop, out: &Output) -> anyhow::Result<()> {
     };
     let stopped = Client::connect(global)?.post::<StoppedCampaign>(&path, &body)?;
     out.result(&stopped, || {
-        format!("stopped; the signed reason is record {}", stopped.stopped)
+        format!(
+            "stopped the campaign; the signed reason is in record {}",
+            stopped.stopped
+        )
     })
 }
 
@@ -261,18 +277,15 @@ fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> 
     let verified = Client::connect(global)?.post::<VerifiedCampaign>(&path, &json!({}))?;
     out.result(&verified, || {
         format!(
-            "{} of release {} is what campaign '{}' came to\n\n{}",
+            "verified: {} of release {} matches the result of campaign '{}'\n\n{}",
             text::plain(&verified.file),
             verified.release.short(),
             text::plain(&verified.name),
             text::fields(&[
-                ("rounds added up", verified.rounds.to_string()),
-                ("computed here", verified.computed.to_string()),
-                ("as published", verified.published.to_string()),
-                (
-                    "other files that differ from the base",
-                    verified.changed.join(", ")
-                ),
+                ("rounds applied", verified.rounds.to_string()),
+                ("recomputed", verified.computed.to_string()),
+                ("published", verified.published.to_string()),
+                ("other changed files", verified.changed.join(", ")),
             ])
         )
     })

@@ -41,7 +41,7 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
     let found = Client::connect(global)?.get_patiently("challenges", is_empty)?;
     out.result(&found, || {
         if found.challenges.is_empty() {
-            return "no challenges are known here".to_owned();
+            return "no challenges found".to_owned();
         }
         let row = |c: &ChallengeRow| {
             vec![
@@ -65,7 +65,7 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
                 "challenge",
                 "stage",
                 "phase",
-                "by",
+                "operator",
                 "models",
                 "slices",
                 "ε",
@@ -96,7 +96,7 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
         "transcript",
         "committed",
         "share",
-        "named for",
+        "faults",
     ];
     format!(
         "{}\n\n{}\n\n{}{}",
@@ -115,10 +115,10 @@ fn trusting(challenge: &ChallengeDetail, data: &str) -> String {
         return String::new();
     }
     let why = if challenge.protected {
-        "Your trust policy names some of these aggregators, which is enough to contribute. Whoever reads the board trusts \
-         all; to name the others too:"
+        "Your trust policy includes some of these aggregators, which is enough to contribute. Reading the leaderboard \
+         relies on all of them; to trust the others too, run:"
     } else {
-        "Your trust policy names none of these aggregators, so this node will not contribute. Name those you trust:"
+        "Your trust policy includes none of these aggregators, so this node will not contribute. Add the ones you trust:"
     };
     format!("\n\n{why}\n  {}{data}", trust_line(strangers.into_iter()))
 }
@@ -157,7 +157,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("phase", row.phase.clone()),
         ("window", windows),
         (
-            "next window of",
+            "previous window",
             row.previous.map(|id| id.to_string()).unwrap_or_default(),
         ),
         ("opens", text::when(row.opens_at_ms)),
@@ -170,7 +170,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
             format!("ε = {epsilon} at δ = {delta} per source record"),
         ),
         ("records", format!("at most {} per report", challenge.records_max)),
-        ("reports", format!("{} counted, {needed} needed", row.reports)),
+        ("reports", format!("{} accepted, {needed} needed", row.reports)),
         ("eligible", eligible(challenge)),
         ("your report", own),
     ])
@@ -181,7 +181,7 @@ fn eligible(challenge: &ChallengeDetail) -> String {
         (Some(list), _) => format!("{} identities", list.len()),
         (None, Some(endorsers)) => {
             let named: Vec<String> = endorsers.iter().map(PublicKey::short).collect();
-            format!("whom {} endorsed as contributor", named.join(" or "))
+            format!("contributors endorsed by {}", named.join(" or "))
         }
         (None, None) => "anyone".to_owned(),
     }
@@ -214,7 +214,7 @@ fn join(global: &Global, reference: &str, dataset: &str, out: &Output) -> anyhow
     out.result(&joined, || match &joined.told {
         Some(told) => text::plain(told),
         None => format!(
-            "joined {}with '{dataset}'; the report is made and sent by the node, follow it with `fieldmark events`",
+            "joined {}with dataset '{dataset}'; the node computes and sends the report. Track progress with `fieldmark events`",
             challenge.as_ref().map_or_else(|_| String::new(), |found| format!("'{}' ", text::plain(&found.row.name)))
         ),
     })?;
@@ -239,7 +239,7 @@ fn receipt_text(found: &ShownReceipt) -> String {
     let proof = &found.proof;
     let received = proof
         .received_at_ms
-        .map(|at_ms| format!("signed by the leader for {}", text::when(at_ms)));
+        .map(|at_ms| format!("signed by the leader, received {}", text::when(at_ms)));
     let mut fields = vec![
         ("report", proof.report.to_string()),
         ("state", found.state.clone()),
@@ -260,7 +260,7 @@ fn receipt_text(found: &ShownReceipt) -> String {
             let path = inclusion.path.len();
             fields.push((
                 "proof",
-                format!("{path} hashes lead to the root that all aggregators signed"),
+                format!("Merkle path of {path} hashes to the root signed by all aggregators"),
             ));
         }
         None => fields.push(("counted", "not proven".to_owned())),
@@ -281,14 +281,14 @@ fn next(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
             ("challenge", found.name.clone()),
             ("id", found.challenge.to_string()),
             ("task", found.task.to_string()),
-            ("next window of", found.previous.to_string()),
+            ("previous window", found.previous.to_string()),
             ("window", found.window.to_string()),
             ("opens", text::when(found.opens_at_ms)),
             ("closes", text::when(found.closes_at_ms)),
             (
                 "models",
                 format!(
-                    "{}, {} left out whose rows stay where they were",
+                    "{}, {} removed (their existing rows are kept)",
                     found.models.len(),
                     found.left.len()
                 ),
@@ -304,6 +304,9 @@ fn abort(global: &Global, reference: &str, reason: &str, out: &Output) -> anyhow
     };
     let aborted = Client::connect(global)?.post::<AbortedChallenge>(&path, &body)?;
     out.result(&aborted, || {
-        format!("aborted; the signed reason is record {}", aborted.abort)
+        format!(
+            "aborted the challenge; the signed reason is in record {}",
+            aborted.abort
+        )
     })
 }

@@ -78,7 +78,7 @@ pub(crate) fn compress(global: &Global, args: &Compress, out: &Output) -> anyhow
     }) {
         report
             .notes
-            .push(format!("the models are not timed: {}", causes(&error)));
+            .push(format!("latency was not measured: {}", causes(&error)));
     }
     report.notes.append(&mut scorer.notes);
     let kept = match report.chosen(Rule::of(args)) {
@@ -104,7 +104,7 @@ struct Subject {
 impl Subject {
     fn new(global: &Global, models: &Models) -> anyhow::Result<Self> {
         let Some((id, folder, release)) = models.first() else {
-            anyhow::bail!("no model is named");
+            anyhow::bail!("no model was specified");
         };
         let package = Package::read(folder)?;
         let Some(entry) = release.entry_artifact() else {
@@ -141,9 +141,9 @@ fn methods(args: &Compress, package: &Package) -> Result<Vec<Method>, Failure> {
     let known = Method::of(runtime);
     if known.is_empty() {
         let message = format!(
-            "{title} has the runtime {runtime}, whose weights only its own code knows. Export the model to ONNX (skl2onnx for \
-             scikit-learn, torch.onnx.export, or optimum-cli export onnx for transformers), run `fieldmark import --from model.onnx`, and \
-             compress that package"
+            "{title} uses the {runtime} runtime, whose weights only the model's own code can read. Export the model to \
+             ONNX (skl2onnx for scikit-learn, torch.onnx.export, or optimum-cli export onnx for transformers), run \
+             `fieldmark import --from model.onnx`, and compress that package"
         );
         return Err(Failure::new(Exit::Failed, "unsupported", message));
     }
@@ -151,7 +151,7 @@ fn methods(args: &Compress, package: &Package) -> Result<Vec<Method>, Failure> {
         let names: Vec<&str> = known.iter().map(|method| method.name()).collect();
         let (other, names) = (other.name(), names.join(", "));
         return Err(Failure::usage(format!(
-            "--method {other}: {title} has the runtime {runtime}, for which there are {names}"
+            "--method {other}: {title} uses the {runtime} runtime, which supports {names}"
         )));
     }
     let is_tried = |method: &Method| match args.method.as_slice() {
@@ -195,7 +195,8 @@ impl<'a> Maker<'a> {
             weights = scratch.path().join("exported.onnx");
             let exported = block_on(Box::pin(converter.to_onnx(&subject.package, &weights)))??;
             notes.push(format!(
-                "variants are made of an export to ONNX, whose outputs differ from the original's by at most {:.1e} on its sample",
+                "variants are built from an ONNX export, whose outputs differ from the original's by at most {:.1e} on \
+                 the sample input",
                 exported.difference
             ));
         }
@@ -228,9 +229,9 @@ impl<'a> Maker<'a> {
         let (method, package, folder) = (row.method, &self.subject.package, self.folder(row.method));
         anyhow::ensure!(
             !method.is_calibrated() || !self.calibration.requests.is_empty(),
-            "the package has no sample to calibrate on; name records with --calibrate-on"
+            "the package has no sample input to calibrate on; specify calibration data with --calibrate-on"
         );
-        let spinner = self.out.spinner(&format!("making {}", method.name()));
+        let spinner = self.out.spinner(&format!("building {}", method.name()));
         let builder = packages::builder(self.global, &self.args.runner, spinner.clone())?;
         let made = Compressed {
             method: method.name().to_owned(),
@@ -249,7 +250,7 @@ impl<'a> Maker<'a> {
         let size_bytes = std::fs::metadata(&file)?.len();
         anyhow::ensure!(
             (size_bytes as f64) < SIZE_MAX * self.subject.size_bytes as f64,
-            "it is no smaller, at {}",
+            "not smaller than the original ({})",
             text::bytes(size_bytes)
         );
         block_on(Box::pin(fieldmark_package::pack(&folder, &builder)))??;

@@ -54,13 +54,15 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
         let shared = if args.source.as_ref().unwrap_or(&args.name) == &dataset.source {
             ""
         } else {
-            "it shares records with what is known, so "
+            "it shares records with an existing source, so "
         };
-        format!("{shared}the budget of source '{source}', {promise}, goes on")
+        format!("{shared}it uses the existing privacy budget of source '{source}', {promise}")
     } else {
-        let accounting = args.order.map(|order| format!(", kept at Rényi order {order}"));
+        let accounting = args
+            .order
+            .map(|order| format!(", accounted at Rényi order {order}"));
         let accounting = accounting.unwrap_or_default();
-        format!("source '{source}' has a new budget of {promise}{accounting}")
+        format!("source '{source}' has a new privacy budget of {promise}{accounting}")
     };
     let views = &added.views;
     let row = match report::views(&views.kind, views.image, views.features) {
@@ -98,8 +100,8 @@ fn check(args: &DatasetCheck, out: &Output) -> anyhow::Result<()> {
         return Ok(());
     }
     let what = match report.profile.refused {
-        1 => "1 row cannot be used, the error above says why".to_owned(),
-        rows => format!("{rows} rows cannot be used, the errors above say why"),
+        1 => "1 row cannot be used; see the error above".to_owned(),
+        rows => format!("{rows} rows cannot be used; see the errors above"),
     };
     let message = format!("{}: {what}", args.file.display());
     Err(Failure::new(Exit::Failed, "data", message).into())
@@ -132,7 +134,7 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
 fn make_views(global: &Global, args: &Views, out: &Output) -> anyhow::Result<()> {
     let mut options = reading::options(&args.reading)?;
     if options.corruptions.is_empty() && options.slices.is_empty() {
-        let message = "nothing is to be made; state --severity-of, such as blur=2, or --slice";
+        let message = "no views to generate; specify --severity-of, such as blur=2, or --slice";
         return Err(Failure::usage(message).into());
     }
     if let Some(max) = args.max {
@@ -140,7 +142,7 @@ fn make_views(global: &Global, args: &Views, out: &Output) -> anyhow::Result<()>
     }
     options.image.width = args.width.or(options.image.width);
     let home = Home::open(&data_dir(global)?)?;
-    let bar = out.bar(0, "making views");
+    let bar = out.bar(0, "generating views");
     let written = views::write(
         &args.file,
         &args.out,
@@ -153,7 +155,7 @@ fn make_views(global: &Global, args: &Views, out: &Output) -> anyhow::Result<()>
         },
     );
     bar.finish_and_clear();
-    let written = written.context("no views were made")?;
+    let written = written.context("no views were generated")?;
     let value = json!({ "records": written.records, "rows": written.rows, "file": args.out });
     out.result(&value, || {
         format!(

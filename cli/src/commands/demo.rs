@@ -7,12 +7,14 @@ use crate::failure::{Exit, Failure};
 
 /// `demo`
 pub(crate) fn demo(options: &Options) -> anyhow::Result<()> {
-    let program = std::env::current_exe().context("this program's own file is gone")?;
-    let programs = program.parent().context("this program is in no folder")?;
+    let program = std::env::current_exe().context("cannot locate the fieldmark binary")?;
+    let programs = program
+        .parent()
+        .context("the fieldmark binary has no parent directory")?;
     match scenario::run(programs, &super::user_cache()?.join("demo"), options)? {
         Ended::Done => Ok(()),
         Ended::Interrupted => {
-            let message = "every process was ended";
+            let message = "all processes were stopped";
             Err(Failure::new(Exit::Interrupted, "interrupted", message).into())
         }
     }

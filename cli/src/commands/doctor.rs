@@ -91,7 +91,10 @@ pub(crate) fn doctor(global: &Global, out: &Output) -> anyhow::Result<()> {
     if failed == 0 {
         return Ok(());
     }
-    let message = format!("{failed} of {} checks failed; each says what to do", checks.len());
+    let message = format!(
+        "{failed} of {} checks failed; see the suggested fix for each",
+        checks.len()
+    );
     Err(Failure::new(Exit::Failed, "unfit", message).into())
 }
 
@@ -107,30 +110,44 @@ fn checks_text(checks: &[Check]) -> String {
             .as_ref()
             .map(|fix| format!("\n      fix: {}", text::plain(fix)))
             .unwrap_or_default();
-        format!("{mark}  {}: {}{fix}", check.name, text::plain(&check.detail))
+        format!(
+            "{mark}  {}: {}{fix}",
+            title(&check.name),
+            text::plain(&check.detail)
+        )
     };
     checks.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// The display name of a check. Names in the JSON output are stable, because scripts match on them.
+fn title(name: &str) -> &str {
+    match name {
+        "data folder" => "data directory",
+        "reached by others" => "reachability",
+        "port of models" => "blob port",
+        other => other,
+    }
 }
 
 fn data_folder(dir: &Path, checks: &mut Vec<Check>) -> Option<Home> {
     match Home::open(dir) {
         Ok(home) => {
             let detail = format!(
-                "{}: format {}, keys readable by you alone",
+                "{}: format {}, keys readable only by you",
                 dir.display(),
                 home.config.format
             );
             checks.push(Check::good("data folder", detail));
             if home.trust.aggregators.is_empty() {
-                let fix = "name aggregators you trust with `fieldmark trust add IDENTITY`";
-                let detail = "it names nobody, so this node contributes to no challenge";
+                let fix = "add the aggregators you trust with `fieldmark trust add IDENTITY`";
+                let detail = "no trusted aggregators, so this node will not contribute to any challenge";
                 checks.push(Check::bad("trust policy", detail, Some(fix)).optional());
             }
             Some(home)
         }
         Err(error) => {
             let fix = match &error {
-                HomeError::Missing { .. } => Some("make one with `fieldmark init`"),
+                HomeError::Missing { .. } => Some("create one with `fieldmark init`"),
                 _ => None,
             };
             checks.push(Check::bad("data folder", error.to_string(), fix));
@@ -149,7 +166,7 @@ fn running_node(dir: &Path, checks: &mut Vec<Check>) -> bool {
             let peers = status.peers.len();
             checks.push(Check::good(
                 "node",
-                format!("runs, API at {}, {peers} peers", endpoint.address),
+                format!("running, API at {}, {peers} peers", endpoint.address),
             ));
             checks.extend(reach::unanswered(&status).map(|why| advised("peers", why)));
             checks.push(reached(&status));
@@ -158,16 +175,14 @@ fn running_node(dir: &Path, checks: &mut Vec<Check>) -> bool {
             true
         }
         Err(error) if classify(&error).0 != Exit::NoNode => {
-            let detail = format!("answers at {}: {error:#}", endpoint.address);
+            let detail = format!("unexpected response from {}: {error:#}", endpoint.address);
             let fix = "run the node with the same version as this command";
             checks.push(Check::bad("node", detail, Some(fix)).optional());
             true
         }
         Err(_) => {
-            let detail = format!("left its address {} and does not answer", endpoint.address);
-            checks.push(
-                Check::bad("node", detail, Some("start it again with `fieldmark node run`")).optional(),
-            );
+            let detail = format!("not responding at its last known address {}", endpoint.address);
+            checks.push(Check::bad("node", detail, Some("restart it with `fieldmark node run`")).optional());
             false
         }
     }
@@ -185,27 +200,27 @@ fn reached(status: &Status) -> Check {
     let (way, ports) = (Way::of(status), udp_ports(status));
     let how = match (way, status.reachable_from.as_str()) {
         (Way::Directly | Way::Nearby, _) => {
-            format!("another machine has connected; its address is {address}")
+            format!("another machine has connected; this node's address is {address}")
         }
         (Way::Relayed, _) => {
-            "this machine is behind a router or firewall, and other nodes pass connections on to it; nothing \
-             needs to be configured"
+            "this machine is behind a router or firewall, and other nodes relay connections to it; no configuration is needed"
                 .to_owned()
         }
         (Way::None, "everywhere") => format!(
-            "nobody has connected from another machine since the start. Others can do so at {address} where no firewall keeps \
-             them from {ports}"
+            "no other machine has connected since the node started. It is reachable at {address} unless a firewall \
+             blocks {ports}"
         ),
         (Way::None, "this network") if status.through.is_empty() => {
-            format!("machines of this network can connect to it at {address}")
+            format!("machines on the local network can connect at {address}")
         }
         (Way::None, "this network") => {
-            "this machine is behind a router. It connects to others itself, and they fetch its models over these \
-             connections; nothing needs to be configured"
+            "this machine is behind a router. It makes outbound connections, and peers fetch its models over them; no \
+             configuration is needed"
                 .to_owned()
         }
         (Way::None, _) => {
-            let fix = "connect this machine to a network; where it is, --listen or `listen` in config.toml names loopback alone";
+            let fix = "connect this machine to a network; if it is connected, check that --listen or `listen` in \
+                 config.toml is not limited to loopback";
             return Check::bad(name, "only this machine can connect", Some(fix)).optional();
         }
     };
@@ -236,10 +251,10 @@ fn stored(home: &Home, checks: &mut Vec<Check>) {
 
 fn unreadable_values(unreadable: &[SetAside], checks: &mut Vec<Check>) {
     if unreadable.is_empty() {
-        checks.push(Check::good("store", "no value in it is known to be unreadable"));
+        checks.push(Check::good("store", "no unreadable values found"));
     }
     for value in unreadable {
-        let detail = format!("a value of '{}' cannot be read: {}", value.column, value.detail);
+        let detail = format!("cannot read a value in '{}': {}", value.column, value.detail);
         checks.push(Check::bad("store", detail, Some(&value.meaning)).optional());
     }
 }
@@ -252,7 +267,7 @@ fn ports(home: &Home, checks: &mut Vec<Check>) {
     let mut port = |name: &str, address: SocketAddr, bound: std::io::Result<()>| match bound {
         Ok(()) => checks.push(Check::good(name, format!("{address} is free"))),
         Err(error) => {
-            let fix = "end what holds the port, or choose another in config.toml";
+            let fix = "stop the process that uses the port, or choose another port in config.toml";
             checks.push(Check::bad(name, format!("{address}: {error}"), Some(fix)));
         }
     };
@@ -284,7 +299,7 @@ fn kept_ports(home: &Home, checks: &mut Vec<Check>) {
             Ok(_) => Check::good(name, format!("{port} is free")),
             Err(error) => {
                 let fix =
-                    "the node will take others: change what forwards them, and hand out its new address";
+                    "the node will use other ports: update your port forwarding and share its new address";
                 Check::bad(name, format!("{port}: {error}"), Some(fix)).optional()
             }
         });
@@ -318,7 +333,7 @@ fn disk(dir: &Path, checks: &mut Vec<Check>) {
         }
     };
     let detail = format!("{} free at {}", text::bytes(free), existing.display());
-    let fix = "free some space, or name a data folder on another disk with --home";
+    let fix = "free up disk space, or use --home to choose a data directory on another disk";
     checks.push(if free < DISK_NEEDED {
         Check::bad("disk", detail, Some(fix))
     } else if free < DISK_WISHED {
@@ -350,8 +365,8 @@ fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<Option<SupervisorConfig>
     for facts in Runtime::known() {
         let title = format!("runner for {}", facts.name);
         let Some(path) = config.runners.get(facts.runner) else {
-            let fix = format!("install {} beside fieldmark", facts.runner);
-            let detail = format!("not installed: no {} model runs here", facts.name);
+            let fix = format!("install {} in the same directory as fieldmark", facts.runner);
+            let detail = format!("not installed: {} models cannot run on this machine", facts.name);
             checks.push(Check::bad(&title, detail, Some(&fix)).optional());
             continue;
         };
@@ -374,11 +389,11 @@ fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<Option<SupervisorConfig>
 /// Whether the data folder's policy lets models run without isolation.
 fn isolation_policy(home: &Home) -> Check {
     if home.config.policy.allow_isolation_off {
-        let detail = "--isolation=off is obeyed here: a model could then do whatever you can do";
+        let detail = "--isolation=off is allowed: a model could then run with your full user permissions";
         let fix = "remove allow_isolation_off from [policy] in config.toml";
         return Check::bad("isolation: policy", detail, Some(fix)).optional();
     }
-    Check::good("isolation: policy", "--isolation=off is refused")
+    Check::good("isolation: policy", "--isolation=off is not allowed")
 }
 
 fn layer(probe: LayerProbe) -> Check {

@@ -24,7 +24,7 @@ pub(crate) fn endorse(global: &Global, args: &Endorse, out: &Output) -> anyhow::
         }
     };
     let identity: PublicKey = args.identity.parse().map_err(|error| {
-        let message = format!("{error}; an identity has 64 hex digits, as `fieldmark init` prints it");
+        let message = format!("{error}; an identity is 64 hex digits, as printed by `fieldmark init`");
         Failure::new(Exit::Failed, "invalid", message)
     })?;
     let body = Ask {

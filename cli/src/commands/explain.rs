@@ -46,7 +46,7 @@ pub(crate) fn explain(global: &Global, args: &Explain, out: &Output) -> anyhow::
     if let Some(path) = &args.html {
         write(path, &fieldmark_pages::explanation(&report))?;
         out.note(&format!(
-            "the page is in {}; it holds records as they are, so give it only to those who may read them",
+            "wrote the HTML report to {}; it contains raw records, so share it only with people who may see them",
             path.display()
         ));
     }
@@ -76,7 +76,7 @@ impl Work {
         } = self;
         if setting.regions.is_some() && !matches!(setting.form, Form::Pixels(_) | Form::Picture) {
             return Err(Failure::usage(
-                "--regions is for pictures; --picture 8x8 says that rows of numbers are some",
+                "--regions applies only to images; use --picture 8x8 to treat numeric rows as images",
             )
             .into());
         }
@@ -88,9 +88,9 @@ impl Work {
         {
             match correlated(columns, &background) {
                 Some(groups) => report.correlated = groups,
-                None => report.notes.push(
-                    "there are too few records or too many columns to tell which are correlated".to_owned(),
-                ),
+                None => report
+                    .notes
+                    .push("correlations were not computed: too few records or too many columns".to_owned()),
             }
         }
         let mut chosen: Vec<(&Example, Option<&str>)> =
@@ -154,5 +154,5 @@ fn write(path: &Path, page: &str) -> anyhow::Result<()> {
             .map(drop)
             .map_err(|error| error.error)
     };
-    written().with_context(|| format!("{}: cannot write it", path.display()))
+    written().with_context(|| format!("{}: cannot write the file", path.display()))
 }

@@ -77,8 +77,7 @@ pub(crate) fn export(global: &Global, args: &Export, out: &Output) -> anyhow::Re
     };
     let exported = work.run();
     spinner.finish_and_clear();
-    let exported =
-        exported.with_context(|| format!("{}@{} is not exported", release.name, release.version))?;
+    let exported = exported.with_context(|| format!("cannot export {}@{}", release.name, release.version))?;
     out.result(&exported, || exported.describe())
 }
 
@@ -114,7 +113,8 @@ impl Work<'_> {
             None => (None, self.mobile(&onnx, description, &draft)?),
         };
         if trial.is_some_and(|tried| tried.difference >= DIFFERENCE_TOLD) {
-            let words = "the page's numbers are not quite Fieldmark's, and it says so: compressed models round otherwise in browsers";
+            let words = "the page's outputs differ slightly from Fieldmark's, and the page reports this: compressed \
+                 models round differently in browsers";
             self.warn(&mut warnings, words.to_owned());
         }
         Ok(Exported {
@@ -164,11 +164,11 @@ impl Work<'_> {
 
     /// With what Fieldmark makes of the sample and of awkward texts.
     fn description(&self, onnx: &Path, draft: &Draft) -> anyhow::Result<Description> {
-        self.spinner.set_message("asking the model about its sample");
+        self.spinner.set_message("running the model on its sample input");
         let outputs = answers(self.models, &[self.package.sample()?])?.pop();
         let outputs = outputs
-            .context("the model was not asked")?
-            .context("the model fails on its sample")?;
+            .context("the model was not run")?
+            .context("the model fails on its sample input")?;
         let range = self.args.range.map(|range| PixelRange {
             low: range.low.into(),
             high: range.high.into(),
@@ -196,7 +196,7 @@ impl Work<'_> {
         if self.args.no_trial {
             return Ok(None);
         }
-        self.spinner.set_message("trying the page in Node.js");
+        self.spinner.set_message("testing the page in Node.js");
         Ok(trial::run(draft, &scripts)?)
     }
 
@@ -230,31 +230,32 @@ fn refuse_runtime(runtime: &Runtime) -> Result<(), Failure> {
     let why = match runtime {
         Runtime::Onnx | Runtime::TorchScript => return Ok(()),
         Runtime::Python => {
-            "it is Python code, and phones run ONNX. Convert the model with its framework's tool (skl2onnx, onnxmltools, \
-             torch.onnx.export, tf2onnx), then `fieldmark import --from model.onnx`"
+            "the model is Python code, and phones need ONNX. Convert it with its framework's tool (skl2onnx, \
+             onnxmltools, torch.onnx.export, tf2onnx), then run `fieldmark import --from model.onnx`"
         }
         Runtime::Gguf => {
-            "it is a language model in GGUF, which ONNX Runtime does not run. Apps built on llama.cpp take the file as it is \
-             (`fieldmark pull NAME --out DIR`)"
+            "the model is a GGUF language model, which ONNX Runtime does not support. Apps built on llama.cpp can load \
+             the file directly (`fieldmark pull NAME --out DIR`)"
         }
         Runtime::Unknown(_) => {
-            "its runtime is none that this program knows; ONNX and TorchScript are exported"
+            "the model's runtime is unsupported; only ONNX and TorchScript models can be exported"
         }
     };
     Err(Failure::usage(format!(
-        "{why}; or let phones ask it over the network, with `fieldmark serve`"
+        "{why}; alternatively, serve it to phones over the network with `fieldmark serve`"
     )))
 }
 
 fn large(args: &Export, bytes: u64) -> String {
     let cost = match args.target {
         Target::Web => {
-            "each fetches it whole and needs about three times as much memory, or its browser ends the page"
+            "each phone downloads the whole model and needs about three times its size in memory, or the browser closes \
+             the page"
         }
-        Target::Ort => "an app grows by as much, and needs more than that in memory",
+        Target::Ort => "it adds that much to the app's size and needs more than that in memory",
     };
     format!(
-        "a model of {} is large for phones: {cost}. `fieldmark model compress {} --dataset D` shows what a smaller one loses",
+        "a model of {} is large for phones: {cost}. Run `fieldmark model compress {} --dataset D` to compare smaller variants",
         text::bytes(bytes),
         args.reference
     )
@@ -264,35 +265,38 @@ impl Exported {
     fn describe(&self) -> String {
         let folder = self.folder.display();
         let (all, own) = (text::bytes(self.size_bytes), text::bytes(self.model_bytes));
-        let first = format!(
-            "exported {} to {folder}: {all}, of which the model is {own}",
-            self.model
-        );
+        let first = format!("exported {} to {folder}: {all} (model: {own})", self.model);
         if self.target == Target::Ort {
             return format!(
-                "{first}\n  model.ort, and required_operators.config for a small build of ONNX Runtime {ONNX_RUNTIME}\n  \
-                 README.md says what to add to an Android or iOS project, and how inputs are prepared"
+                "{first}\n  model.ort, and required_operators.config for a minimal build of ONNX Runtime \
+                 {ONNX_RUNTIME}\n  README.md explains how to add it to an Android or iOS project and how to preprocess \
+                 inputs"
             );
         }
         let tokens = match self.texts_checked {
             0 => String::new(),
-            count => format!("; {count} awkward texts get the same tokens"),
+            count => format!("; tokenisation matches on {count} edge-case texts"),
         };
         let tried = match self.trial {
             Some(Tried { difference: 0.0, .. }) => {
-                format!("tried in Node.js: outputs on the sample are Fieldmark's{tokens}")
+                format!("tested in Node.js: outputs on the sample input match Fieldmark's{tokens}")
             }
             Some(Tried { difference, .. }) => {
                 format!(
-                    "tried in Node.js: outputs on the sample differ from Fieldmark's by {difference:.1e} of the largest{tokens}"
+                    "tested in Node.js: outputs on the sample input differ from Fieldmark's by {difference:.1e} relative \
+                     to the largest output{tokens}"
                 )
             }
-            None => "not tried in Node.js (18 or later); the page checks itself when it is opened".to_owned(),
+            None => {
+                "not tested in Node.js (requires version 18 or later); the page runs a self-check when opened"
+                    .to_owned()
+            }
         };
         format!(
-            "{first}\n  the page takes {}, and sends nothing\n  {tried}\n\
-             Put the folder on a web server, or look at it here:\n  python3 -m http.server --bind 127.0.0.1 --directory {folder}\n\
-             It works without a network after one visit by https or localhost. Opened as a file, it does not run.",
+            "{first}\n  the page takes {} and uploads nothing\n  {tried}\n\
+             Copy the directory to a web server, or preview it locally:\n  python3 -m http.server --bind 127.0.0.1 \
+             --directory {folder}\nIt works offline after one visit over HTTPS or localhost. It does not run when \
+             opened as a file.",
             self.takes
         )
     }

@@ -31,7 +31,7 @@ pub(crate) fn label(global: &Global, args: &Label, out: &Output) -> anyhow::Resu
         let answer = json!({ "url": url });
         return out.result(&answer, || {
             format!(
-                "Open this address in a browser on this machine; whoever has it can use your node:\n  {url}\n"
+                "Open this URL in a browser on this machine. Anyone who has the URL can use your node:\n  {url}\n"
             )
         });
     }
@@ -70,7 +70,7 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
             };
             let answer = client.post::<EnrolledRelease>(&path, &body)?;
             out.result(&answer, || {
-                "enrolled; what is served from now on is drawn, and reported from the next window on\n"
+                "enrolled; predictions served from now on are sampled, and reported starting with the next window\n"
                     .to_owned()
             })
         }
@@ -84,14 +84,14 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
             let before = before.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
             let before_ms = u64::try_from(before).unwrap_or(u64::MAX);
             let answer = client.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
-            out.result(&answer, || format!("forgot {} predictions\n", answer.forgotten))
+            out.result(&answer, || format!("deleted {} predictions\n", answer.forgotten))
         }
     }
 }
 
 fn request_id(text: &str) -> Result<ServedId, Failure> {
     text.parse().map_err(|error| {
-        let message = format!("{error}; the id of a prediction came with the answer");
+        let message = format!("{error}; use the prediction id from the inference response");
         Failure::new(Exit::Failed, "invalid", message)
     })
 }
@@ -101,16 +101,13 @@ fn given_text(kept: &ServedPrediction) -> String {
         .truth
         .as_ref()
         .is_some_and(|truth| is_right(&kept.answer, &truth.label));
-    let verdict = if right { "right" } else { "wrong" };
+    let verdict = if right { "correct" } else { "incorrect" };
     let counted = if kept.counted {
-        "it counts for the field score"
+        "it counts towards the field score"
     } else {
-        "it was not drawn for the field score"
+        "it was not sampled for the field score"
     };
-    format!(
-        "the model said {}, which was {verdict}; {counted}\n",
-        cut(&kept.answer)
-    )
+    format!("the prediction {} was {verdict}; {counted}\n", cut(&kept.answer))
 }
 
 fn waiting_text(answer: &Served) -> String {
@@ -130,10 +127,10 @@ fn waiting_text(answer: &Served) -> String {
     };
     let rows: Vec<_> = answer.waiting.iter().map(row).collect();
     if rows.is_empty() {
-        return "nothing waits for a truth\n".to_owned();
+        return "no predictions are waiting for a label\n".to_owned();
     }
-    let mut header = vec!["REQUEST", "MODEL", "SAID", "COUNTS"];
-    header.extend(has_texts.then_some("WAS ASKED"));
+    let mut header = vec!["REQUEST", "MODEL", "PREDICTION", "COUNTED"];
+    header.extend(has_texts.then_some("INPUT"));
     text::table(&header, &rows)
 }
 
@@ -166,7 +163,7 @@ fn tallies_text(answer: &Served) -> String {
     };
     let rows: Vec<_> = answer.tallies.iter().map(row).collect();
     if rows.is_empty() {
-        return "no prediction was served\n".to_owned();
+        return "no predictions have been served\n".to_owned();
     }
     text::table(
         &[
@@ -186,8 +183,8 @@ fn tallies_text(answer: &Served) -> String {
 pub(super) fn calibration(found: &CalibrationDrift) -> String {
     match (found.statistic, found.drifted) {
         (Some(_), true) => format!("drifted, error {:.3}", found.error),
-        (Some(_), false) => format!("holds, error {:.3}", found.error),
-        (None, _) => "too few truths".to_owned(),
+        (Some(_), false) => format!("stable, error {:.3}", found.error),
+        (None, _) => "too few labels".to_owned(),
     }
 }
 
@@ -205,7 +202,7 @@ fn windows_text(answer: &Windows) -> String {
     if rows.is_empty() {
         let series: Vec<&str> = answer.series.iter().map(|series| series.name.as_str()).collect();
         return format!(
-            "no window was filled yet; enrolled in: {}\n",
+            "no windows have been filled yet; enrolled in: {}\n",
             text::plain(&series.join(", "))
         );
     }

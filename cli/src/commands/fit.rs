@@ -46,7 +46,7 @@ impl Fits {
     pub(super) fn short(&self) -> String {
         match self.fit {
             Fit::Gpu(device) => device.to_string(),
-            Fit::Partly(device) => format!("{device} in part"),
+            Fit::Partly(device) => format!("{device} (partial)"),
             Fit::Processor => "cpu".to_owned(),
             Fit::TooLarge => "too large".to_owned(),
         }
@@ -54,15 +54,15 @@ impl Fits {
 
     pub(super) fn describe(&self) -> String {
         let place = match self.fit {
-            Fit::Gpu(device) => format!("which the GPU {device} has"),
+            Fit::Gpu(device) => format!("fits on GPU {device}"),
             Fit::Partly(device) => {
-                format!("of which the GPU {device} has a part, and the processor the rest")
+                format!("split between GPU {device} and the CPU")
             }
-            Fit::Processor => "which the processor has".to_owned(),
-            Fit::TooLarge => "which is more than this machine has".to_owned(),
+            Fit::Processor => "fits in CPU memory".to_owned(),
+            Fit::TooLarge => "more than this machine has".to_owned(),
         };
         format!(
-            "takes about {} of memory, {place}",
+            "needs about {} of memory ({place})",
             text::bytes(self.needed_bytes)
         )
     }

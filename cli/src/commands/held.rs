@@ -24,21 +24,22 @@ fn list_text(held: &Held) -> String {
     };
     if held.releases.is_empty() {
         return format!(
-            "no release is here; `fieldmark search` finds some, `fieldmark pull` fetches them\n\n{room}"
+            "no releases are stored locally; find models with `fieldmark search` and download them with `fieldmark \
+             pull`\n\n{room}"
         );
     }
     let rows: Vec<Vec<String>> = held.releases.iter().map(row).collect();
-    let head = ["release", "by", "size", "here", "means it", "used by"];
+    let head = ["release", "author", "size", "status", "reference", "used by"];
     format!("{}\n\n{room}", text::table(&head, &rows))
 }
 
 fn row(release: &HeldRow) -> Vec<String> {
     let withdrawn = if release.withdrawn { " (withdrawn)" } else { "" };
     let here = match release.state.as_str() {
-        "unfinished" => format!("{} of it", text::bytes(release.held_bytes)),
+        "unfinished" => format!("{} downloaded", text::bytes(release.held_bytes)),
         _ if !release.whole => "files are missing; pull it again".to_owned(),
-        "lent" => "while others need it".to_owned(),
-        _ => "whole".to_owned(),
+        "lent" => "cached for peers".to_owned(),
+        _ => "complete".to_owned(),
     };
     vec![
         format!("{}@{}{withdrawn}", release.name, release.version),
@@ -60,7 +61,10 @@ pub(crate) fn rm(global: &Global, args: &Remove, out: &Output) -> anyhow::Result
             Ok(one) => removed.push(one),
             Err(error) => {
                 if !removed.is_empty() {
-                    out.note(&format!("{}; the others are still here", removed_text(&removed)));
+                    out.note(&format!(
+                        "{}; the others were not removed",
+                        removed_text(&removed)
+                    ));
                 }
                 return Err(error);
             }
@@ -73,7 +77,7 @@ pub(crate) fn rm(global: &Global, args: &Remove, out: &Output) -> anyhow::Result
 fn removed_text(removed: &[Answer<Removed>]) -> String {
     let names: Vec<String> = removed.iter().map(|one| text::plain(&one.name)).collect();
     let freed = removed.iter().map(|one| one.freed_bytes).sum();
-    format!("removed {}, which frees {}", names.join(", "), text::bytes(freed))
+    format!("removed {}, freed {}", names.join(", "), text::bytes(freed))
 }
 
 /// `withdraw`
@@ -86,11 +90,13 @@ pub(crate) fn withdraw(global: &Global, args: &Withdraw, out: &Output) -> anyhow
     let withdrawn = client.post::<WithdrawnRelease>(&path, &body)?;
     out.result(&withdrawn, || {
         format!(
-            "{} is withdrawn: everybody who asks for it is told why",
+            "withdrew {}; anyone who requests it will see the reason",
             text::plain(&withdrawn.name)
         )
     })?;
-    out.note("Leaderboards keep its rows, and it stays on this machine until `fieldmark rm`.");
+    out.note(
+        "Its leaderboard rows are kept, and its files stay on this machine until you run `fieldmark rm`.",
+    );
     Ok(())
 }
 
@@ -132,10 +138,10 @@ mod tests {
             "{text}"
         );
         assert!(
-            lines[1].contains("whole") && lines[1].ends_with("challenge 'tills'"),
+            lines[1].contains("complete") && lines[1].ends_with("challenge 'tills'"),
             "{text}"
         );
-        assert!(lines[2].contains("1.00 KiB of it"), "{text}");
+        assert!(lines[2].contains("1.00 KiB downloaded"), "{text}");
         assert!(lines[3].contains("pull it again"), "{text}");
         assert_eq!(lines[5], "4.00 KiB of 8.00 KiB in use");
     }

@@ -54,8 +54,8 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
         ])
     })?;
     out.note(
-        "Back up your identity with `fieldmark identity backup FILE`: whoever has its key speaks for you. Run the node with \
-         `fieldmark node run`.",
+        "Back up your identity with `fieldmark identity backup FILE`. Anyone who has its key can sign as you. Start the \
+         node with `fieldmark node run`.",
     );
     Ok(())
 }
@@ -73,9 +73,10 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
         TrustAction::Remove(args) => {
             for key in keys(&args.identities.identities)? {
                 if !chosen(&mut policy, args.author).remove(&key) {
-                    return Err(
-                        Failure::not_found(format!("{key} is not trusted; `fieldmark trust list`")).into(),
-                    );
+                    return Err(Failure::not_found(format!(
+                        "{key} is not trusted; see `fieldmark trust list`"
+                    ))
+                    .into());
                 }
             }
         }
@@ -102,7 +103,7 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
             lines.join("\n")
         };
         let mut text = if policy.aggregators.is_empty() {
-            "nobody is trusted as an aggregator; add one with `fieldmark trust add IDENTITY`".to_owned()
+            "no trusted aggregators; add one with `fieldmark trust add IDENTITY`".to_owned()
         } else {
             lines(&policy.aggregators)
         };
@@ -122,15 +123,15 @@ fn named(global: &Global, args: &TrustAdd) -> anyhow::Result<Vec<PublicKey>> {
     };
     if args.author {
         let message = format!(
-            "'{name}' is not an identity, which has 64 hex digits. Anybody can take a name: `fieldmark show MODEL` says whose \
-             a model is"
+            "'{name}' is not an identity (64 hex digits). Names are not unique: run `fieldmark show MODEL` to see the \
+             identity of a model's author"
         );
         return Err(Failure::usage(message).into());
     }
     let Some(challenge) = &args.challenge else {
         let message = format!(
-            "'{name}' is not an identity, which has 64 hex digits. Anybody can take a name, so say which challenge lists \
-             it: `fieldmark trust add {} --challenge CHALLENGE`",
+            "'{name}' is not an identity (64 hex digits). Names are not unique, so specify the challenge that lists it: \
+             `fieldmark trust add {} --challenge CHALLENGE`",
             quoted(name)
         );
         return Err(Failure::usage(message).into());
@@ -153,7 +154,7 @@ fn seat_called(name: &str, seats: &[ChallengeSeat], challenge: &str) -> Result<P
         [] => {
             let names = seats.iter().filter_map(|seat| seat.name.as_deref());
             Err(Failure::not_found(format!(
-                "no aggregator of '{challenge}' is called '{name}'; they are {}",
+                "'{challenge}' has no aggregator named '{name}'; its aggregators are {}",
                 names.map(text::plain).collect::<Vec<_>>().join(", ")
             )))
         }
@@ -161,7 +162,7 @@ fn seat_called(name: &str, seats: &[ChallengeSeat], challenge: &str) -> Result<P
             Exit::Failed,
             "ambiguous",
             format!(
-                "several aggregators of '{challenge}' are called '{name}'; give the identity of the one you mean: {}",
+                "several aggregators of '{challenge}' are named '{name}'; specify one by identity: {}",
                 several
                     .iter()
                     .map(PublicKey::to_string)
@@ -176,7 +177,7 @@ fn keys(texts: &[String]) -> Result<Vec<PublicKey>, Failure> {
     let key = |text: &String| {
         text.parse::<PublicKey>().map_err(|error| {
             Failure::usage(format!(
-                "{error}; an identity has 64 hex digits, as `fieldmark init` prints it"
+                "{error}; an identity is 64 hex digits, as printed by `fieldmark init`"
             ))
         })
     };

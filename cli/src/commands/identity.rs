@@ -54,10 +54,10 @@ fn show(global: &Global, out: &Output) -> anyhow::Result<()> {
 
 fn shown(known: &IdentityView) -> String {
     let signs = match known.awaited {
-        _ if known.revoked => "nothing any more: its key was revoked".to_owned(),
+        _ if known.revoked => "no: its key was revoked".to_owned(),
         None => "yes".to_owned(),
         Some(least) => format!(
-            "not yet: it learns from others what the identity signed before; {} records are here, there are at least {}",
+            "not yet: syncing this identity's earlier records from peers ({} of at least {})",
             known.records,
             least.max(1)
         ),
@@ -66,7 +66,7 @@ fn shown(known: &IdentityView) -> String {
         ("identity", known.identity.to_string()),
         ("name", known.name.clone()),
         ("node key", known.node_key.to_string()),
-        ("node signs", signs),
+        ("can sign", signs),
     ]);
     let row = |node: &NodeView| {
         let here = node.node_key == known.node_key;
@@ -74,11 +74,13 @@ fn shown(known: &IdentityView) -> String {
             node.node_key.to_string(),
             node.roles.join(", "),
             node.records.to_string(),
-            if here { "this one" } else { "" }.to_owned(),
+            if here { "this node" } else { "" }.to_owned(),
         ]
     };
     if known.nodes.is_empty() {
-        return format!("{fields}\n\nIt has certified no node yet: `fieldmark node run` does that.");
+        return format!(
+            "{fields}\n\nThis identity has not certified a node yet; run `fieldmark node run` to certify one."
+        );
     }
     let rows: Vec<Vec<String>> = known.nodes.iter().map(row).collect();
     let table = text::table(&["certified node key", "roles", "records", ""], &rows);
@@ -106,7 +108,7 @@ fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<()
     };
     let text = backup.seal(&passphrase(args.passphrase_file.as_deref(), true)?)?;
     write_new(path, &text)?;
-    let file = std::path::absolute(path).context("the file has no path")?;
+    let file = std::path::absolute(path).context("cannot resolve the file's path")?;
     let value = json!({ "identity": known.identity, "file": file });
     out.result(&value, || {
         text::fields(&[
@@ -116,16 +118,16 @@ fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<()
     })?;
     let data = home.path().display();
     out.note(&format!(
-        "Keep the file on another machine, and the passphrase elsewhere: both together speak for you.\n\
-         Not in it: what your data sources spend of their privacy budgets, datasets, subscriptions and models. To keep \
-         these too, end the node and copy the whole folder {data}. A copy knows only what was spent before it was made; \
-         where you put one back, run `fieldmark identity catch-up` before its node."
+        "Store the file on another machine and keep the passphrase separately: anyone who has both can sign as you.\n\
+         The backup does not include privacy budget spending, datasets, subscriptions or models. To back these up too, \
+         stop the node and copy the whole directory {data}. A copy records only the spending up to when it was made; \
+         after restoring one, run `fieldmark identity catch-up` before starting the node."
     ));
     Ok(())
 }
 
 fn taken(path: &Path) -> Failure {
-    let message = format!("{}: there is a file already; name another", path.display());
+    let message = format!("{}: the file already exists; choose another name", path.display());
     Failure::new(Exit::Failed, "conflict", message)
 }
 
@@ -161,7 +163,7 @@ fn restore(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<(
         Backup::open(&text, &passphrase(args.passphrase_file.as_deref(), false)?).with_context(failed)?;
     let home = Home::restore(&dir, &backup)?;
     let (identity, node_key) = (home.identity.public(), home.node_key.public());
-    let data = std::path::absolute(&dir).context("the data folder has no path")?;
+    let data = std::path::absolute(&dir).context("cannot resolve the path of the data directory")?;
     let value = json!({
         "identity": identity,
         "node_key": node_key,
@@ -183,8 +185,8 @@ fn restore(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<(
 /// What to do next, and what the new folder does not know.
 fn after_restoring(backup: &Backup, data: &str) -> String {
     let join = if backup.join.is_empty() {
-        " The backup names no other node: ask somebody in your network for a line of `fieldmark invite` and give it to \
-         `fieldmark join` first."
+        " The backup lists no peers: first get an invite (`fieldmark invite`) from someone in your network and pass it \
+         to `fieldmark join`."
     } else {
         ""
     };
@@ -195,14 +197,14 @@ fn after_restoring(backup: &Backup, data: &str) -> String {
     let known: String = backup.spent.iter().map(spent).collect();
     let known = match known.as_str() {
         "" => String::new(),
-        known => format!(" When the backup was made, these had spent:{known}"),
+        known => format!(" Spent at the time of the backup:{known}"),
     };
     format!(
-        "Next: `fieldmark node run{data}`.{join} It signs nothing until it has learned from others what you signed before.\n\
-         Never run the old data folder again: two folders that sign for one identity end it. `fieldmark identity revoke` \
-         ends the key of the lost node.\n\
-         Privacy budgets were not in the backup, and a dataset that you add here gets a new one. Give data that has \
-         reported before only what it had left: `fieldmark data add --epsilon`.{known}"
+        "Next: `fieldmark node run{data}`.{join} The node will not sign anything until it has synced your earlier \
+         records from peers.\nNever run the old data directory again: signing from two directories permanently \
+         invalidates the identity. Revoke the lost node's key with `fieldmark identity revoke`.\n\
+         Privacy budgets are not restored, so a dataset that you add here gets a new budget. For data that has been \
+         used before, set only its remaining budget with `fieldmark data add --epsilon`.{known}"
     )
 }
 
@@ -212,10 +214,10 @@ fn catch_up(global: &Global, args: &CatchUp, out: &Output) -> anyhow::Result<()>
     let value = json!({ "identity": home.identity.public(), "waits": !args.skip });
     out.result(&value, || {
         if args.skip {
-            "the node signs at once, after the last record that is here".to_owned()
+            "the node will resume signing immediately, after the last local record".to_owned()
         } else {
             format!(
-                "the node first learns from others what it signed, and then signs again; run it with `fieldmark node run{}`",
+                "the node will sync its earlier records from peers before it signs again; start it with `fieldmark node run{}`",
                 data_option(global)
             )
         }
@@ -228,7 +230,7 @@ fn revoke(global: &Global, args: &Revoke, out: &Output) -> anyhow::Result<()> {
     };
     let node_key: PublicKey = text.parse().map_err(|error| {
         Failure::usage(format!(
-            "{error}; a node key has 64 hex digits, as `fieldmark identity show` lists it"
+            "{error}; a node key is 64 hex digits, as listed by `fieldmark identity show`"
         ))
     })?;
     let body = RevokeNode {
@@ -238,15 +240,11 @@ fn revoke(global: &Global, args: &Revoke, out: &Output) -> anyhow::Result<()> {
     };
     let revoked = Client::connect(global)?.post::<RevokedNode>("identity/revocations", &body)?;
     out.result(&revoked, || {
-        format!(
-            "node {} is revoked; record {}",
-            node_key.short(),
-            revoked.revocation
-        )
+        format!("revoked node {}; record {}", node_key.short(), revoked.revocation)
     })?;
     out.note(
-        "Its data folder also holds the key of your identity, which cannot be revoked. If others may read that disk, make \
-         a new identity with `fieldmark init` and tell people.",
+        "That node's data directory also contains your identity key, which cannot be revoked. If others may have access \
+         to that disk, create a new identity with `fieldmark init` and notify your peers.",
     );
     Ok(())
 }

@@ -88,7 +88,7 @@ fn folder(global: &Global, named: &Path, out: &Output) -> anyhow::Result<PathBuf
     let Some(reference) = reference else {
         return super::absolute(named);
     };
-    let no_folder = || format!("{reference}: there is no such package folder");
+    let no_folder = || format!("{reference}: no such package directory");
     let fetched = Client::connect(global).and_then(|client| pull::here(&client, reference, out));
     let held = match fetched {
         Ok(release) => release.row.id.to_string(),
@@ -108,7 +108,7 @@ fn on_node(
     let release = pull::here(&client, reference, out)?;
     let id = release.row.id;
     if asked.text.is_none() && asked.question.input.is_none() {
-        out.note("Without --input it is asked with its own sample.");
+        out.note("No --input given; using the model's sample input.");
         let answer = client.post::<Inferred>(&format!("releases/{id}/sample"), &json!({}))?;
         return Ok(Some(answer.into_read()));
     }
@@ -210,7 +210,7 @@ fn joined(answers: Vec<(Inferred, (usize, usize))>) -> anyhow::Result<Inferred> 
             }
         }
     }
-    whole.context("there is no record in the input")
+    whole.context("the input has no records")
 }
 
 /// Leaves the first `records` rows of an output that has `rows`.

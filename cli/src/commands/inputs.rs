@@ -48,13 +48,13 @@ pub(crate) fn read(
     let is_picture = is_picture(path);
     if range.is_some() && !is_picture {
         let message = format!(
-            "{}: --range is for pictures alone; leave it out, other inputs are taken as they are",
+            "{}: --range applies only to images; remove it, because other inputs are not rescaled",
             path.display()
         );
         return Err(Failure::usage(message).into());
     }
     let text =
-        || std::fs::read_to_string(path).with_context(|| format!("{}: cannot read it", path.display()));
+        || std::fs::read_to_string(path).with_context(|| format!("{}: cannot read the file", path.display()));
     let takes_texts = matches!(signature.inputs.as_slice(), [input] if input.datatype == "BYTES");
     let compares_texts = matches!(signature.inputs.as_slice(), [_, second] if second.name == TEXT_PAIR);
     match ending.as_str() {
@@ -100,7 +100,7 @@ pub(crate) fn read(
         }
         _ => {
             let message = format!(
-                "{}: a request is read from .json, .csv, .npy, a picture or, for texts, lines",
+                "{}: unsupported input format; expected .json, .csv, .npy, an image, or one text per line for text models",
                 path.display()
             );
             Err(Failure::usage(message).into())
@@ -112,7 +112,7 @@ pub(crate) fn read(
 pub(crate) fn text(text: &str, signature: &Signature) -> anyhow::Result<Vec<Request>> {
     if !matches!(signature.inputs.as_slice(), [input] if input.datatype == "BYTES") {
         let message = format!(
-            "{} does not take one text; give its input as a file, with --input",
+            "{} does not take a single text input; pass an input file with --input",
             signature.title
         );
         return Err(Failure::usage(message).into());
@@ -165,16 +165,16 @@ fn picture(
     let picture = fieldmark_node_data::picture_file(path)?.picture;
     let (width, height) = (picture.width, picture.height);
     let channels = if picture.channels == 1 {
-        "grey"
+        "greyscale"
     } else {
-        "in colour"
+        "colour"
     };
     let is_described = signature
         .inputs
         .first()
         .is_some_and(|input| input.picture.is_some());
     let scaled = match (is_described, range) {
-        (true, _) => "prepared as the manifest says".to_owned(),
+        (true, _) => "preprocessed as specified in the manifest".to_owned(),
         (false, Some(Range { low, high })) => format!("values {low} to {high}"),
         (false, None) => {
             let is_whole = signature
@@ -182,7 +182,7 @@ fn picture(
                 .first()
                 .is_some_and(|input| input.datatype.contains("INT"));
             format!(
-                "values 0 to {} (--range says otherwise)",
+                "values 0 to {} (override with --range)",
                 if is_whole { 255 } else { 1 }
             )
         }
@@ -204,7 +204,7 @@ fn picture(
 fn array(path: &Path, signature: &Signature) -> anyhow::Result<Tensor> {
     let [input] = signature.inputs.as_slice() else {
         let message = format!(
-            "{}: the model has {} inputs; give them by name in a .json file",
+            "{}: the model has {} inputs; provide them by name in a .json file",
             path.display(),
             signature.inputs.len()
         );
@@ -219,7 +219,7 @@ fn array(path: &Path, signature: &Signature) -> anyhow::Result<Tensor> {
     let shape = fitted(&input.shape, &found).ok_or_else(|| {
         let (name, shape) = (&input.name, &input.shape);
         Failure::usage(format!(
-            "{}: numbers of shape {found:?} do not fit input '{name}' of shape {shape:?} (-1 is any size)",
+            "{}: an array of shape {found:?} does not match input '{name}' of shape {shape:?} (-1 is any size)",
             path.display()
         ))
     })?;
@@ -230,7 +230,7 @@ fn array(path: &Path, signature: &Signature) -> anyhow::Result<Tensor> {
         .collect();
     let tensor = json!([{ "name": input.name, "datatype": input.datatype, "shape": shape, "data": data }]);
     let mut tensors = values::read(&tensor, &[input.spec()])?;
-    tensors.pop().context("an array is one tensor")
+    tensors.pop().context("expected the array to be a single tensor")
 }
 
 /// A number as JSON has it for a datatype: whole ones without a fraction where the datatype wants it.
@@ -335,13 +335,13 @@ mod tests {
             read(path, &model, range, &note)
         };
         assert_eq!(read(&path, None).unwrap()[0].inputs[0].numbers(), [1.0; 4]);
-        let expected = "digit.png: 1 × 1 pixels, grey, values 0 to 1 (--range says otherwise)";
+        let expected = "digit.png: 1 × 1 pixels, greyscale, values 0 to 1 (override with --range)";
         assert!(heard.borrow().ends_with(expected), "{}", heard.borrow());
         let sixteen = Some(Range { low: 0.0, high: 16.0 });
         assert_eq!(read(&path, sixteen).unwrap()[0].inputs[0].numbers(), [16.0; 4]);
         assert!(heard.borrow().ends_with("values 0 to 16"), "{}", heard.borrow());
         let refused = read(&rows, sixteen).unwrap_err();
-        assert!(refused.to_string().contains("pictures alone"), "{refused}");
+        assert!(refused.to_string().contains("only to images"), "{refused}");
         assert_eq!(
             read(&rows, None).unwrap()[0].inputs[0].numbers(),
             [1.0, 2.0, 3.0, 4.0]

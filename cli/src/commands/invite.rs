@@ -46,14 +46,14 @@ pub(crate) fn invite(global: &Global, args: &network::Invite, out: &Output) -> a
     out.result(&made, || made.invite.clone())?;
     out.note(match reach::widest(&made.contents.addresses) {
         Scope::Machine => {
-            "Only this machine can use it: it has no network address now, or the node was told to listen on loopback alone. \
-             --announce names an address that others reach."
+            "This invite works only on this machine: it has no network address, or the node listens only on loopback. \
+             Use --announce to set an address that others can reach."
         }
         Scope::Site => {
-            "For machines in this local network: `fieldmark join LINE`. A line for others can be made while this node is \
-             connected to one that everybody can reach."
+            "This invite works on the local network: run `fieldmark join LINE`. To invite other machines, create the \
+             invite while this node is connected to a publicly reachable node."
         }
-        Scope::World => "On the other machine: `fieldmark join LINE`.",
+        Scope::World => "On the other machine, run `fieldmark join LINE`.",
     });
     Ok(())
 }
@@ -68,7 +68,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
     let mut invite = Invite::read(&line).map_err(|error| Failure::usage(error.to_string()))?;
     invite.addresses.retain(|address| invites::is_dialable(address));
     if invite.addresses.is_empty() {
-        let message = "this program knows none of the ways in which the invite says that nodes are reached; update fieldmark";
+        let message = "this version supports none of the address types in the invite; update fieldmark";
         return Err(Failure::new(Exit::Failed, "refused", message).into());
     }
     let (mut home, made) = folder(global, args, &invite)?;
@@ -98,7 +98,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
         .collect();
     let value = json!(Joined {
         contents: invites::contents(&invite),
-        data: std::path::absolute(home.path()).context("the data folder has no path")?,
+        data: std::path::absolute(home.path()).context("cannot resolve the path of the data directory")?,
         made: done.made,
         connecting: done.connecting,
         connected: done.connected,
@@ -181,16 +181,16 @@ fn folder(global: &Global, args: &JoinNetwork, invite: &Invite) -> anyhow::Resul
     let (here, there) = (&home.config.network, &invite.network);
     let refused = if here != there {
         format!(
-            "{}: this data folder is in the network '{here}' and the invite is to '{there}'; name a folder of its own for \
-             it: `fieldmark join LINE --home {}`",
+            "{}: this data directory belongs to network '{here}', but the invite is for '{there}'; use a separate \
+             directory: `fieldmark join LINE --home {}`",
             dir.display(),
             quoted(&format!("{}-{there}", dir.display()))
         )
     } else if home.identity.public() == invite.inviter.identity {
-        "this invite is your own: send it to somebody else".to_owned()
+        "this is your own invite; send it to someone else".to_owned()
     } else if let Some(name) = args.name.as_ref().filter(|name| **name != home.config.name) {
         format!(
-            "{}: this data folder is called '{}', not '{name}'; leave --name out",
+            "{}: this data directory already has the name '{}', not '{name}'; remove --name",
             dir.display(),
             home.config.name
         )
@@ -290,24 +290,24 @@ fn told(invite: &Invite, home: &Home, done: &Done) -> String {
     let node = match &done.unanswered {
         Some(advice) => advice.describe(),
         None if done.connected => "connected".to_owned(),
-        None if done.connecting => "connects now".to_owned(),
-        None => "does not run yet, and connects when it does".to_owned(),
+        None if done.connecting => "connecting".to_owned(),
+        None => "not running; it will connect when started".to_owned(),
     };
-    let made = if done.made { ", made now" } else { "" };
+    let made = if done.made { " (created)" } else { "" };
     let fields = text::fields(&[
         ("identity", invite.inviter.identity.to_string()),
-        ("reached at", invite.addresses.join(" ")),
+        ("addresses", invite.addresses.join(" ")),
         (
             "challenge",
             challenge.map_or_else(String::new, |to| to.id.to_string()),
         ),
-        ("data folder", format!("{}{made}", home.path().display())),
+        ("data directory", format!("{}{made}", home.path().display())),
         ("node", node),
     ]);
     let trust = match challenge {
         Some(challenge) => committee(challenge, home, done),
         None if home.trust.aggregators.contains(&invite.inviter.identity) => {
-            "\n\nYou trust who invites you as an aggregator.".to_owned()
+            "\n\nYou trust the inviter as an aggregator.".to_owned()
         }
         None => String::new(),
     };
@@ -333,7 +333,8 @@ fn committee(challenge: &ChallengeInvite, home: &Home, done: &Done) -> String {
     }
     let identities = challenge.aggregators.iter().map(|seat| seat.identity.to_string());
     format!(
-        "\n\n{table}\n\nYour node contributes once you trust one of them, who keeps your report private:\n  {}{}",
+        "\n\n{table}\n\nYour node contributes only after you trust at least one of these aggregators to keep your report \
+         private:\n  {}{}",
         trust_line(identities),
         done.data
     )

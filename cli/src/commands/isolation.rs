@@ -22,8 +22,8 @@ pub(crate) fn permitted(global: &Global, asked: IsolationArg) -> anyhow::Result<
     match Home::open(&dir) {
         Ok(home) => of(&home, asked),
         Err(HomeError::Missing { .. }) => bail!(
-            "--isolation=off is refused: {} is no data folder, whose policy could permit it; make one with \
-             `fieldmark init` and put {SETTING} into its config.toml",
+            "--isolation=off is not allowed: {} is not a data directory, so no policy permits it; create one with \
+             `fieldmark init` and add {SETTING} to its config.toml",
             dir.display()
         ),
         Err(error) => Err(error.into()),
@@ -39,8 +39,8 @@ pub(crate) fn of(home: &Home, asked: IsolationArg) -> anyhow::Result<Isolation> 
         IsolationArg::Required => Ok(Isolation::Required),
         IsolationArg::Off if home.config.policy.allow_isolation_off => Ok(Isolation::Off),
         IsolationArg::Off => bail!(
-            "--isolation=off is refused by the policy of {}: a model could do whatever you can do; to permit it, \
-             put {SETTING} into its config.toml",
+            "--isolation=off is not allowed by the policy of {}: a model would run with your full user permissions; to \
+             allow it, add {SETTING} to its config.toml",
             home.path().display()
         ),
     }

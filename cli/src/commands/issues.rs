@@ -33,11 +33,11 @@ fn body(args: &Text) -> anyhow::Result<String> {
     let Some(path) = &args.body_file else {
         return Ok(args.body.clone().unwrap_or_default());
     };
-    let failed = || format!("{}: cannot read it", path.display());
+    let failed = || format!("{}: cannot read the file", path.display());
     let size = std::fs::metadata(path).with_context(failed)?.len();
     if size > u64::try_from(BODY_BYTES_MAX).unwrap_or(u64::MAX) {
         let message = format!(
-            "{} has {size} bytes, at most {BODY_BYTES_MAX} are taken; shorten it",
+            "{} is {size} bytes, over the limit of {BODY_BYTES_MAX}; shorten it",
             path.display()
         );
         return Err(Failure::usage(message).into());
@@ -57,7 +57,7 @@ fn open(global: &Global, args: &Open, out: &Output) -> anyhow::Result<()> {
     let answer = Client::connect(global)?.post::<OpenedIssue>(&path, &request)?;
     out.result(&answer, || {
         let head = match answer.issue {
-            None => "not sent (--dry-run); this would be signed and public for ever:".to_owned(),
+            None => "not sent (--dry-run); the following would be signed and permanently public:".to_owned(),
             Some(issue) => format!("opened issue {issue}"),
         };
         format!("{head}\n\n{}", draft_text(&answer))
@@ -95,11 +95,11 @@ fn list(global: &Global, args: &List, out: &Output) -> anyhow::Result<()> {
 
 fn list_text(found: &IssueRows) -> String {
     let mut lines = if found.issues.is_empty() {
-        vec!["no issue".to_owned()]
+        vec!["no issues".to_owned()]
     } else {
         let rows: Vec<Vec<String>> = found.issues.iter().map(issue_row).collect();
         vec![text::table(
-            &["issue", "state", "on", "slice", "by", "opened", "title"],
+            &["issue", "state", "version", "slice", "author", "opened", "title"],
             &rows,
         )]
     };
@@ -149,7 +149,7 @@ fn issue_text(issue: &IssueDetail) -> String {
         ("id", row.id.to_string()),
         ("release", format!("{}@{}", row.model, row.version)),
         ("slice", row.slice.clone().unwrap_or_default()),
-        ("by", author(row.author_name.as_deref(), &row.author)),
+        ("author", author(row.author_name.as_deref(), &row.author)),
         ("opened", text::when(row.created_at_ms)),
     ];
     rows.extend(environment_rows(issue.environment.as_ref()));
@@ -205,7 +205,7 @@ fn find(client: &Client, args: &Which) -> anyhow::Result<Answer<IssueDetail>> {
             Err(error) if classify(&error).0 == Exit::NotFound => only_of(client, one),
             answer => answer,
         },
-        _ => Err(Failure::usage("name a model and an issue").into()),
+        _ => Err(Failure::usage("specify a model and an issue").into()),
     }
 }
 
@@ -214,10 +214,10 @@ fn only_of(client: &Client, model: &str) -> anyhow::Result<Answer<IssueDetail>> 
     let found: Answer<IssueRows> = client.get(&format!("models/{}/issues", encoded(model)))?;
     match found.issues.as_slice() {
         [one] => client.get(&format!("issues/{}", one.id)),
-        [] => Err(Failure::not_found(format!("there is no issue on {model}")).into()),
+        [] => Err(Failure::not_found(format!("{model} has no issues")).into()),
         several => {
             let ids: Vec<String> = several.iter().map(|issue| issue.id.short()).collect();
-            let message = format!("{model} has several issues; name one of {}", ids.join(", "));
+            let message = format!("{model} has several issues; specify one of {}", ids.join(", "));
             Err(Failure::usage(message).into())
         }
     }

@@ -49,7 +49,7 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
             &format!("{challenge}/board.html{query}"),
             policy.as_ref(),
         )?;
-        std::fs::write(file, page).with_context(|| format!("{}: cannot write it", file.display()))?;
+        std::fs::write(file, page).with_context(|| format!("{}: cannot write the file", file.display()))?;
         out.note(&format!("wrote {}", file.display()));
     }
     if let Some(format) = args.format {
@@ -93,7 +93,7 @@ fn trend_of(
         Some(BoardFormat::Parquet) => ".parquet",
         Some(BoardFormat::Provenance) => {
             let message =
-                "a trend has no provenance of its own; ask for that of each window, without --trend";
+                "provenance is not available for a trend; export it for each window, without --trend";
             return Err(Failure::usage(message).into());
         }
         None => {
@@ -131,7 +131,7 @@ fn export(
     out: &Output,
 ) -> anyhow::Result<()> {
     if args.out.is_none() && args.format == Some(BoardFormat::Parquet) {
-        return Err(Failure::usage("a Parquet file is no text; name a file with --out").into());
+        return Err(Failure::usage("Parquet is a binary format; specify an output file with --out").into());
     }
     let bytes = match policy {
         Some(policy) => client.post_bytes(path, policy)?,
@@ -140,7 +140,7 @@ fn export(
     let Some(file) = &args.out else {
         return out.raw(&String::from_utf8_lossy(&bytes));
     };
-    std::fs::write(file, &bytes).with_context(|| format!("{}: cannot write it", file.display()))?;
+    std::fs::write(file, &bytes).with_context(|| format!("{}: cannot write the file", file.display()))?;
     out.note(&format!("wrote {}", file.display()));
     Ok(())
 }
@@ -176,7 +176,7 @@ fn wait(
                 phase
             }
             Err(error) => match error.downcast_ref::<Failure>() {
-                Some(failure) if failure.exit == Exit::NotFound => "not known here".to_owned(),
+                Some(failure) if failure.exit == Exit::NotFound => "not known to this node".to_owned(),
                 _ => return Err(error),
             },
         };
@@ -281,7 +281,7 @@ fn groups_text(board: &Board) -> Option<String> {
         .collect();
     let header: Vec<&str> = std::iter::once("model")
         .chain(without.iter().map(String::as_str))
-        .chain(["range", "ranks change"])
+        .chain(["range", "rank changes"])
         .collect();
     Some(text::table(&header, &rows))
 }
@@ -290,11 +290,11 @@ fn groups_text(board: &Board) -> Option<String> {
 fn models_text(found: &BoardWithSpeed) -> String {
     let board = &found.board;
     let has_strengths = board.strengths.is_some();
-    let header: Vec<&str> = ["rank", "model", "field score", "95% interval", "worst slice"]
+    let header: Vec<&str> = ["rank", "model", "field score", "95% CI", "worst slice"]
         .into_iter()
         .chain(board.slices.iter().map(String::as_str))
         .chain(has_strengths.then_some("strength"))
-        .chain(["p50 here", "energy here"])
+        .chain(["local p50", "local energy"])
         .collect();
     let full = |model: &ModelRow| {
         let mut cells = row(model, &board.slices);
@@ -336,7 +336,7 @@ fn facts_text(board: &Board) -> String {
     let trusted = if board.trusted {
         "trusted"
     } else {
-        "not trusted in full"
+        "not all trusted"
     };
     let (epsilon, delta) = (text::decimal(board.epsilon), text::decimal(board.delta));
     let unlabelled = board.in_use.as_ref().map(|in_use| estimate(in_use.unlabelled));
@@ -345,12 +345,12 @@ fn facts_text(board: &Board) -> String {
         ("abort", board.abort.clone().unwrap_or_default()),
         (
             "contributors",
-            format!("{} (at least {} are needed)", board.contributors, board.min_batch),
+            format!("{} (minimum {})", board.contributors, board.min_batch),
         ),
         ("records", estimate(board.records)),
-        ("never labelled", unlabelled.unwrap_or_default()),
+        ("unlabelled", unlabelled.unwrap_or_default()),
         (
-            "next window of",
+            "previous window",
             board.previous.map(|id| id.to_string()).unwrap_or_default(),
         ),
         (

@@ -37,7 +37,7 @@ pub(crate) fn publish(global: &Global, args: &Package, out: &Output) -> anyhow::
         package: folder.clone(),
     };
     let mut published = client.post::<Published>("releases", &body)?.into_read();
-    spinner.set_message("asking who has it");
+    spinner.set_message("checking which nodes have it");
     let mut advice = super::packages::advice(&folder);
     published.warnings.retain(|line| !advice.contains(line));
     advice.append(&mut published.warnings);
@@ -65,13 +65,13 @@ impl Spread {
     /// Where a release that was just published can be fetched from.
     fn describe(&self) -> String {
         match super::pull::holders(&self.holders) {
-            Some(others) => format!("It is held by {others}, too."),
+            Some(others) => format!("It is also available from {others}."),
             None if self.published.served => {
-                "No other node has it yet, so it can be fetched only while this one runs.".to_owned()
+                "No other node has it yet, so it can be downloaded only while this node is running.".to_owned()
             }
             None => {
-                "This node is no provider, so nobody can fetch the release from it; publish from a node that was made with \
-                 `fieldmark init --role provider`."
+                "This node is not a provider, so the release cannot be downloaded from it; publish from a node created \
+                 with `fieldmark init --role provider`."
                     .to_owned()
             }
         }
@@ -109,27 +109,27 @@ pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Re
     out.result(&sent, || {
         if found.releases.is_empty() {
             return if words.is_empty() && tag.is_empty() {
-                "no release is known here yet".to_owned()
+                "no releases found yet".to_owned()
             } else {
-                "no release matches; `fieldmark search` without words lists all".to_owned()
+                "no releases match; run `fieldmark search` without a query to list all".to_owned()
             };
         }
         let rows: Vec<Vec<String>> = found.releases.iter().zip(&fits).map(search_row).collect();
         text::table(
-            &["release", "by", "licence", "size", "fits", "id", "summary"],
+            &["release", "author", "licence", "size", "fits", "id", "summary"],
             &rows,
         )
     })?;
     if found.more {
         out.note(&format!(
-            "These are the newest {limit}; others match, too. Name more words or a tag, or ask for more with --limit."
+            "Showing the newest {limit} matches. Narrow the query, add a tag, or increase --limit."
         ));
     }
     if found.peers == 0 {
         let why =
             reach::why_alone(global, &client).map_or_else(String::new, |why| format!(" {}", why.describe()));
         out.note(&format!(
-            "This node is connected to no other, so it knows only what it has heard before.{why}"
+            "This node has no peers, so the results include only releases it already knew about.{why}"
         ));
     }
     Ok(())
@@ -168,10 +168,10 @@ pub(crate) fn show(global: &Global, args: &Reference, out: &Output) -> anyhow::R
 /// What the card's header says and the release does not.
 fn card_rows(card: &Card) -> [(&'static str, String); 6] {
     [
-        ("made from", text::joined(&card.base_models)),
+        ("base models", text::joined(&card.base_models)),
         ("languages", text::joined(&card.languages)),
         ("trained on", text::joined(&card.datasets)),
-        ("measured by", text::joined(&card.metrics)),
+        ("metrics", text::joined(&card.metrics)),
         ("library", card.library.clone()),
         ("licence text", card.license_link.clone()),
     ]
@@ -216,7 +216,7 @@ fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
         ("inputs", tensors(&release.inputs)),
         ("outputs", tensors(&release.outputs)),
         ("labels", text::joined(&release.labels)),
-        ("here", held),
+        ("downloaded", held),
         ("fits", fits.map(Fits::describe).unwrap_or_default()),
         ("published", text::when(row.published_at_ms)),
         ("summary", row.summary.clone()),
@@ -225,7 +225,7 @@ fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
             release.parent.map(|id| id.to_string()).unwrap_or_default(),
         ),
         (
-            "came of",
+            "origin",
             release.campaign.as_ref().map(origin).unwrap_or_default(),
         ),
     ];
@@ -254,11 +254,11 @@ fn show_text(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
     );
     if !release.row.whole {
         parts.push(format!(
-            "Its card comes with its files:\n  fieldmark pull {reference}"
+            "Download the release to see its model card:\n  fieldmark pull {reference}"
         ));
     }
     parts.push(format!(
-        "Ask it with its own sample:\n  fieldmark infer {reference}"
+        "Run it on its sample input:\n  fieldmark infer {reference}"
     ));
     parts.join("\n\n")
 }
@@ -267,7 +267,7 @@ fn show_text(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
 fn newer(release: &ReleaseDetail) -> String {
     let newest = release.newest_version.as_ref().map(|version| {
         format!(
-            "{version}, which `fieldmark pull {}/{}` fetches",
+            "{version} (download with `fieldmark pull {}/{}`)",
             release.row.author.short(),
             release.row.name
         )
@@ -284,7 +284,7 @@ fn card_text(card: &str, reference: &str) -> Option<String> {
     let more = match left {
         0 => String::new(),
         left => format!(
-            "\n… and {left} more lines in README.md, which `fieldmark pull {reference} --out DIR` copies"
+            "\n… and {left} more lines in README.md (get it with `fieldmark pull {reference} --out DIR`)"
         ),
     };
     (!shown.trim().is_empty()).then(|| shown + &more)
@@ -304,7 +304,7 @@ mod tests {
         assert!(shown.contains("line 59") && !shown.contains("line 60"), "{shown}");
         assert!(
             shown
-                .ends_with("… and 2 more lines in README.md, which `fieldmark pull digits --out DIR` copies")
+                .ends_with("… and 2 more lines in README.md (get it with `fieldmark pull digits --out DIR`)")
         );
         let card = "# Digits\n\nReads digits.";
         assert_eq!(card_text(card, "digits").unwrap(), card);

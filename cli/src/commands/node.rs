@@ -27,7 +27,7 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
     let home = Home::open(&data_dir(global)?)?;
     let isolation = super::isolation::of(&home, args.isolation)?;
     if isolation == Isolation::Off {
-        out.note("warning: isolation is off: models can do whatever you can do on this machine");
+        out.note("warning: isolation is off: models run with your full user permissions on this machine");
     }
     let options = RunOptions {
         listen: args.listen.clone(),
@@ -55,7 +55,7 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
         }
     };
     super::block_on(Box::pin(fieldmark_node::run(home, options, on_ready)))??;
-    out.note("the node has ended");
+    out.note("the node has stopped");
     Ok(())
 }
 
@@ -83,7 +83,7 @@ fn loopback(args: &Run) -> anyhow::Result<Option<std::net::SocketAddr>> {
         && !api.ip().is_loopback()
     {
         let message = format!(
-            "--api {api} is not on loopback; the private API is for this machine, use --pages for others"
+            "--api {api} is not a loopback address; the private API is local only, use --pages for remote access"
         );
         return Err(crate::failure::Failure::usage(message).into());
     }
@@ -137,7 +137,7 @@ fn status_text(status: &Status) -> String {
         ("reachable from", status.reachable_from.clone()),
         ("reached", Way::of(status).name().to_owned()),
         ("peers", status.peers.len().to_string()),
-        ("no answer", silent.unwrap_or_default()),
+        ("unreachable", silent.unwrap_or_default()),
         ("clock", clock.unwrap_or_default()),
         ("logs", status.logs.to_string()),
         ("records", status.records.to_string()),

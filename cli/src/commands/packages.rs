@@ -54,7 +54,7 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
     {
         super::absolute(path)?;
     }
-    let spinner = out.spinner("looking into the model");
+    let spinner = out.spinner("inspecting the model");
     let builder = if args.no_run {
         None
     } else {
@@ -85,14 +85,14 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         "notes": started.notes,
     });
     out.result(&value, || {
-        let mut lines = vec![format!("started {folder}: {}", started.written.join(", "))];
+        let mut lines = vec![format!("created {folder}: {}", started.written.join(", "))];
         let told = started.facts.iter().chain(&started.notes);
         lines.extend(told.map(|fact| format!("  {}", text::plain(fact))));
         if !started.open.is_empty() {
-            lines.push("To fill in or to check:".to_owned());
+            lines.push("Fill in or review:".to_owned());
             lines.extend(started.open.iter().map(|open| format!("  {}", text::plain(open))));
         }
-        lines.push(format!("Then: fieldmark check {folder}"));
+        lines.push(format!("Next: fieldmark check {folder}"));
         lines.join("\n")
     })
 }
@@ -151,7 +151,7 @@ fn packed_text(packed: &Packed) -> String {
         ("outputs", trial.outputs.join("; ")),
         ("loaded in", format!("{} ms", trial.load_ms)),
         ("ran in", format!("{} ms", trial.infer_ms)),
-        ("isolated by", trial.layers.join(", ")),
+        ("sandbox", trial.layers.join(", ")),
     ]);
     format!("{}\n\n{summary}", text::table(&["file", "size", "BLAKE3"], &rows))
 }

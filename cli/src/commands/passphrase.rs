@@ -28,13 +28,13 @@ pub(super) fn passphrase(file: Option<&Path>, again: bool) -> anyhow::Result<Str
     let terminal = std::io::stdin();
     if !terminal.is_terminal() {
         let message = format!(
-            "there is no terminal to ask for the passphrase on; name a file with --passphrase-file, or set {VARIABLE}"
+            "cannot prompt for the passphrase without a terminal; use --passphrase-file or set {VARIABLE}"
         );
         return Err(Failure::usage(message).into());
     }
     let typed = ask(&terminal, "Passphrase: ")?;
-    if again && ask(&terminal, "Again: ")? != typed {
-        return Err(Failure::usage("these are two different passphrases; nothing was written").into());
+    if again && ask(&terminal, "Confirm passphrase: ")? != typed {
+        return Err(Failure::usage("the passphrases do not match; nothing was written").into());
     }
     Ok(typed)
 }
@@ -51,7 +51,7 @@ fn first_line(path: &Path) -> anyhow::Result<String> {
 /// Asks for one line that is not shown. The terminal is left as it was, also after Ctrl-C: that ends the line here and
 /// is no signal.
 fn ask(terminal: &impl AsFd, question: &str) -> anyhow::Result<String> {
-    let failed = "cannot ask on this terminal";
+    let failed = "cannot prompt on this terminal";
     let before = tcgetattr(terminal).context(failed)?;
     let mut hidden = before.clone();
     hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);

@@ -57,7 +57,7 @@ fn epsilon(args: &Epsilon, out: &Output) -> anyhow::Result<()> {
             ("epsilon", rounded_up(bound.epsilon)),
             ("delta", format!("{:e}", delta.value())),
             ("method", bound.method.to_string()),
-            ("at least", floor),
+            ("lower bound", floor),
             ("neighbours", composition.relation().to_string()),
         ]);
         for other in &all {
@@ -143,12 +143,15 @@ fn check(args: &Check, out: &Output) -> anyhow::Result<()> {
     }
     if outside > 0 {
         let message = format!(
-            "{name}: {outside} of {} rows are not inside their band",
+            "{name}: {outside} of {} rows are outside their reference range",
             rows.len()
         );
         return Err(Failure::new(Exit::Failed, "outside", message).into());
     }
-    out.note(&format!("all {} rows are inside their band", rows.len()));
+    out.note(&format!(
+        "all {} rows are within their reference range",
+        rows.len()
+    ));
     Ok(())
 }
 
@@ -179,37 +182,40 @@ fn words(meaning: Meaning, epsilon: f64, delta: Delta, bound: Option<Bound>) -> 
     let percent = |share: f64| format!("{:.2}%", share * 100.0);
     let mut lines = vec![format!("ε = {}, δ = {:e}", rounded_up(epsilon), delta.value())];
     if let Some(bound) = bound {
-        lines.push(format!("This ε is an upper bound, found by {}.", bound.method));
+        lines.push(format!(
+            "This ε is an upper bound, computed with {}.",
+            bound.method
+        ));
     }
     lines.push(String::new());
     lines.push(format!(
-        "Whoever sees all results and knows everything but whether one record was used can change their \
-         odds about it by a factor of at most {:.2}, but for an event of probability about {:e}.",
+        "An attacker who sees all results and knows everything except whether one record was used can update their odds \
+         about that record by a factor of at most {:.2}, except with probability about {:e}.",
         meaning.odds_factor(),
         delta.value()
     ));
     lines.push(format!(
-        "No attack detects the record more than {} points of probability oftener when it was there than \
-         when it was not (its advantage; 0 is a blind guess, 100 certainty).",
+        "The advantage of any membership inference attack (true positive rate − false positive rate) is at most {} \
+         percentage points (0 is random guessing, 100 is certainty).",
         percent(meaning.advantage_max()).trim_end_matches('%')
     ));
     for alarm in FALSE_ALARMS {
         lines.push(format!(
-            "  with false alarms in {} of cases it detects at most {}",
+            "  at a false positive rate of {}, the true positive rate is at most {}",
             percent(alarm),
             percent(meaning.detection_max(alarm))
         ));
     }
     for prior in PRIORS {
         lines.push(format!(
-            "  who believed with {} that it was there guesses right at most {} of the time (blindly: {})",
+            "  with a prior of {} that the record was used, the attacker's accuracy is at most {} (without the results: {})",
             percent(prior),
             percent(meaning.right_guess_max(prior)),
             percent(prior.max(1.0 - prior))
         ));
     }
     lines.push(String::new());
-    lines.push("This holds for every attack and whatever else is known; it is no statement about how likely an attack is.".to_owned());
+    lines.push("These bounds hold for any attack and any auxiliary information. They do not say how likely an attack is.".to_owned());
     lines.join("\n")
 }
 
@@ -234,7 +240,7 @@ fn compose(args: &Mechanisms) -> anyhow::Result<AnyComposition> {
             }
         }
         None if args.mechanisms.is_empty() => {
-            return Err(Failure::usage("give at least one --mechanism, or --file").into());
+            return Err(Failure::usage("specify at least one --mechanism, or --file").into());
         }
         None => {
             let parts: anyhow::Result<Vec<Value>> = args.mechanisms.iter().map(|text| part(text)).collect();
@@ -281,8 +287,7 @@ fn finite(bound: Bound) -> anyhow::Result<Bound> {
     if bound.epsilon.is_finite() {
         return Ok(bound);
     }
-    let message =
-        "no method gives a finite ε for these mechanisms at this δ; use less of them, or more noise";
+    let message = "no method gives a finite ε for these mechanisms at this δ; compose fewer mechanisms or add more noise";
     Err(Failure::new(Exit::Failed, "unbounded", message).into())
 }
 
@@ -306,17 +311,17 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
     let size = match fs::metadata(path) {
         Ok(metadata) => metadata.len(),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return Err(Failure::not_found(format!("{name}: there is no such file")).into());
+            return Err(Failure::not_found(format!("{name}: no such file")).into());
         }
-        Err(error) => return Err(anyhow::Error::from(error).context(format!("{name}: cannot read it"))),
+        Err(error) => return Err(anyhow::Error::from(error).context(format!("{name}: cannot read the file"))),
     };
     if size > FILE_BYTES_MAX {
         return Err(Failure::usage(format!(
-            "{name} has {size} bytes, at most {FILE_BYTES_MAX} are read"
+            "{name} is {size} bytes, over the limit of {FILE_BYTES_MAX}"
         ))
         .into());
     }
-    fs::read(path).with_context(|| format!("{name}: cannot read it"))
+    fs::read(path).with_context(|| format!("{name}: cannot read the file"))
 }
 
 #[cfg(test)]

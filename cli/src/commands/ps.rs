@@ -23,7 +23,7 @@ pub(crate) fn ps(global: &Global, args: &Ps, out: &Output) -> anyhow::Result<()>
     let node = node(global);
     if let (Err(server), Err(node)) = (&server, &node) {
         let message = format!(
-            "nothing runs here: {server}; {node}; start a server with `fieldmark serve`, or name one with --server"
+            "nothing is running: {server}; {node}; start a server with `fieldmark serve`, or specify one with --server"
         );
         return Err(Failure::new(Exit::NoNode, "no-node", message).into());
     }
@@ -47,13 +47,13 @@ fn server(args: &Ps) -> anyhow::Result<Value> {
     }
     let mut answer = request
         .call()
-        .map_err(|_| anyhow::anyhow!("no server answers at {address}"))?;
+        .map_err(|_| anyhow::anyhow!("cannot connect to a server at {address}"))?;
     let body = answer.body_mut().read_to_string()?;
     let parsed: Value = serde_json::from_str(&body).unwrap_or_default();
     if !answer.status().is_success() {
         let detail = text::string(&parsed, "error");
         anyhow::bail!(
-            "the server at {address} answers {}: {}",
+            "the server at {address} returned {}: {}",
             answer.status(),
             text::plain(&detail)
         );
@@ -64,7 +64,7 @@ fn server(args: &Ps) -> anyhow::Result<Value> {
 /// What a server says, if it is one of ours.
 fn state(address: &str, parsed: Value) -> anyhow::Result<Value> {
     if !parsed.get("versions").is_some_and(Value::is_array) {
-        anyhow::bail!("what answers at {address} is no `fieldmark serve`");
+        anyhow::bail!("the server at {address} is not `fieldmark serve`");
     }
     Ok(parsed)
 }
@@ -93,7 +93,7 @@ fn node(global: &Global) -> anyhow::Result<Node> {
 fn versions(server: &Value) -> String {
     let versions = text::list(server, "versions");
     if versions.is_empty() {
-        return "nothing is loaded".to_owned();
+        return "no models are loaded".to_owned();
     }
     let rows: Vec<Vec<String>> = versions.iter().map(version_row).collect();
     let head = [
@@ -101,12 +101,12 @@ fn versions(server: &Value) -> String {
         "state",
         "runners",
         "memory",
-        "of",
+        "limit",
         "device",
         "threads",
-        "wall time",
-        "waiting",
-        "answered",
+        "timeout",
+        "queued",
+        "completed",
         "failed",
         "p50",
         "p99",
@@ -188,7 +188,7 @@ fn troubles(version: &Value) -> Vec<String> {
         let failure = text::string(replica, "last_failure");
         if !failure.is_empty() {
             lines.push(format!(
-                "{}: started again {restarts} times; last: {}",
+                "{}: restarted {restarts} times; last failure: {}",
                 title(version),
                 text::plain(&failure)
             ));
@@ -199,7 +199,7 @@ fn troubles(version: &Value) -> Vec<String> {
         );
         if pause_ms > 0 {
             lines.push(format!(
-                "{}: it failed {failures} times in a row and is left alone for {pause_ms} ms",
+                "{}: failed {failures} times in a row; backing off for {pause_ms} ms",
                 title(version)
             ));
         }
@@ -212,7 +212,7 @@ fn drifted(title: &str, features: &[FeatureDrift]) -> Vec<String> {
     let line = |feature: &FeatureDrift| {
         let against = |what: &str, found: Option<f64>, chance: Option<f64>| {
             let (found, chance) = (found?, chance?);
-            Some(format!("{what} {found:.3} (chance makes up to {chance:.3})"))
+            Some(format!("{what} {found:.3} (threshold {chance:.3})"))
         };
         let told = [
             against("χ²", feature.chi_squared, feature.chi_squared_threshold),
@@ -222,10 +222,10 @@ fn drifted(title: &str, features: &[FeatureDrift]) -> Vec<String> {
         let mut told: Vec<String> = told.into_iter().flatten().collect();
         if feature.not_finite_drifted {
             let count = feature.not_finite;
-            told.push(format!("{count} rows whose value is no finite number"));
+            told.push(format!("{count} rows with NaN or infinite values"));
         }
         format!(
-            "{title}: drift of {}: {}, {} rows with a number",
+            "{title}: drift in {}: {}, {} rows with finite values",
             text::plain(&feature.name),
             told.join(", "),
             feature.records,
@@ -260,16 +260,16 @@ fn runners(node: &Node) -> String {
         "release",
         "state",
         "memory",
-        "of",
+        "limit",
         "device",
         "threads",
-        "wall time",
+        "timeout",
         "restarts",
         "isolation",
     ];
     let mut lines = vec![format!("node {}\n", text::plain(&node.name))];
     lines.push(if rows.is_empty() {
-        "no runner is loaded".to_owned()
+        "no runners are loaded".to_owned()
     } else {
         text::table(&head, &rows)
     });
@@ -285,7 +285,7 @@ fn node_drift(node: &Node) -> Vec<String> {
     }
     for tally in node.served.iter().filter(|tally| tally.calibration.drifted) {
         lines.push(format!(
-            "{}: its confidence no longer says how often it is right: {}, {} truths",
+            "{}: confidence no longer matches accuracy: {}, {} labels",
             text::plain(&tally.name),
             super::feedback::calibration(&tally.calibration),
             tally.calibration.records
@@ -324,7 +324,7 @@ mod tests {
         };
         let found = lines(far.clone());
         assert!(
-            found.contains("χ² 50.000 (chance makes up to 30.000), PSI 0.400, KS"),
+            found.contains("χ² 50.000 (threshold 30.000), PSI 0.400, KS"),
             "{found}"
         );
         let gone = FeatureDrift {
@@ -338,7 +338,7 @@ mod tests {
         };
         let gone = lines(gone);
         assert!(
-            gone.contains("120 rows whose value is no finite number") && !gone.contains("PSI"),
+            gone.contains("120 rows with NaN or infinite values") && !gone.contains("PSI"),
             "{gone}"
         );
         let near = FeatureDrift {

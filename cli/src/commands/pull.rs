@@ -59,11 +59,11 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
         }),
         || {
             let size = text::bytes(pulled.size_bytes);
-            let mut line = format!("{} is here: {size}", title(&release.row));
+            let mut line = format!("pulled {}: {size}", title(&release.row));
             if let Some(folder) = &args.out {
                 let folder = folder.display();
                 line.push_str(&format!(
-                    "; a copy to change is in {folder}, and `fieldmark check {folder}` checks it"
+                    "; an editable copy is in {folder} (validate it with `fieldmark check {folder}`)"
                 ));
             }
             line
@@ -95,7 +95,10 @@ fn title(release: &ReleaseRow) -> String {
 pub(super) fn here(client: &Client, reference: &str, out: &Output) -> anyhow::Result<ReleaseDetail> {
     let mut release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(reference)))?;
     if !release.row.whole {
-        out.note(&format!("{} is not here yet: fetching it", title(&release.row)));
+        out.note(&format!(
+            "{} is not available locally; downloading it",
+            title(&release.row)
+        ));
         fetch(client, &release.row, out, false)?;
         // Its manifest and card are known only now.
         release = client.get(&format!("releases/{}", release.row.id))?;
@@ -166,7 +169,7 @@ fn stopped(release: &ReleaseRow, held: u64) -> anyhow::Error {
     let (name, version) = (text::plain(&release.name), text::plain(&release.version));
     let size = text::bytes(release.size_bytes);
     let message = format!(
-        "stopped with {} of {size} here; `fieldmark pull {name}@{version}` goes on there, within a week",
+        "stopped after {} of {size}; run `fieldmark pull {name}@{version}` within a week to resume",
         text::bytes(held)
     );
     Failure::new(Exit::Failed, "stopped", message).into()
@@ -200,12 +203,12 @@ fn watch(client: &Client, release: &ReleaseRow, bar: &ProgressBar) {
             match Event::deserialize(&event) {
                 Ok(Event::PullFailed { release, detail }) if release == id => {
                     let detail = text::plain(&detail);
-                    named.set_message(format!("pulling {title}; trying again, for {detail}"));
+                    named.set_message(format!("pulling {title}; retrying: {detail}"));
                 }
                 Ok(Event::PullHelped { release, node }) if release == id => {
                     let node = node.short();
                     named.set_message(format!(
-                        "pulling {title}; node {node} fetches it first, to pass it on"
+                        "pulling {title}; waiting for node {node} to download and relay it"
                     ));
                 }
                 _ => {}
@@ -267,7 +270,7 @@ mod tests {
         };
         let error = stopped(&release, 1024).to_string();
         assert!(
-            error.starts_with("stopped with 1.00 KiB of 4.00 KiB here"),
+            error.starts_with("stopped after 1.00 KiB of 4.00 KiB;"),
             "{error}"
         );
         assert!(error.contains("`fieldmark pull digits@1.0`"), "{error}");

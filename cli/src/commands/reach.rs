@@ -47,7 +47,7 @@ impl Way {
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Directly => "directly",
-            Self::Nearby => "directly, from this network",
+            Self::Nearby => "directly, from the local network",
             Self::Relayed => "through relays",
             Self::None => "not yet",
         }
@@ -74,11 +74,11 @@ fn alone(status: &Status, joined: &[String]) -> Option<Advice> {
         _ if !status.peers.is_empty() => return None,
         Some(last) => Advice {
             detail: format!("It is still connecting to {}", short(last)),
-            fix: "`fieldmark doctor` says in a few seconds whether that node answers".to_owned(),
+            fix: "run `fieldmark doctor` in a few seconds to check whether that node responds".to_owned(),
         },
         None => Advice {
-            detail: "It has joined nobody".to_owned(),
-            fix: "`fieldmark join LINE` connects it, with a line that `fieldmark invite` prints on another machine"
+            detail: "It has not joined a network".to_owned(),
+            fix: "run `fieldmark invite` on another machine, then `fieldmark join LINE` on this one"
                 .to_owned(),
         },
     };
@@ -102,14 +102,14 @@ pub(super) fn unanswered(status: &Status) -> Option<Advice> {
     let mut addresses = status.unreached.iter().filter_map(|one| one.address.parse().ok());
     let is_private = |addr: Multiaddr| scope_of(&addr).is_some_and(|scope| scope < Scope::World);
     let fix = if addresses.all(is_private) {
-        "such private addresses lead there from within the same network alone. Elsewhere, ask for a new line of \
-         `fieldmark invite`, made while the node there is connected to others"
+        "these private addresses are reachable only from the same local network. From elsewhere, ask for a new invite \
+         (`fieldmark invite`), created while that node is connected to peers"
     } else {
-        "ask whether the node there runs, and see whether this network lets UDP out; or ask for a new line of \
-         `fieldmark invite`"
+        "check that the remote node is running and that this network allows outbound UDP, or ask for a new invite \
+         (`fieldmark invite`)"
     };
     Some(Advice {
-        detail: format!("No answer from {}", named.join(", ")),
+        detail: format!("No response from {}", named.join(", ")),
         fix: fix.to_owned(),
     })
 }
@@ -129,12 +129,12 @@ pub(super) fn clock(status: &Status) -> Option<Advice> {
         if ahead_ms > 0 { "ahead of" } else { "behind" },
         text::duration(off_ms / 1_000),
     );
-    let why = "for challenges open and close by the clock, and refuse reports at other times";
+    let why = "because challenges open and close at fixed times and reject reports outside them";
     // Of two clocks either may be wrong.
     let (whose, fix) = if status.peers.len() < JUDGES_MIN {
-        ("that of its only peers", "see which one is wrong and set it")
+        ("that of its few peers", "check which one is wrong and correct it")
     } else {
-        ("its peers'", "set it")
+        ("its peers'", "correct it")
     };
     (off_ms > CLOCK_MS_MAX).then(|| Advice {
         detail: format!("this machine's clock is {off} {direction} {whose}"),
@@ -199,7 +199,7 @@ mod tests {
             (&[PRIVATE, PUBLIC], false, "not yet"),
             (&[PRIVATE, &relay], true, "through relays"),
             (&[PRIVATE, &relay], false, "through relays"),
-            (&[PRIVATE], true, "directly, from this network"),
+            (&[PRIVATE], true, "directly, from the local network"),
             (&[PRIVATE], false, "not yet"),
         ] {
             assert_eq!(
@@ -229,8 +229,8 @@ mod tests {
             cause: format!("/ip4/10.0.0.1/tcp/1: no route; {}: timed out.", joined[0]),
         }];
         let private = alone(&lone, &joined).unwrap();
-        assert_eq!(private.detail, format!("No answer from {PRIVATE} (timed out)"));
-        assert!(private.fix.contains("private") && private.fix.contains("new line"));
+        assert_eq!(private.detail, format!("No response from {PRIVATE} (timed out)"));
+        assert!(private.fix.contains("private") && private.fix.contains("new invite"));
         lone.unreached[0].address = PUBLIC.into();
         lone.unreached[0].cause = "refused".into();
         assert!(alone(&lone, &joined).unwrap().detail.ends_with("(refused)"));

@@ -52,7 +52,7 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
     spinner.finish_and_clear();
     enough(&found, used, epsilon, &data)?;
     let text = serde_json::to_string_pretty(&found)? + "\n";
-    Reference::parse(&text).context("what was found makes no reference, and nothing is written")?;
+    Reference::parse(&text).context("the computed drift reference is invalid; nothing was written")?;
     replace(&folder, FILE, &text)?;
     if let Some(manifest) = &manifest {
         replace(&folder, MANIFEST_FILE, manifest)?;
@@ -78,7 +78,7 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
         let private = if found.outlyingness.is_some() {
             ""
         } else {
-            "nothing for the private statistic input-drift: no difference in how far inputs lie from their middle\n"
+            "the private statistic input-drift is unavailable: the inputs do not vary in their distance from the centre\n"
         };
         format!(
             "{}: {} of {used} records{with}\n{private}{}\n{}",
@@ -86,9 +86,9 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
             text::plain(&names.join(", ")),
             told(epsilon),
             if named {
-                "fieldmark.toml names it under [drift]"
+                "added it to fieldmark.toml under [drift]"
             } else {
-                "fieldmark.toml names it already"
+                "fieldmark.toml already lists it"
             }
         )
     })
@@ -115,7 +115,8 @@ impl Records {
                 all: Box::new(file.records()?),
             });
         }
-        let text = fs::read_to_string(data).with_context(|| format!("{}: cannot read it", data.display()))?;
+        let text =
+            fs::read_to_string(data).with_context(|| format!("{}: cannot read the file", data.display()))?;
         let source = |(at, line): (usize, &str)| Source {
             record_id: at.to_string(),
             target: Target::Class(String::new()),
@@ -138,11 +139,11 @@ impl Records {
 fn enough(found: &Reference, used: usize, epsilon: Option<Epsilon>, data: &Path) -> anyhow::Result<()> {
     let why = match epsilon {
         None if used < RECORDS_MIN => {
-            format!("{used} records can be used, a reference is made of {RECORDS_MIN} or more")
+            format!("only {used} usable records; a drift reference needs at least {RECORDS_MIN}")
         }
         Some(epsilon) if found.features.is_empty() => format!(
-            "at ε = {} noise hides how {used} records are distributed, and nothing is written; give more records or a higher \
-             --epsilon, or --public if the data is public",
+            "at ε = {} the noise hides the distribution of {used} records, so nothing was written; use more records, a \
+             higher --epsilon, or --public if the data is public",
             epsilon.value()
         ),
         _ => return Ok(()),
@@ -154,13 +155,13 @@ fn enough(found: &Reference, used: usize, epsilon: Option<Epsilon>, data: &Path)
 fn told(epsilon: Option<Epsilon>) -> String {
     match epsilon {
         Some(epsilon) => format!(
-            "edges and counts are noisy: ε = {}, δ = {:e} for each record. No budget is charged; if the data is a dataset of \
-             yours, add this to what it has spent, for every run",
+            "bin edges and counts are noisy: ε = {}, δ = {:e} per record. No privacy budget is charged; if this data is \
+             one of your datasets, add this cost to its spending for every run",
             epsilon.value(),
             NoisyBins::DELTA
         ),
         None => {
-            "edges and counts are exact, as for public data: the package tells them to everybody".to_owned()
+            "bin edges and counts are exact (--public): anyone who has the package can read them".to_owned()
         }
     }
 }
@@ -273,7 +274,7 @@ fn binning(features: usize, epsilon: Option<Epsilon>) -> anyhow::Result<Binning>
         return Ok(Binning::Exact);
     };
     let mut seed = [0; 32];
-    getrandom::fill(&mut seed).context("the operating system gives no randomness")?;
+    getrandom::fill(&mut seed).context("cannot get random bytes from the operating system")?;
     let bins = NoisyBins::new(features, epsilon, seed)
         .map_err(|error| Failure::usage(format!("--epsilon: {error}")))?;
     Ok(Binning::Noisy(Box::new(bins)))
@@ -283,14 +284,14 @@ fn binning(features: usize, epsilon: Option<Epsilon>) -> anyhow::Result<Binning>
 fn manifest_with_reference(folder: &Path, given: &DatasetSchema) -> anyhow::Result<Option<String>> {
     let path = folder.join(MANIFEST_FILE);
     let manifest =
-        fs::read_to_string(&path).with_context(|| format!("{}: cannot read it", path.display()))?;
+        fs::read_to_string(&path).with_context(|| format!("{}: cannot read the file", path.display()))?;
     let parsed = Manifest::parse(&manifest)?;
     let named = with_columns(&manifest, &parsed, &given.columns);
     match parsed.drift {
         Some(drift) if drift.file == FILE => Ok(named),
         Some(drift) => {
             let message = format!(
-                "{}: [drift] names {}, not {FILE}; correct it",
+                "{}: [drift] points to {}, expected {FILE}; update the manifest",
                 path.display(),
                 drift.file
             );
@@ -338,7 +339,7 @@ fn replace(folder: &Path, file: &str, text: &str) -> anyhow::Result<()> {
         written.sync_all()?;
         fs::rename(&unfinished, &path)
     };
-    write().with_context(|| format!("{}: cannot write it", path.display()))
+    write().with_context(|| format!("{}: cannot write the file", path.display()))
 }
 
 #[cfg(test)]

@@ -53,7 +53,7 @@ impl File {
         let missing = || {
             let path = text::plain(&self.0.path);
             Failure::not_found(format!(
-                "{reference}: its file {path} is not here; fetch it with `fieldmark pull {reference}`"
+                "{reference}: file {path} is not available locally; download it with `fieldmark pull {reference}`"
             ))
         };
         Ok(blob.ok_or_else(missing)?)
@@ -65,7 +65,7 @@ impl File {
         let inside = |part: Component<'_>| matches!(part, Component::Normal(_));
         if !relative.components().all(inside) {
             let path = text::plain(&self.0.path);
-            let message = format!("the release has a file outside its folder: {path}");
+            let message = format!("the release has a file outside its directory: {path}");
             return Err(Failure::new(Exit::Failed, "refused", message).into());
         }
         let place = folder.join(relative);
@@ -77,7 +77,7 @@ impl File {
 }
 
 fn unwritten(path: &Path) -> String {
-    format!("{}: cannot write it", path.display())
+    format!("{}: cannot write to this path", path.display())
 }
 
 /// The folder with the files of a release, made if it is not there. They are links, not to be changed.
@@ -153,11 +153,13 @@ fn claim(folder: &Path, files: &[File]) -> anyhow::Result<()> {
 pub(crate) fn check_free(folder: &Path) -> anyhow::Result<()> {
     let mut entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries.with_context(|| format!("{}: cannot be a package folder", folder.display()))?,
+        entries => {
+            entries.with_context(|| format!("{}: cannot be used as a package directory", folder.display()))?
+        }
     };
     if entries.next().is_some() {
         let message = format!(
-            "{}: the folder is not empty; name a new or an empty one with --out",
+            "{}: the directory is not empty; choose a new or empty one with --out",
             folder.display()
         );
         return Err(Failure::new(Exit::Failed, "refused", message).into());
@@ -203,7 +205,7 @@ fn find(home: &Home, reference: &str) -> anyhow::Result<Found> {
 fn asked(client: &Client, reference: &str) -> anyhow::Result<Found> {
     let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(reference)))?;
     let file = |artifact: &ArtifactRow| {
-        let unread = "the node's answer cannot be read";
+        let unread = "cannot parse the node's response";
         Ok(File(Artifact {
             path: artifact.path.clone(),
             blake3: artifact.blake3.parse().context(unread)?,
@@ -236,8 +238,7 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
         _ => Failure::new(Exit::Failed, "ambiguous", error.to_string()),
     })?;
     let release = catalogue::release(&view, &id)?;
-    let release =
-        release.ok_or_else(|| Failure::not_found(format!("no release {reference} is known here")))?;
+    let release = release.ok_or_else(|| Failure::not_found(format!("release {reference} not found")))?;
     let reason = release
         .withdrawn
         .as_ref()

@@ -120,7 +120,7 @@ impl Models {
             let package = Package::read(&source.folder(&servables.global)?)?;
             let title = package.title();
             if titles.contains(&title) {
-                let message = format!("{title} is named twice; each model has a version of its own");
+                let message = format!("{title} is listed twice; each model needs a unique name and version");
                 return Err(Failure::usage(message).into());
             }
             let name = title.split('@').next().unwrap_or_default().to_owned();
@@ -145,7 +145,7 @@ impl Catalog for Models {
             }
             if let Some(other) = found.iter().find(|servable| servable.name != model) {
                 let message = format!(
-                    "the package of '{shown}' is now called '{}'; start the server again",
+                    "the package for '{shown}' was renamed to '{}'; restart the server",
                     other.name
                 );
                 return Err(Refused::new(Kind::Model, message));

@@ -45,7 +45,7 @@ pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Resu
     let _posting = log(args)?;
     let options = server_options(args)?;
     if args.runner.isolation == IsolationArg::Off {
-        out.note("warning: isolation is off: models can do whatever you can do on this machine");
+        out.note("warning: isolation is off: models run with your full user permissions on this machine");
     }
     let spinner = out.spinner("reading the models");
     let mut builder = super::packages::builder(global, &args.runner, spinner.clone())?;
@@ -60,7 +60,7 @@ pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Resu
     let models = Models::find(&args.models, servables, out)?;
     spinner.finish_and_clear();
     super::block_on(Box::pin(run(args, options, Arc::new(models), out)))??;
-    out.note("the server has ended");
+    out.note("the server has stopped");
     Ok(())
 }
 
@@ -90,16 +90,16 @@ fn server_options(args: &Serve) -> anyhow::Result<ServerOptions> {
         && !args.allow_anyone
     {
         let message = format!(
-            "{address} can be reached by other machines; set a token with --token or FIELDMARK_SERVE_TOKEN, or let \
-             everybody in with --allow-anyone"
+            "{address} is reachable from other machines; set a token with --token or FIELDMARK_SERVE_TOKEN, or allow \
+             unauthenticated access with --allow-anyone"
         );
         return Err(Failure::usage(message).into());
     }
     if args.token.as_ref().is_some_and(String::is_empty) {
-        return Err(Failure::usage("the token is empty; give one of at least one character").into());
+        return Err(Failure::usage("the token is empty; it must have at least one character").into());
     }
     let body_bytes_max =
-        usize::try_from(args.body_max.0).context("--body-max is more than this machine can address")?;
+        usize::try_from(args.body_max.0).context("--body-max exceeds this machine's address space")?;
     let defaults = ServerOptions::default();
     Ok(ServerOptions {
         token: args.token.clone(),
@@ -145,7 +145,7 @@ async fn run(args: &Serve, options: ServerOptions, models: Arc<Models>, out: &Ou
     let repository = Repository::new(Some(models.clone()));
     let loaded = tokio::select! {
         loaded = load(&repository, &models, out) => loaded,
-        () = signals.stopped() => Err(anyhow::anyhow!("told to stop before the models were loaded")),
+        () = signals.stopped() => Err(anyhow::anyhow!("interrupted before the models were loaded")),
     };
     if loaded.is_err() {
         repository.stop().await;
@@ -163,7 +163,7 @@ async fn run(args: &Serve, options: ServerOptions, models: Arc<Models>, out: &Ou
     };
     if let Some(path) = &args.ready_file {
         std::fs::write(path, serde_json::to_string(&ready)? + "\n")
-            .with_context(|| format!("{}: cannot write it", path.display()))?;
+            .with_context(|| format!("{}: cannot write the file", path.display()))?;
     }
     out.event(&ready, || ready_text(&ready, &repository))?;
     let versions = repository.snapshot().versions;
@@ -183,7 +183,7 @@ async fn run(args: &Serve, options: ServerOptions, models: Arc<Models>, out: &Ou
             () = signals.stopped() => break,
         }
     }
-    out.note("stopping: requests that were begun are answered; told again, they are not");
+    out.note("stopping: finishing in-flight requests; send the signal again to stop immediately");
     stop.stop();
     let ended = async {
         for face in faces {
@@ -194,7 +194,7 @@ async fn run(args: &Serve, options: ServerOptions, models: Arc<Models>, out: &Ou
     };
     tokio::select! {
         ended = ended => ended,
-        () = signals.stopped() => Err(anyhow::anyhow!("told to stop twice: requests were left unanswered")),
+        () = signals.stopped() => Err(anyhow::anyhow!("forced shutdown: in-flight requests were dropped")),
     }
 }
 
@@ -214,8 +214,10 @@ async fn load(repository: &Repository, models: &Models, out: &Output) -> anyhow:
 async fn reload(repository: &Repository, models: &Models, out: &Output) {
     for name in models.names() {
         match repository.reload(&name).await {
-            Ok(()) => out.note(&format!("{name}: loaded anew")),
-            Err(failure) => out.note(&format!("{name}: served on as it was: {failure}")),
+            Ok(()) => out.note(&format!("{name}: reloaded")),
+            Err(failure) => out.note(&format!(
+                "{name}: reload failed, still serving the previous version: {failure}"
+            )),
         }
     }
 }
@@ -223,7 +225,9 @@ async fn reload(repository: &Repository, models: &Models, out: &Output) {
 async fn bound(option: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     let listener = TcpListener::bind(address).await;
     listener.with_context(|| {
-        format!("cannot listen on {address}; end what holds the port, or choose another with {option}")
+        format!(
+            "cannot listen on {address}; stop the process that uses the port, or choose another with {option}"
+        )
     })
 }
 
@@ -283,7 +287,7 @@ fn described(snapshot: &Snapshot) -> Vec<Value> {
 fn ready_text(ready: &Ready, repository: &Repository) -> String {
     let row = |model: &Value| {
         let isolation = match text::list(model, "layers").len() {
-            0 => "OFF: the model can do whatever you can do".to_owned(),
+            0 => "OFF: the model has your full user permissions".to_owned(),
             layers => format!("{layers} layers"),
         };
         vec![
@@ -301,7 +305,7 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
         "version",
         "runtime",
         "runners",
-        "memory each",
+        "memory limit each",
         "isolation",
     ];
     let mut lines = text::table(&head, &rows);
@@ -333,6 +337,6 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
         };
         lines.push_str(&format!("\n\nTry it:\n  {line}"));
     }
-    lines.push_str("\n\nCtrl-C or SIGTERM ends the server, SIGHUP loads packages that have changed.");
+    lines.push_str("\n\nCtrl-C or SIGTERM stops the server; SIGHUP reloads changed packages.");
     lines
 }

@@ -27,7 +27,7 @@ pub(crate) fn simulate(global: &Global, args: &Simulate, out: &Output) -> anyhow
     }
     let elsewhere = |what: &str| match args.rehearsal.given() {
         Some(option) => Err(Failure::usage(format!(
-            "{option} is for rehearsing a challenge, and {what}"
+            "{option} applies only when rehearsing a challenge, but {what}"
         ))),
         None => Ok(()),
     };
@@ -43,13 +43,13 @@ pub(crate) fn simulate(global: &Global, args: &Simulate, out: &Output) -> anyhow
         return rehearse::rehearse(global, args, from, out);
     }
     let Some(scenario) = &args.scenario else {
-        elsewhere("--coverage simulates settings of its own")?;
+        elsewhere("--coverage uses built-in settings")?;
         return coverage(args, out);
     };
     let named = scenario.to_string_lossy();
     if !scenario.exists() && EXAMPLES.iter().any(|example| example.name == named) {
         let message = format!(
-            "there is no file {named}; `fieldmark simulate --example {named} --out .` writes this example"
+            "file {named} not found; create this example with `fieldmark simulate --example {named} --out .`"
         );
         return Err(Failure::not_found(message).into());
     }
@@ -57,15 +57,17 @@ pub(crate) fn simulate(global: &Global, args: &Simulate, out: &Output) -> anyhow
     if rehearse::is_challenge(&path) {
         return rehearse::rehearse(global, args, scenario, out);
     }
-    elsewhere(&format!("{named} has the scenario of a network"))?;
+    elsewhere(&format!("{named} is a network scenario"))?;
     if std::fs::read_to_string(&path).is_ok_and(|text| is_challenge_level(&text)) {
         if args.seeds.is_some() || args.log.is_some() {
-            out.note("--seeds and --log are for networks; a challenge without one is simulated with one seed, and has no log");
+            out.note("--seeds and --log apply only to network scenarios; a challenge-level scenario runs with one seed \
+                 and has no log");
         }
         return field(args, &path, out);
     }
     if args.out.is_some() {
-        out.note("--out is for rehearsals and challenges without a network; this run writes nothing there (--json prints its report)");
+        out.note("--out applies only to rehearsals and challenge-level scenarios; this run writes no files (--json \
+             prints the report)");
     }
     match args.seeds {
         Some(seeds) => many(args, scenario, &path, seeds, out),
@@ -84,7 +86,7 @@ fn list(out: &Output) -> anyhow::Result<()> {
             .map(|example| (example.name, example.about.to_owned()))
             .collect();
         format!(
-            "{}\n\n`fieldmark simulate --example NAME --out FOLDER` writes one.",
+            "{}\n\nWrite an example with `fieldmark simulate --example NAME --out DIR`.",
             text::fields(&rows)
         )
     })
@@ -94,12 +96,15 @@ fn list(out: &Output) -> anyhow::Result<()> {
 fn example(name: &str, folder: &Path, out: &Output) -> anyhow::Result<()> {
     let Some(example) = EXAMPLES.iter().find(|example| example.name == name) else {
         let known: Vec<String> = EXAMPLES.iter().map(|example| example.name.to_owned()).collect();
-        let message = format!("there is no example '{name}'; there are {}", text::joined(&known));
+        let message = format!(
+            "unknown example '{name}'; available examples: {}",
+            text::joined(&known)
+        );
         return Err(Failure::not_found(message).into());
     };
     if let Some((there, _)) = example.files.iter().find(|(file, _)| folder.join(file).exists()) {
         let message = format!(
-            "{} exists already, and nothing is overwritten; choose another --out",
+            "{} already exists and will not be overwritten; choose another --out",
             folder.join(there).display()
         );
         return Err(Failure::new(Exit::Failed, "exists", message).into());
@@ -112,7 +117,7 @@ fn example(name: &str, folder: &Path, out: &Output) -> anyhow::Result<()> {
         &json!({ "folder": folder, "files": files, "run": example.run }),
         || {
             format!(
-                "wrote {} to {}; run this in there:\n\n  fieldmark {}",
+                "wrote {} to {}; in that directory, run:\n\n  fieldmark {}",
                 text::joined(&files),
                 folder.display(),
                 example.run
@@ -124,8 +129,9 @@ fn example(name: &str, folder: &Path, out: &Output) -> anyhow::Result<()> {
 /// Writes a file into a folder that is made where it is missing.
 fn write(folder: &Path, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
     let file = folder.join(name);
-    std::fs::create_dir_all(folder).with_context(|| format!("{}: cannot make it", folder.display()))?;
-    std::fs::write(&file, bytes).with_context(|| format!("{}: cannot write it", file.display()))
+    std::fs::create_dir_all(folder)
+        .with_context(|| format!("{}: cannot create the directory", folder.display()))?;
+    std::fs::write(&file, bytes).with_context(|| format!("{}: cannot write the file", file.display()))
 }
 
 /// A challenge-level scenario.
@@ -164,19 +170,19 @@ fn field_text(report: &FieldReport) -> String {
         ]
     };
     let rows: Vec<Vec<String>> = pooled.map(row).collect();
-    let header = ["rank", "model", "field score", "95% interval", "truth"];
+    let header = ["rank", "model", "field score", "95% CI", "true score"];
     let facts = text::fields(&[
         ("clients", report.clients.to_string()),
         ("records", report.records.to_string()),
         ("separable", report.separable.to_string()),
-        ("intervals that hold the truth", report.covered_text()),
+        ("CI coverage", report.covered_text()),
         ("hash", report.hash.clone()),
     ]);
     format!("{}\n\n{facts}", text::table(&header, &rows))
 }
 
 fn coverage(args: &Simulate, out: &Output) -> anyhow::Result<()> {
-    let spinner = out.spinner("simulating challenges of 27 settings");
+    let spinner = out.spinner("simulating challenges for 27 settings");
     let options = CoverageOptions {
         challenges: args.challenges,
         threads: args.threads,
@@ -187,7 +193,8 @@ fn coverage(args: &Simulate, out: &Output) -> anyhow::Result<()> {
     if coverage.passed {
         return Ok(());
     }
-    let message = "some figures are outside what is promised; few challenges make figures less exact";
+    let message =
+        "some results are outside the guaranteed range; estimates are less precise with few challenges";
     Err(Failure::new(Exit::Failed, "violated", message).into())
 }
 
@@ -217,7 +224,7 @@ fn one(args: &Simulate, scenario: &Path, path: &Path, out: &Output) -> anyhow::R
 
 fn many(args: &Simulate, scenario: &Path, path: &Path, seeds: u64, out: &Output) -> anyhow::Result<()> {
     let end = args.seed.checked_add(seeds);
-    let end = end.ok_or_else(|| anyhow::anyhow!("the last seed would not fit into 64 bits"))?;
+    let end = end.ok_or_else(|| anyhow::anyhow!("the last seed does not fit in 64 bits"))?;
     let what = format!("simulating {} with {seeds} seeds", scenario.display());
     let spinner = out.spinner(&what);
     let threads = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
@@ -247,7 +254,7 @@ fn many_text(many: &Many) -> String {
     let mut lines = text::fields(&[
         ("seeds", format!("{} from {}", many.seeds, many.start)),
         ("failed", many.failed.to_string()),
-        ("ended", counts(outcomes.collect())),
+        ("outcomes", counts(outcomes.collect())),
         ("crashes", many.crashes.to_string()),
         ("messages lost", many.lost.to_string()),
         ("adversaries", counts(deeds.collect())),
@@ -286,7 +293,7 @@ fn report_text(report: &Report) -> String {
         lines.push_str(&format!("\n* {}", text::plain(violation)));
     }
     if !report.tail.is_empty() {
-        lines.push_str("\n\nthe last events; `--log FILE` keeps all of them:");
+        lines.push_str("\n\nlast events (use `--log FILE` to save all of them):");
     }
     for event in &report.tail {
         lines.push_str(&format!("\n  {}", text::plain(event)));

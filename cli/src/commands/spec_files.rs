@@ -21,7 +21,8 @@ pub(super) struct Written<'p, S> {
 
 impl<'p, S: Spec + Serialize> Written<'p, S> {
     pub(super) fn read(path: &'p Path) -> anyhow::Result<Self> {
-        let content = std::fs::read(path).with_context(|| format!("{}: cannot read it", path.display()))?;
+        let content =
+            std::fs::read(path).with_context(|| format!("{}: cannot read the file", path.display()))?;
         let what = format!("not a valid {} file", S::WHAT);
         let file =
             SpecFile::read(&content).map_err(|mistakes| refusal(path, &what, &mistakes, Exit::Failed))?;
@@ -58,7 +59,7 @@ impl<'p, S: Spec + Serialize> Written<'p, S> {
         }
         let is_unknown = mistakes.iter().all(|mistake| mistake.is_unknown);
         let exit = if is_unknown { unknown } else { Exit::Failed };
-        let what = format!("this {} cannot be signed", S::WHAT);
+        let what = format!("cannot create this {}", S::WHAT);
         Err(refusal(self.path, &what, &self.file.located(mistakes), exit))
     }
 }

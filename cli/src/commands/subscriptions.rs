@@ -39,7 +39,7 @@ pub(crate) fn subscribe(global: &Global, args: &Subscribe, out: &Output) -> anyh
     let made = client.post::<Subscribed>("subscriptions", &request)?;
     let (id, model) = (made.subscription.id, text::plain(&made.subscription.model));
     if args.follow {
-        out.note(&format!("subscribed to {model}; Ctrl-C ends"));
+        out.note(&format!("subscribed to {model}; press Ctrl-C to stop"));
         return follow(&client, id, out);
     }
     if args.webhook.is_some() {
@@ -52,7 +52,7 @@ pub(crate) fn subscribe(global: &Global, args: &Subscribe, out: &Output) -> anyh
         let lines: Vec<String> = pending.news.iter().map(news_text).collect();
         if lines.is_empty() {
             format!(
-                "{head}\nno news; `fieldmark subscribe {} --follow` waits for some",
+                "{head}\nno updates; wait for updates with `fieldmark subscribe {} --follow`",
                 args.model
             )
         } else {
@@ -68,7 +68,7 @@ fn webhook_text(made: &Subscribed) -> String {
         ("model", made.subscription.model.clone()),
         ("posts to", url(&made.subscription.channel).to_owned()),
         ("signed by", made.key.to_string()),
-        ("check with", "fieldmark webhook verify".to_owned()),
+        ("verify with", "fieldmark webhook verify".to_owned()),
     ])
 }
 
@@ -132,9 +132,13 @@ pub(crate) fn unsubscribe(global: &Global, args: &Unsubscribe, out: &Output) -> 
         ended.push(answer.into_read().ended);
     }
     out.result(&json!({ "ended": ended }), || {
-        let rows = ended
-            .iter()
-            .map(|s| format!("ended {} on {}", s.id.short(), text::plain(&s.model)));
+        let rows = ended.iter().map(|s| {
+            format!(
+                "removed subscription {} to {}",
+                s.id.short(),
+                text::plain(&s.model)
+            )
+        });
         rows.collect::<Vec<_>>().join("\n")
     })
 }
@@ -157,7 +161,7 @@ fn matching(client: &Client, all: &Subscriptions, which: &str) -> anyhow::Result
         .map(|subscription| subscription.id)
         .collect();
     if found.is_empty() {
-        return Err(Failure::not_found(format!("there is no subscription to {which}")).into());
+        return Err(Failure::not_found(format!("not subscribed to {which}")).into());
     }
     Ok(found)
 }
@@ -168,9 +172,9 @@ pub(crate) fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
     out.result(&all, || {
         let rows: Vec<Vec<String>> = all.subscriptions.iter().map(row).collect();
         if rows.is_empty() {
-            return "no subscription".to_owned();
+            return "no subscriptions".to_owned();
         }
-        text::table(&["id", "model", "to", "pending", "since"], &rows)
+        text::table(&["id", "model", "destination", "pending", "since"], &rows)
     })
 }
 
@@ -201,8 +205,8 @@ fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
     let key: PublicKey = args
         .key
         .parse()
-        .map_err(|e| Failure::usage(format!("--key is no node key: {e}")))?;
-    let failed = || format!("{}: cannot read it", args.body.display());
+        .map_err(|e| Failure::usage(format!("--key is not a valid node key: {e}")))?;
+    let failed = || format!("{}: cannot read the file", args.body.display());
     let file = std::fs::File::open(&args.body).with_context(failed)?;
     let mut body = Vec::new();
     file.take(MESSAGE_BYTES_MAX + 1)
@@ -210,7 +214,7 @@ fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
         .with_context(failed)?;
     if u64::try_from(body.len()).unwrap_or(u64::MAX) > MESSAGE_BYTES_MAX {
         let message = format!(
-            "{} is over {MESSAGE_BYTES_MAX} bytes; no message is",
+            "{} exceeds the maximum message size of {MESSAGE_BYTES_MAX} bytes",
             args.body.display()
         );
         return Err(Failure::usage(message).into());
@@ -232,6 +236,6 @@ fn verify(args: &Verify, out: &Output) -> anyhow::Result<()> {
     let item: Value = serde_json::from_slice(&body).unwrap_or_default();
     let id = text::string(&item, "id");
     out.result(&json!({ "valid": true, "key": key, "event": id }), || {
-        format!("valid: signed by {key}\nevent  {id}; drop it if you have seen it before")
+        format!("valid: signed by {key}\nevent  {id}; discard it if you have already seen this id")
     })
 }

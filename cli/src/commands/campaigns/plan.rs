@@ -34,7 +34,7 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
     let data = absolute(&args.dataset)?;
     if let Some(path) = args.out.as_ref().filter(|path| path.exists()) {
         let message = format!(
-            "{}: there is a file already; name another with --out",
+            "{}: the file already exists; choose another path with --out",
             path.display()
         );
         return Err(Failure::new(Exit::Failed, "conflict", message).into());
@@ -48,7 +48,8 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
     let file = fieldmark_node_data::open_with(&data, &options)?;
     if let ([only], Loss::CrossEntropy) = (file.summary().labels.as_slice(), loss) {
         let message = format!(
-            "{}: every record has the label '{only}', so a model would learn to say nothing else; rehearse with data of all classes",
+            "{}: every record has the label '{only}', so the model would learn to predict only that class; use data that \
+             covers all classes",
             data.display()
         );
         return Err(Failure::new(Exit::Failed, "invalid", message).into());
@@ -106,22 +107,22 @@ fn told(args: &Args, title: &str, (found, best): (&Found, &Row), loss: Loss) -> 
     };
     let rows: Vec<Vec<String>> = found.rows.iter().map(row).collect();
     let what = match loss {
-        Loss::CrossEntropy => "right answers",
+        Loss::CrossEntropy => "accuracy",
         Loss::SquaredError => "mean error",
     };
     let next = match &args.out {
         Some(path) => format!(
-            "{} has these settings for ε = {}; name the committee in it, then `fieldmark campaign create {}`",
+            "wrote {} with the settings for ε = {}; fill in the committee, then run `fieldmark campaign create {}`",
             path.display(),
             best.epsilon,
             path.display()
         ),
-        None => "--out FILE.toml writes a campaign file with these settings".to_owned(),
+        None => "Use --out FILE.toml to write a campaign file with these settings".to_owned(),
     };
     let floor = found
         .floor
-        .map(|floor| ("always the most frequent class", shown(loss, floor)));
-    let before = ("before", shown(loss, found.before));
+        .map(|floor| ("majority-class baseline", shown(loss, floor)));
+    let before = ("before training", shown(loss, found.before));
     let plan = [
         ("rounds", best.plan.rounds.to_string()),
         ("clip norm", found.clip.to_string()),
@@ -129,13 +130,14 @@ fn told(args: &Args, title: &str, (found, best): (&Found, &Row), loss: Loss) -> 
     let fields: Vec<(&str, String)> = [before].into_iter().chain(floor).chain(plan).collect();
     let nothing = match found.floor {
         Some(floor) if best.after <= floor => {
-            "\nNo better than always naming the most frequent class: from these records it learns nothing else.\n"
+            "\nThe result is no better than the majority-class baseline: the model learns nothing more from these records.\n"
         }
         _ => "",
     };
     let [training, kept] = found.records;
     format!(
-        "{title}: {} numbers of '{}', rehearsed on {training} records and judged by {kept} others\n\n{}\n\n{}\n{nothing}\n{next}",
+        "{title}: {} parameters in '{}', trained on {training} records and evaluated on {kept} held-out records\n\
+         \n{}\n\n{}\n{nothing}\n{next}",
         found.numbers,
         args.train,
         text::fields(&fields),
@@ -229,12 +231,12 @@ fn campaign_file(args: &Args, title: &str, slices: &[String], found: &Found, bes
         _ => format!("rehearsed = [{:.3}, {:.3}]\n", found.before, best.after),
     };
     let range = match args.reading.target.as_str() {
-        "value" => "# Lowest and highest value that is predicted.\ntarget_range = [0.0, 1.0]\n",
+        "value" => "# Minimum and maximum of the target value.\ntarget_range = [0.0, 1.0]\n",
         _ => "",
     };
     format!(
         "name = \"{name}-in-the-field\"\nabout = \"\"\nmodel = \"{title}\"\ntrain = {train:?}\nversion = \"{next}\"\nslices = \
-         {slices:?}\n{range}\n# Names or identities, the leader first: 2 to 5 that companies trust.\ncommittee = []\n\nepsilon = \
+         {slices:?}\n{range}\n# 2 to 5 aggregators that the companies trust, by name or identity, leader first.\ncommittee = []\n\nepsilon = \
          {epsilon:?}\ndelta = {delta:e}\nrounds = {rounds}\nclip = {clip:?}\nlearning_rate = {rate:?}\ncompanies = \
          {companies}\nrecords = {records}\n{rehearsed}",
         train = args.train,

@@ -26,7 +26,10 @@ impl Assumptions {
     pub(crate) fn checked(&self, models: usize) -> anyhow::Result<Assumed> {
         let wrong = |(_, value): &(_, Option<f64>)| value.is_some_and(|value| !(0.0..=1.0).contains(&value));
         if let Some((name, Some(value))) = self.all().into_iter().find(wrong) {
-            return Err(Failure::usage(format!("{name} is {value}, it must be 0 to 1")).into());
+            return Err(Failure::usage(format!(
+                "invalid {name}: expected a value from 0 to 1, found {value}"
+            ))
+            .into());
         }
         let usual = Assumed::default();
         let assumed = Assumed {
@@ -38,8 +41,8 @@ impl Assumptions {
         let reach = assumed.gap * (models.max(1) - 1) as f64 / 2.0;
         if assumed.score + reach > 1.0 || assumed.score < reach {
             let message = format!(
-                "{models} models {} apart around a score of {} would not all lie between 0 and 1; take a smaller --gap or another \
-                 --score",
+                "{models} models spaced {} apart around a score of {} do not fit between 0 and 1; use a smaller --gap or \
+                 a different --score",
                 assumed.gap, assumed.score
             );
             return Err(Failure::usage(message).into());
@@ -78,8 +81,8 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     }
     let plan = Draft(spec)
         .plan(&options)
-        .with_context(|| format!("{}: no plan can be made", path.display()))?;
-    let mut value = serde_json::to_value(&plan).context("the plan cannot be written")?;
+        .with_context(|| format!("{}: cannot plan the challenge", path.display()))?;
+    let mut value = serde_json::to_value(&plan).context("cannot serialise the plan")?;
     if let Some(fields) = value.as_object_mut() {
         fields.insert("stage".to_owned(), json!(Stage::Draft));
         fields.insert("mistakes".to_owned(), json!(mistakes));
@@ -89,9 +92,7 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
         if is_asked {
             plan
         } else {
-            format!(
-                "{plan}\nNo node answers here, so whether the models and everyone named are known was not checked."
-            )
+            format!("{plan}\nNo node is running, so the models and identities in the file were not checked.")
         }
     })?;
     Ok(file.refused(&mistakes, Exit::Failed)?)
@@ -101,7 +102,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
     let groups = plan.replicate_groups.as_ref().map(groups_text);
     let parts = [
         Some(format!(
-            "{}: {}, nothing of it is signed; {} models, {} slices, ε = {} at δ = {:e}, {} aggregators, {} numbers",
+            "{}: {}, not signed; {} models, {} slices, ε = {} at δ = {:e}, {} aggregators, {} values per report",
             spec.name,
             Stage::Draft.name(),
             spec.models.len(),
@@ -121,14 +122,14 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
         groups,
         Some(cost_table(&plan.statistics)),
         Some(format!(
-            "Half-widths of 95% intervals at a score of {:.0} % and a correlation of {} between views{}. Models next in rank are \
-             taken to lie {:.1} points apart.",
+            "± values are half-widths of 95% confidence intervals, assuming a score of {:.0} % and a correlation of {} \
+             between views{}. Models of adjacent rank are assumed to be {:.1} points apart.",
             plan.score * 100.0,
             plan.view_correlation,
             match plan.sites {
                 Some(_) => String::new(),
                 None => format!(
-                    ", each report with {} records; `--sites` plans for yours",
+                    ", with {} records per report (use `--sites` to plan for your own sites)",
                     spec.records_max
                 ),
             },
@@ -141,13 +142,13 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
 /// Who will take part, and whether the window is long enough for them.
 fn sites_text(spec: &ChallengeSpec, sites: &PlannedSites) -> String {
     let mut words = format!(
-        "{} with {} new records in each window",
+        "{} with {} new records per window",
         text::plural(sites.sites, "site"),
         sites.records
     );
     if sites.cut > 0 {
         words.push_str(&format!(
-            "; {} more than records_max = {}, and the rest is not counted",
+            "; {} more than records_max = {} records, and the excess is not counted",
             if sites.cut == 1 {
                 "one has".to_owned()
             } else {
@@ -159,18 +160,18 @@ fn sites_text(spec: &ChallengeSpec, sites: &PlannedSites) -> String {
     if sites.released < 0.9995 {
         let needed = spec.min_batch.saturating_mul(spec.replicate_groups);
         words.push_str(&format!(
-            "; with {:.1} % chance at least {needed} of them report, as a release needs",
+            "; {:.1} % probability that at least {needed} of them report, the minimum for releasing results",
             sites.released * 100.0
         ));
     }
     if let Some(seconds) = sites.window_seconds {
         let advice = match seconds.cmp(&spec.window_seconds) {
             std::cmp::Ordering::Greater => "too short",
-            std::cmp::Ordering::Equal => "right",
+            std::cmp::Ordering::Equal => "just long enough",
             std::cmp::Ordering::Less => "long enough",
         };
         words.push_str(&format!(
-            "\n95 % of the reports come within {}; the window of {} is {advice}",
+            "\n95 % of the reports arrive within {}; the window of {} is {advice}",
             text::duration(seconds),
             text::duration(spec.window_seconds)
         ));
@@ -184,7 +185,8 @@ fn series_text(spec: &ChallengeSpec, rows: &[EpsilonRow]) -> Option<String> {
     let seconds = spec.window_seconds.saturating_mul(windows.into());
     (windows > 1).then(|| {
         format!(
-            "{windows} windows take {}. Each needs records that were in none before; the cost is that of a record which is in all.",
+            "{windows} windows take {}. Each window needs new records; the privacy cost shown is for a record that is \
+             used in all of them.",
             text::duration(seconds)
         )
     })
@@ -205,7 +207,7 @@ fn epsilons_table(rows: &[EpsilonRow]) -> String {
             (_, Some(records), Some(windows)) => format!("{records} records, or {windows} windows"),
             (_, Some(records), None) => format!("{records} records"),
             (_, None, Some(windows)) => format!("{windows} windows"),
-            (_, None, None) => "no number will do".to_owned(),
+            (_, None, None) => "not achievable".to_owned(),
         };
         vec![
             row.epsilon.to_string(),
@@ -225,11 +227,11 @@ fn epsilons_table(rows: &[EpsilonRow]) -> String {
     let header = [
         "ε",
         "field score",
-        "one slice",
+        "per slice",
         "difference",
-        "neighbours told apart",
-        "80 % need",
-        "which costs",
+        "power (adjacent ranks)",
+        "needed for 80 % power",
+        "privacy cost",
     ];
     text::table(&header, &rows)
 }
@@ -252,9 +254,9 @@ fn groups_text(cost: &GroupsCost) -> String {
             "replicate groups",
             "field score",
             "difference",
-            "noise alone",
+            "noise only",
             "rank set",
-            "told apart",
+            "detectable gap",
         ],
         &[
             row("1 (none)".to_owned(), &cost.without),
@@ -266,8 +268,8 @@ fn groups_text(cost: &GroupsCost) -> String {
         .as_ref()
         .map_or_else(String::new, |problem| format!("\nwarning: {problem}"));
     format!(
-        "noise variance × {}: every replicate group carries the whole noise, and needs the minimum batch ({} reports \
-         in all)\n{table}{problem}\n\n",
+        "noise variance × {}: each replicate group gets the full noise and needs the minimum batch size ({} reports in \
+         total)\n{table}{problem}\n\n",
         cost.noise_variance_factor, cost.reports_needed
     )
 }
@@ -292,11 +294,11 @@ fn expected_table(rows: &[PlanRow]) -> String {
             "reports",
             "records",
             "field score",
-            "one slice",
+            "per slice",
             "difference",
-            "noise alone",
+            "noise only",
             "rank set",
-            "told apart",
+            "detectable gap",
         ],
         &rows,
     )
@@ -312,5 +314,5 @@ fn cost_table(rows: &[StatisticRow]) -> String {
         ]
     };
     let rows: Vec<Vec<String>> = rows.iter().map(row).collect();
-    text::table(&["collected", "numbers", "of Δ²", "everyone's noise"], &rows)
+    text::table(&["statistic", "values", "share of Δ²", "noise factor"], &rows)
 }

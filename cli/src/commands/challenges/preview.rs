@@ -26,7 +26,7 @@ fn words(found: &JoinPreview) -> String {
         leaves(found),
         committee(found),
         reveals(found),
-        format!("What taking part shows\n  {}", shows.join("\n  ")),
+        format!("What participation reveals\n  {}", shows.join("\n  ")),
         models(found),
         costs(found),
     ];
@@ -36,9 +36,11 @@ fn words(found: &JoinPreview) -> String {
 fn verdict(found: &JoinPreview) -> String {
     let (name, dataset) = (text::plain(&found.name), text::plain(&found.dataset));
     let verdict = match &found.refused {
-        None => "would go ahead, provided that its models run here and can be done before the window closes."
-            .to_owned(),
-        Some(refused) => format!("would be refused: {}", text::plain(&refused.message)),
+        None => {
+            "would succeed, provided that its models run on this machine and finish before the window closes."
+                .to_owned()
+        }
+        Some(refused) => format!("would be rejected: {}", text::plain(&refused.message)),
     };
     format!("Nothing was sent or charged. Joining '{name}' with dataset '{dataset}' {verdict}")
 }
@@ -48,10 +50,10 @@ fn leaves(found: &JoinPreview) -> String {
     let row = |part: &ReportPart| vec![part.numbers.to_string(), part.words.clone()];
     let rows: Vec<Vec<String>> = leaves.parts.iter().map(row).collect();
     format!(
-        "What leaves: one report of {}, sealed, with {} sums over all records; no record, label or answer\n{}",
+        "What is sent: one encrypted report of {} with {} sums over all records; no records, labels or predictions\n{}",
         text::bytes(u64::try_from(leaves.bytes).unwrap_or(u64::MAX)),
         leaves.numbers,
-        indented(&text::table(&["sums", "of"], &rows))
+        indented(&text::table(&["sums", "contents"], &rows))
     )
 }
 
@@ -71,26 +73,25 @@ fn committee(found: &JoinPreview) -> String {
     };
     let rows: Vec<Vec<String>> = found.committee.iter().map(row).collect();
     let kept = if is_protected(found) {
-        "While one that you trust is honest, they learn the sum of all reports with noise, and nothing else."
+        "As long as one aggregator you trust is honest, they learn only the noisy sum of all reports."
     } else {
-        "You trust none of them, so nothing would keep them from reading your report together."
+        "You trust none of them, so nothing prevents them from colluding to read your report."
     };
     format!(
-        "To whom: each gets a share that tells nothing alone\n{}\n  {kept}",
+        "Recipients: each aggregator gets a secret share that reveals nothing on its own\n{}\n  {kept}",
         indented(&text::table(&["aggregator", "identity", "trusted", ""], &rows))
     )
 }
 
 fn reveals(found: &JoinPreview) -> String {
     if !is_protected(found) {
-        return "What it can reveal of one record: whatever these sums tell, without noise".to_owned();
+        return "Privacy guarantee per record: none; the sums could be read without noise".to_owned();
     }
     let reveals = &found.reveals;
     format!(
-        "What it can reveal of one record at most: ε = {} at δ = {:e} ({})\n  \
-         Whoever sees everything, and holds both for equally likely, guesses right whether a record is in the data \
-         at most {:.1}% of the time instead of 50%.\n  \
-         Odds about a record change by a factor of at most {:.2}, but for events of probability about {:e}.",
+        "Privacy guarantee per record: ε = {} at δ = {:e} ({})\n  An attacker who sees everything and starts from even \
+         odds correctly guesses whether a record is in the data at most {:.1}% of the time instead of 50%.\n  The odds \
+         about a record change by a factor of at most {:.2}, except with probability about {:e}.",
         reveals.epsilon,
         reveals.delta,
         text::plain(&reveals.neighbouring),
@@ -121,8 +122,8 @@ fn models(found: &JoinPreview) -> String {
         ))
     });
     format!(
-        "Which models run on your records, isolated, on this machine\n{}{}",
-        indented(&text::table(&["model", "by", "runtime"], &rows)),
+        "Models that run on your records, in a sandbox on this machine\n{}{}",
+        indented(&text::table(&["model", "author", "runtime"], &rows)),
         withdrawn.collect::<String>()
     )
 }
@@ -130,9 +131,9 @@ fn models(found: &JoinPreview) -> String {
 fn costs(found: &JoinPreview) -> String {
     let told: Vec<String> = found.costs.iter().chain(&found.organisation).map(price).collect();
     if told.is_empty() {
-        return "What it costs: there is no budget that could pay".to_owned();
+        return "Privacy cost: there is no budget to charge".to_owned();
     }
-    format!("What it costs\n  {}", told.join("\n  "))
+    format!("Privacy cost\n  {}", told.join("\n  "))
 }
 
 /// What a charge takes of one budget, in parts of the whole: ε does not add up.
@@ -147,7 +148,7 @@ fn price(price: &Price) -> String {
         |after| format!("{} after", part(after)),
     );
     format!(
-        "{} of {whose} (ε = {}): {} is left before, {after}",
+        "{} of {whose} (ε = {}): {} remaining before, {after}",
         part(price.rho_cost),
         price.epsilon_limit,
         part(price.rho_before),
@@ -198,15 +199,15 @@ mod tests {
     fn a_preview_says_what_leaves_to_whom_and_what_it_costs() {
         let text = words(&found());
         for part in [
-            "would go ahead",
+            "would succeed",
             "2.00 KiB",
             "16 sums",
             "north",
-            "While one that you trust",
+            "As long as one aggregator you trust",
             "88.1% of the time",
             "at most 7.39,",
             "net@1.0.0  ada  onnx",
-            "25.0% of the budget of data source 'wards' (ε = 4): 100.0% is left before, 75.0% after",
+            "25.0% of the budget of data source 'wards' (ε = 4): 100.0% remaining before, 75.0% after",
         ] {
             assert!(text.contains(part), "{part:?} is missing from\n{text}");
         }
@@ -224,14 +225,14 @@ mod tests {
         (costs.rho_after, costs.rho_before) = (None, 0.05);
         let text = words(&found);
         for part in [
-            "would be refused: the charge does not fit",
+            "would be rejected: the charge does not fit",
             "You trust none of them",
-            "whatever these sums tell",
-            "12.5% is left before, which is not enough",
+            "the sums could be read without noise",
+            "12.5% remaining before, which is not enough",
         ] {
             assert!(text.contains(part), "{part:?} is missing from\n{text}");
         }
         found.costs = None;
-        assert!(words(&found).contains("no budget that could pay"));
+        assert!(words(&found).contains("no budget to charge"));
     }
 }

@@ -30,13 +30,13 @@ pub(crate) fn read(sites: &str, spec: &ChallengeSpec) -> anyhow::Result<Vec<Site
         .find(|(at, site)| found.iter().take(*at).any(|other| other.site == site.site));
     if let Some((_, site)) = twice {
         let message = format!(
-            "site '{}' is there twice in {sites}; remove one, or tell them apart by name",
+            "duplicate site '{}' in {sites}; remove one or give them different names",
             site.site
         );
         return Err(Failure::new(Exit::Failed, "invalid", message).into());
     }
     if found.len() > SITES_MAX {
-        let message = format!("--sites names {} sites, there can be {SITES_MAX}", found.len());
+        let message = format!("--sites lists {} sites; the maximum is {SITES_MAX}", found.len());
         return Err(Failure::usage(message).into());
     }
     let lacking = found.iter().find_map(|site| {
@@ -47,8 +47,8 @@ pub(crate) fn read(sites: &str, spec: &ChallengeSpec) -> anyhow::Result<Vec<Site
     match lacking {
         Some((site, slice)) if !spec.missing_views => {
             let message = format!(
-                "{site} has no '{slice}', and a report needs every slice; give it a severity, or write missing_views = true \
-                 into the challenge's file"
+                "{site} has no '{slice}', but a report needs every slice; give it a severity, or set missing_views = \
+                 true in the challenge file"
             );
             Err(Failure::new(Exit::Failed, "invalid", message).into())
         }
@@ -78,7 +78,7 @@ fn table(path: &Path, spec: &ChallengeSpec) -> anyhow::Result<Vec<SiteSpec>> {
         )
     };
     if !path.exists() {
-        return Err(Failure::not_found(format!("there is no file {}", shown())).into());
+        return Err(Failure::not_found(format!("file not found: {}", shown())).into());
     }
     let form = Form::read(path, "records")
         .map_err(|error| Failure::new(Exit::Failed, "invalid", error.to_string()))?;
@@ -92,7 +92,7 @@ fn table(path: &Path, spec: &ChallengeSpec) -> anyhow::Result<Vec<SiteSpec>> {
     if let Some(name) = form.names.iter().find(|name| !name.is_empty() && !known(name)) {
         let columns: Vec<&str> = COLUMNS.into_iter().chain(slices()).collect();
         let message = format!(
-            "{}: column '{name}' is not known; there are {}",
+            "{}: unknown column '{name}'; valid columns: {}",
             path.display(),
             columns.join(", ")
         );
@@ -102,7 +102,7 @@ fn table(path: &Path, spec: &ChallengeSpec) -> anyhow::Result<Vec<SiteSpec>> {
         !name.is_empty() && form.names.iter().take(*at).any(|other| alike(other, name))
     };
     if let Some((_, name)) = form.names.iter().enumerate().find(twice) {
-        let message = format!("{}: column '{name}' is there twice; remove one", path.display());
+        let message = format!("{}: duplicate column '{name}'; remove one", path.display());
         return Err(Failure::new(Exit::Failed, "invalid", message).into());
     }
     let rows = form.rows.iter().enumerate();
@@ -137,7 +137,7 @@ impl Row<'_> {
             .number(text)
             .filter(|number| (least..=most).contains(number));
         let number = number
-            .with_context(|| format!("{name} is '{text}', it must be a number from {least} to {most}"))?;
+            .with_context(|| format!("{name} is '{text}', expected a number from {least} to {most}"))?;
         Ok(Some(number))
     }
 
@@ -147,7 +147,7 @@ impl Row<'_> {
             .context("the number of records is missing")?;
         anyhow::ensure!(
             records.fract() == 0.0,
-            "records is {records}, it must be a whole number"
+            "records is {records}, expected a whole number"
         );
         let name = self.cell("site").unwrap_or_default();
         let is_sum = SUMS
@@ -155,7 +155,7 @@ impl Row<'_> {
             .any(|sum| name.to_lowercase().trim_end_matches(':') == *sum);
         anyhow::ensure!(
             !is_sum,
-            "'{name}' looks like a sum of the rows above; remove the row, or call the site otherwise"
+            "'{name}' looks like a totals row; remove the row or rename the site"
         );
         let mut found = SiteSpec {
             site: self
@@ -184,7 +184,7 @@ impl Row<'_> {
         match self.cell(name).unwrap_or_default().to_lowercase().as_str() {
             "" | "no" | "false" | "0" | "n" => Ok(false),
             "yes" | "true" | "1" | "y" | "x" => Ok(true),
-            other => anyhow::bail!("{name} is '{other}', it must be yes or no"),
+            other => anyhow::bail!("{name} is '{other}', expected yes or no"),
         }
     }
 }
@@ -243,7 +243,7 @@ name = "low-light"
     #[test]
     fn mistakes_are_told_with_their_place() {
         let told = |text: &str| sites(text).unwrap_err();
-        assert!(told("site,records,size\na,3,1\n").contains("column 'size' is not known"));
+        assert!(told("site,records,size\na,3,1\n").contains("unknown column 'size'"));
         assert!(told("site,records\na,3\nb,many\n").contains("line 3: records is 'many'"));
         assert!(told("site,records\na,3.5\n").contains("whole number"));
         let spec = toml::from_str(SPEC).unwrap();
@@ -251,7 +251,7 @@ name = "low-light"
             read("nowhere.csv", &spec)
                 .unwrap_err()
                 .to_string()
-                .contains("there is no file nowhere.csv")
+                .contains("file not found: nowhere.csv")
         );
         assert_eq!(read("80, 200,2000", &spec).unwrap().len(), 3);
     }

@@ -90,7 +90,7 @@ impl Reader {
             Self::Vector(name) => {
                 let output = outputs.iter().find(|output| output.name == *name);
                 let numbers = output
-                    .with_context(|| format!("it returned no output '{name}'"))?
+                    .with_context(|| format!("the model returned no output '{name}'"))?
                     .numbers();
                 let each = (numbers.len() / rows.max(1)).max(1);
                 numbers
@@ -131,7 +131,7 @@ pub(super) async fn answers(
         numbers += said.iter().map(Prediction::numbers).sum::<usize>();
         anyhow::ensure!(
             numbers <= NUMBERS_MAX,
-            "its answers have more than {NUMBERS_MAX} numbers, which is too much to compare; score fewer records with --limit {done}"
+            "the model's outputs exceed {NUMBERS_MAX} values, too many to compare; evaluate fewer records with --limit {done}"
         );
         all.extend(places.into_iter().zip(said));
         done += sources.len();

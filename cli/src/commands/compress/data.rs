@@ -134,7 +134,7 @@ impl Data {
         let left_out = taken.iter().filter(|is_taken| !**is_taken).count();
         if left_out == taken.len() {
             let message = format!(
-                "{}: calibration has read all its records, so none is left to score; give more",
+                "{}: all records were used for calibration, so none are left for evaluation; provide more records",
                 self.name
             );
             return Err(Failure::new(Exit::Failed, "invalid", message).into());
@@ -171,7 +171,7 @@ impl Calibration {
         ) {
             (false, None) => Ok(Self::default()),
             (false, Some(_)) => Err(Failure::usage(
-                "--calibrate-on is for the method int8, which is not tried; leave it out",
+                "--calibrate-on applies only to the int8 method, which is not selected; remove the option",
             )
             .into()),
             (true, None) => Self::of_package(package),
@@ -190,11 +190,11 @@ impl Calibration {
         let what = match (&own.sample, own.drawn.len()) {
             (None, 0) => return Ok(Self::default()),
             (Some(_), 0) => {
-                "the package's sample alone; more records, named with --calibrate-on, may give better ranges"
+                "the package's sample input only; more calibration data (--calibrate-on) may give better quantisation ranges"
                     .to_owned()
             }
-            (Some(_), rows) => format!("the package's sample and {rows} rows drawn from its reference"),
-            (None, rows) => format!("{rows} rows drawn from the package's reference"),
+            (Some(_), rows) => format!("the package's sample input and {rows} rows sampled from its drift reference"),
+            (None, rows) => format!("{rows} rows sampled from the package's drift reference"),
         };
         Ok(Self {
             requests: own.sample.into_iter().chain(own.drawn).collect(),

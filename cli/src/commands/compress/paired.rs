@@ -48,7 +48,7 @@ impl Scores {
             / count;
         anyhow::ensure!(
             variance > 0.0 && variance.is_finite(),
-            "the numbers that answers are compared with never vary on these records, so they have no R²; give other records"
+            "R² is undefined because the target values are constant on these records; use other records"
         );
         let score = |(record, _, error): &(usize, f64, f64)| (*record, 1.0 - error * error / variance);
         Ok(Self {
@@ -71,11 +71,11 @@ impl Scores {
         let (asked, answered) = (original.rows.len(), self.rows.len());
         anyhow::ensure!(
             asked == answered && asked > 0,
-            "it has {answered} answers, the original {asked}"
+            "the variant returned {answered} predictions, the original {asked}"
         );
         anyhow::ensure!(
             self.mean().is_finite(),
-            "some of its answers are no finite numbers"
+            "some of its predictions are NaN or infinite"
         );
         let both = self.rows.iter().zip(&original.rows);
         let pairs: Vec<(usize, [f64; 2])> = both.map(|(own, other)| (own.0, [own.1, other.1])).collect();

@@ -22,15 +22,14 @@ pub(in crate::commands) fn fill_in(global: &Global, folder: &Path, out: &Output)
     let title = text::plain(&format!("{}@{}", original.name, original.version));
     let Some(parent) = releases::published(global, &original) else {
         let message = format!(
-            "{}: it was compressed from {title}, and no release of that name with those weights is known here. Publish that first, and \
-             it becomes the parent; to publish without a parent, remove \"original\" from {COMPRESSED_FILE}",
+            "{}: this package was compressed from {title}, but no release with that name and those weights was found. \
+             Publish the original first so that it becomes the parent, or remove \"original\" from {COMPRESSED_FILE} to \
+             publish without a parent",
             folder.display()
         );
         return Err(Failure::new(Exit::Failed, "refused", message).into());
     };
     variant::set_parent(folder, parent)?;
-    out.note(&format!(
-        "its parent is {title}, as fieldmark.toml says from now on"
-    ));
+    out.note(&format!("set the parent to {title} in fieldmark.toml"));
     Ok(())
 }

@@ -141,13 +141,13 @@ impl Variant {
     fn cells(&self) -> String {
         let Some((measured, difference)) = self.measured.as_ref().zip(self.difference) else {
             return format!(
-                "left out: {}",
+                "skipped: {}",
                 text::plain(self.failed.as_deref().unwrap_or_default())
             );
         };
         let slower = self
             .slower
-            .map(|times| format!("; slower here, {times:.1} times the time"));
+            .map(|times| format!("; {times:.1}× slower on this machine"));
         format!(
             "{}  {}{}",
             measured.cells(),
@@ -191,18 +191,19 @@ impl Report {
             return Ok(method);
         }
         let why = match rule {
-            _ if self.scored().next().is_none() => "no method gave a smaller model that runs".to_owned(),
+            _ if self.scored().next().is_none() => "no method produced a smaller model that runs".to_owned(),
             Rule::Certainly(points) => format!(
-                "no variant is certainly within {points} points; {}",
+                "no variant is within {points} points at 95% confidence; {}",
                 self.help(points)
             ),
             Rule::AsMeasured | Rule::Named => {
                 format!(
-                    "every variant lost more than {LOSS_MAX} point; allow more with --keep-within, or name one with --method"
+                    "every variant lost more than {LOSS_MAX} point; allow a larger loss with --keep-within, or select a \
+                     variant with --method"
                 )
             }
         };
-        Err(format!("nothing is written: {why}"))
+        Err(format!("nothing was written: {why}"))
     }
 
     fn help(&self, points: f64) -> String {
@@ -210,12 +211,13 @@ impl Report {
             .scored()
             .filter_map(|(method, _, difference)| Some((method, difference.growth_needed(points)?)));
         let Some((method, growth)) = growths.min_by(|one, other| one.1.total_cmp(&other.1)) else {
-            return "each lost more than that on these records, so more records would hardly help: allow more".to_owned();
+            return "every variant lost more than that on these records, so more records are unlikely to help; increase \
+                 --keep-within".to_owned();
         };
         let needed = growth * self.records as f64;
         let step = 10_f64.powf(needed.log10().floor() - 1.0).max(1.0);
         format!(
-            "{} records are too few to tell. With about {:.0} like them {} would be; give more records, or allow more",
+            "{} records are too few. About {:.0} similar records needed for {}; provide more records or increase --keep-within",
             self.records,
             (needed / step).ceil() * step,
             method.name()
@@ -238,23 +240,24 @@ impl Report {
             .collect();
         let metric = match self.metric.as_str() {
             "r2" => "R²",
-            "agreement" => "answers that agree with the original's",
-            "agreement-r2" => "R² against the original's answers",
-            "agreement-cosine" => "the mean cosine with the original's outputs",
+            "agreement" => "agreement with the original",
+            "agreement-r2" => "R² against the original's predictions",
+            "agreement-cosine" => "mean cosine similarity to the original's outputs",
             other => other,
         };
         let (records, dataset) = (text::plural(self.records, "record"), text::plain(&self.dataset));
         lines.push(format!(
-            "Size, time for a record here, and {metric} on {records} of {dataset}, with paired 95% intervals."
+            "Size, latency per record on this machine, and {metric} on {records} of {dataset}, with paired 95% \
+             confidence intervals."
         ));
         lines.extend(self.written.as_ref().map(|written| {
             let when = if written.parent.is_some() {
                 ""
             } else {
-                ", which is to be published first"
+                ", which must be published first"
             };
             format!(
-                "written: {} ({}, parent {}{when})",
+                "wrote {} ({}, parent {}{when})",
                 written.folder.display(),
                 written.version,
                 self.original
@@ -345,12 +348,15 @@ mod tests {
     #[test]
     fn where_none_is_allowed_what_would_help_is_said() {
         let why = report(&THREE).chosen(Rule::Certainly(0.1)).unwrap_err();
-        assert!(why.contains("about 4900 like them fp16"), "{why}");
+        assert!(
+            why.contains("About 4900 similar records needed for fp16"),
+            "{why}"
+        );
         let bad = report(&THREE[1..2]);
         assert!(
             bad.chosen(Rule::Certainly(0.5))
                 .unwrap_err()
-                .contains("would hardly help")
+                .contains("unlikely to help")
         );
         assert!(
             bad.chosen(Rule::AsMeasured)
@@ -368,7 +374,7 @@ mod tests {
             lines[2].ends_with("−3.0 points [−4.3, −2.1]: worse, by at most 4.3"),
             "{text}"
         );
-        let last = "0.0 points [−0.4, +0.4]: not worse by more than 0.4; slower here, 2.0 times the time";
+        let last = "0.0 points [−0.4, +0.4]: not worse by more than 0.4; 2.0× slower on this machine";
         assert!(lines[3].ends_with(last), "{text}");
     }
 }

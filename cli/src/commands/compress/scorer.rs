@@ -54,12 +54,13 @@ impl<'a> Scorer<'a> {
         let model = Signature::of(package.manifest());
         let (mut notes, mut records, mut is_by_labels) = (Vec::new(), None, !args.agreement);
         if model.writes() && args.agreement {
-            let message = "--agreement: free text hardly ever agrees word for word; give data with answers, or a --task that scores them";
+            let message = "--agreement does not work for generated text, which rarely matches word for word; use data \
+                 with reference answers, or a --task that scores the responses";
             return Err(Failure::usage(message).into());
         } else if !model.writes() {
             if args.task.is_some() {
                 let message = format!(
-                    "--task is for language models that write free text, and {} is none; leave it out",
+                    "--task applies only to text-generation models, and {} is not one; remove the option",
                     model.title
                 );
                 return Err(Failure::usage(message).into());
@@ -70,12 +71,12 @@ impl<'a> Scorer<'a> {
             if chosen.left_out > 0 {
                 let records = text::plural(chosen.left_out, "record");
                 notes.push(format!(
-                    "not scored, because calibration has read the same: {records}"
+                    "excluded from evaluation because they were used for calibration: {records}"
                 ));
             }
             let why = match (data.has_labels, agreement::is_scored_by_labels(&model)) {
                 (false, _) => Some(format!(
-                    "{} has no labels (--label names a column with them)",
+                    "{} has no labels (set the label column with --label)",
                     args.dataset
                 )),
                 (true, false) => Some(format!(
@@ -119,7 +120,7 @@ impl<'a> Scorer<'a> {
 
     fn asked(&mut self, models: &Models, title: &str) -> anyhow::Result<(Scores, Vec<String>)> {
         let (data, chosen) = self.records.as_ref().context("no records were read")?;
-        let bar = self.out.records_bar(&format!("scoring {title}"));
+        let bar = self.out.records_bar(&format!("evaluating {title}"));
         bar.set_length(chosen.taken.iter().filter(|is_taken| **is_taken).count() as u64);
         let advance = |done: usize| bar.inc(done as u64);
         let (mut scores, notes, took) = models.ask(async |entrants: &[Entrant]| {
@@ -194,7 +195,7 @@ impl<'a> Scorer<'a> {
                 .chain(variants)
                 .unzip();
         if let Some((_, chosen)) = self.records.as_ref().filter(|_| !self.is_language) {
-            let spinner = self.out.spinner("timing");
+            let spinner = self.out.spinner("measuring latency");
             let named: Vec<String> = folders
                 .iter()
                 .map(|folder| folder.display().to_string())

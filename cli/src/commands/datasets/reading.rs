@@ -12,13 +12,13 @@ use crate::failure::Failure;
 pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failure> {
     let target = TargetKind::parse(&args.target).ok_or_else(|| {
         let message = format!(
-            "--target '{}': there are class, value and preference",
+            "invalid --target '{}': expected class, value or preference",
             args.target
         );
         Failure::usage(message)
     })?;
     let decimal = |sign: &String| {
-        let wrong = || Failure::usage(format!("--decimal '{sign}': there are point and comma"));
+        let wrong = || Failure::usage(format!("invalid --decimal '{sign}': expected point or comma"));
         Decimal::parse(sign).ok_or_else(wrong)
     };
     let (width, height) = args.size.as_deref().map(size).transpose()?.unzip();
@@ -63,7 +63,7 @@ pub(in crate::commands) fn is_default(args: &Reading) -> anyhow::Result<bool> {
 pub(in crate::commands) fn fields(options: &ReadOptions) -> anyhow::Result<Map<String, Value>> {
     match serde_json::to_value(options)? {
         Value::Object(fields) => Ok(fields),
-        other => anyhow::bail!("the reader's options are no object but {other}"),
+        other => anyhow::bail!("expected the reader options to be an object, found {other}"),
     }
 }
 
@@ -71,7 +71,11 @@ fn size(text: &str) -> Result<(usize, usize), Failure> {
     let sides = text
         .split_once('x')
         .and_then(|(w, h)| Some((w.parse().ok()?, h.parse().ok()?)));
-    sides.ok_or_else(|| Failure::usage(format!("--size '{text}': write WIDTHxHEIGHT, such as 8x8")))
+    sides.ok_or_else(|| {
+        Failure::usage(format!(
+            "invalid --size '{text}': expected WIDTHxHEIGHT, such as 8x8"
+        ))
+    })
 }
 
 fn range(text: &str) -> Result<Range, Failure> {
@@ -85,7 +89,7 @@ fn rule(text: &str) -> Result<SliceRule, Failure> {
         .filter(|(name, _)| !name.contains([' ', '<', '>', '!']));
     let (slice, condition) = parts.ok_or_else(|| {
         Failure::usage(format!(
-            "--slice '{text}': write NAME=CONDITION, such as \"night=hour >= 20\""
+            "invalid --slice '{text}': expected NAME=CONDITION, such as \"night=hour >= 20\""
         ))
     })?;
     Ok(SliceRule {
@@ -100,7 +104,7 @@ pub(in crate::commands) fn corruption(text: &str) -> Result<CorruptionRule, Fail
     let wrong = |detail: String| Failure::usage(format!("--severity-of '{text}': {detail}"));
     let (name, severity) = text
         .split_once('=')
-        .ok_or_else(|| wrong("write NAME=SEVERITY, such as blur=2".to_owned()))?;
+        .ok_or_else(|| wrong("expected NAME=SEVERITY, such as blur=2".to_owned()))?;
     let (slice, operator) = name.split_once(':').unwrap_or((name, name));
     let operator = if operator == "sensor-noise" {
         "noise"
@@ -109,7 +113,7 @@ pub(in crate::commands) fn corruption(text: &str) -> Result<CorruptionRule, Fail
     };
     let operator = Corruption::parse(operator).map_err(|error| wrong(error.to_string()))?;
     let severity = severity.parse().ok().filter(|s| (1..=5).contains(s));
-    let severity = severity.ok_or_else(|| wrong("a severity is 1 to 5".to_owned()))?;
+    let severity = severity.ok_or_else(|| wrong("the severity must be from 1 to 5".to_owned()))?;
     Ok(CorruptionRule {
         slice: slice.to_owned(),
         operator: operator.name().to_owned(),

@@ -36,8 +36,8 @@ pub(super) fn whole(report: &Report, errors: &[String]) -> String {
 /// What a model gets of each row: `2`, `texts`, or `pictures of 16 × 24`.
 pub(super) fn views(kind: &str, image: Option<[usize; 3]>, features: u64) -> String {
     match (kind, image) {
-        ("pictures", Some([width, height, _])) => format!("pictures of {width} × {height}"),
-        ("pictures", None) => "pictures of several sizes".to_owned(),
+        ("pictures", Some([width, height, _])) => format!("images of {width} × {height}"),
+        ("pictures", None) => "images of varying size".to_owned(),
         ("texts", _) => "texts".to_owned(),
         _ => features.to_string(),
     }
@@ -58,7 +58,7 @@ pub(super) fn profile(profile: &Profile) -> String {
         ("labels", counts(&profile.labels)),
         ("groups", counts(&profile.groups)),
         (
-            "identical",
+            "duplicates",
             identical.map(|copies| copies.to_string()).unwrap_or_default(),
         ),
     ]);
@@ -73,7 +73,7 @@ pub(super) fn profile(profile: &Profile) -> String {
     let table = if rows.is_empty() {
         String::new()
     } else {
-        text::table(&["column", "is", "missing", "min", "max", "mean"], &rows)
+        text::table(&["column", "role", "missing", "min", "max", "mean"], &rows)
     };
     let told = |what: &str, lines: &[String]| {
         lines

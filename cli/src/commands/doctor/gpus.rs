@@ -22,7 +22,9 @@ pub(super) fn llama_server() -> Check {
         Some(version) => Check::good(SERVER, format!("{program}, version {version}")).optional(),
         None => failed(
             SERVER,
-            &format!("{program} does not say its version; `{program} --version` shows what it lacks"),
+            &format!(
+                "{program} does not report its version; run `{program} --version` to see what is missing"
+            ),
         ),
     }
 }
@@ -53,21 +55,19 @@ pub(super) fn gpus(config: Option<&SupervisorConfig>) -> anyhow::Result<Vec<Chec
         checks.append(&mut others);
     }
     for name in &machine.unreached {
-        let fix = "install its driver; a container needs its nodes (Docker: --gpus all, or --device /dev/dri --device /dev/kfd)";
-        checks.push(Check::bad("GPU", format!("{name} has no device node here"), Some(fix)).optional());
+        let fix = "install its driver; in a container, pass through the device nodes (Docker: --gpus all, or --device \
+             /dev/dri --device /dev/kfd)";
+        checks.push(Check::bad("GPU", format!("{name} has no device node"), Some(fix)).optional());
     }
     if checks.is_empty() {
         let memory = machine
             .memory_bytes
             .map(|bytes| format!(", with {} of memory", text::bytes(bytes)));
         let none = match Path::new(WSL_NODE).exists() {
-            true => "none of NVIDIA, and no others are used in WSL2",
+            true => "no NVIDIA GPU, and other GPUs are unsupported in WSL2",
             false => "none",
         };
-        let detail = format!(
-            "{none}; models run on the processor{}",
-            memory.unwrap_or_default()
-        );
+        let detail = format!("{none}; models run on the CPU{}", memory.unwrap_or_default());
         checks.push(Check::good("GPU", detail).optional());
     }
     Ok(checks)
@@ -80,13 +80,13 @@ fn described(gpu: &Gpu, reaching: &[&str]) -> Check {
             text::bytes(bytes),
             text::bytes(free_bytes)
         ),
-        Memory::Shared => "shares the processor's memory".to_owned(),
-        Memory::Unknown => "its driver does not tell its memory".to_owned(),
+        Memory::Shared => "shares system memory".to_owned(),
+        Memory::Unknown => "memory size not reported by the driver".to_owned(),
     };
     let (name, what) = (format!("GPU {}", gpu.device), format!("{}, {memory}", gpu.name));
     match reaching {
-        [] => Check::bad(&name, format!("{what}; no runtime reaches it"), None),
-        _ => Check::good(&name, format!("{what}; reached by {}", reaching.join(", "))),
+        [] => Check::bad(&name, format!("{what}; no runtime can use it"), None),
+        _ => Check::good(&name, format!("{what}; usable by {}", reaching.join(", "))),
     }
     .optional()
 }

@@ -30,7 +30,8 @@ pub(in crate::commands) fn open(
     if let Some(dataset) = added(global, name)? {
         if !reading::is_default(how)? {
             let message = format!(
-                "'{name}' is a dataset, and read as it was added; to have its file read otherwise, write its path"
+                "'{name}' is a registered dataset and is read with the options it was added with; to use other options, \
+                 pass the path of its file"
             );
             return Err(Failure::new(Exit::Failed, "invalid", message).into());
         }
@@ -52,8 +53,8 @@ pub(in crate::commands) fn found(
 ) -> anyhow::Result<(DatasetFile, Vec<String>)> {
     let path = Path::new(name);
     if !path.exists() {
-        let there = "`fieldmark data list` shows the datasets";
-        return Err(Failure::not_found(format!("there is no dataset and no file '{name}'; {there}")).into());
+        let there = "list datasets with `fieldmark data list`";
+        return Err(Failure::not_found(format!("dataset or file '{name}' not found; {there}")).into());
     }
     let (file, mut notes) = file(&absolute(path)?, stated, models)?;
     notes.extend(read_together(&file, models));
@@ -67,8 +68,8 @@ fn read_together(file: &DatasetFile, models: &[&Signature]) -> Option<String> {
     inputs
         .any(|input| input.name == TEXT_PAIR)
         .then(|| match (first.as_str(), second.as_str()) {
-            ("text", other) | (other, "text") => format!("each text is read together with that in '{other}'"),
-            (first, second) => format!("the texts in '{first}' and '{second}' are read together"),
+            ("text", other) | (other, "text") => format!("each text is paired with the text in '{other}'"),
+            (first, second) => format!("using '{first}' and '{second}' as a text pair"),
         })
 }
 
@@ -143,13 +144,14 @@ fn file(
         [] => {}
         [only] => {
             notes.push(format!(
-                "the truth is '{only}', the only column with answers of the models (--label names another)"
+                "using '{only}' as the label column: it is the only column that matches the models' classes (override \
+                 with --label)"
             ));
             options.label = Some(only.clone());
         }
         several => {
             let message = format!(
-                "{}: which column has the truth? It could be {}; name it, such as --label '{}'",
+                "{}: ambiguous label column, candidates: {}; specify one, such as --label '{}'",
                 path.display(),
                 several.join(", "),
                 several.last().map_or("", String::as_str)

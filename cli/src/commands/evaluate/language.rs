@@ -37,7 +37,7 @@ pub(super) fn forget(out: &Output) -> anyhow::Result<()> {
     let forgotten = fieldmark_providers::Kept::forget(&user_cache()?.join(ANSWERS))?;
     let size = crate::text::bytes(forgotten.bytes);
     out.note(&format!(
-        "{} kept answers ({size}) are removed",
+        "cleared the response cache: {} responses ({size})",
         forgotten.answers
     ));
     Ok(())
@@ -47,7 +47,7 @@ pub(super) fn forget(out: &Output) -> anyhow::Result<()> {
 pub(super) fn save_task(task: &Task, path: &Path, out: &Output) -> anyhow::Result<()> {
     super::outcome::create(path, task.to_toml().as_bytes())?;
     out.note(&format!(
-        "the task is in {}; change it, and use it with --task",
+        "wrote the task to {}; edit it and pass it with --task",
         path.display()
     ));
     Ok(())
@@ -181,13 +181,16 @@ fn says_enough(task: &Task, record: &Record, reply: &Reply) -> bool {
 fn check_likely(data: &Data, models: &Models, replies: &[Replies]) -> Result<(), Failure> {
     let refused = |why: String| {
         let message =
-            format!("{why}; take read = \"likeliest\" out of the task to have the answers' texts read");
+            format!("{why}; remove read = \"likeliest\" from the task to parse the response text instead");
         Err(Failure::new(Exit::Failed, "unsupported", message))
     };
     for (model, replies) in models.contestants.iter().zip(replies) {
         let answered = || replies.0.iter().filter_map(|reply| reply.as_ref().ok());
         if answered().any(|reply| reply.likely.is_empty()) {
-            return refused(format!("the server of {} tells no log-probabilities", model.name));
+            return refused(format!(
+                "the server for {} does not return log-probabilities",
+                model.name
+            ));
         }
         let is_shared = |reply| {
             data.records
@@ -196,7 +199,7 @@ fn check_likely(data: &Data, models: &Models, replies: &[Replies]) -> Result<(),
         };
         if answered().any(is_shared) {
             return refused(format!(
-                "several labels begin with the same token of {}",
+                "several labels start with the same token for {}",
                 model.name
             ));
         }

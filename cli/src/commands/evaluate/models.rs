@@ -56,11 +56,11 @@ impl Models {
     ) -> anyhow::Result<Self> {
         let count = references.len();
         if !(1..=RELEASES_MAX).contains(&count) {
-            let message = format!("1 to {RELEASES_MAX} models are compared, {count} are named");
+            let message = format!("expected 1 to {RELEASES_MAX} models, found {count}");
             return Err(Failure::usage(message).into());
         }
         let builder = packages::builder(global, runner, spinner.clone())?;
-        let made = tempfile::tempdir().context("cannot make a temporary folder")?;
+        let made = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut found = Vec::with_capacity(count);
         for (at, named) in references.iter().enumerate() {
             let (id, folder) = if is_path(named) || is_model_file(named) {
@@ -213,8 +213,8 @@ fn held(global: &Global, named: &str, out: &Output) -> anyhow::Result<(RecordId,
         Err(error) => Err(error),
     };
     held.with_context(|| match Path::new(named).exists() {
-        true => format!("'{named}' means a release; for the folder or file of this name write ./{named}"),
-        false => format!("'{named}' means a release; a model's file is written with its path"),
+        true => format!("'{named}' is treated as a release name; for the directory or file, use ./{named}"),
+        false => format!("'{named}' is treated as a release name; to use a model file, pass its path"),
     })
 }
 

@@ -21,7 +21,11 @@ pub(in crate::commands) fn check(args: &Language) -> anyhow::Result<()> {
         }
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
         if let Some(folder) = folder.filter(|folder| !folder.is_dir()) {
-            let message = format!("{}: there is no folder {}", path.display(), folder.display());
+            let message = format!(
+                "{}: directory {} does not exist",
+                path.display(),
+                folder.display()
+            );
             return Err(Failure::not_found(message).into());
         }
     }
@@ -30,7 +34,7 @@ pub(in crate::commands) fn check(args: &Language) -> anyhow::Result<()> {
 
 fn exists(path: &Path) -> Failure {
     let message = format!(
-        "{}: it exists already, and nothing is overwritten; remove it or choose another name",
+        "{}: the file already exists and will not be overwritten; remove it or choose another name",
         path.display()
     );
     Failure::new(Exit::Failed, "exists", message)
@@ -48,7 +52,7 @@ pub(super) fn write(
     }
     if let Some(path) = &args.html {
         create(path, fieldmark_pages::comparison(found, samples).as_bytes())?;
-        out.note(&format!("the page is in {}", path.display()));
+        out.note(&format!("wrote the HTML report to {}", path.display()));
     }
     Ok(())
 }
@@ -58,10 +62,10 @@ pub(super) fn create(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let file = OpenOptions::new().write(true).create_new(true).open(path);
     let mut file = match file {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => return Err(exists(path).into()),
-        file => file.with_context(|| format!("{}: cannot write it", path.display()))?,
+        file => file.with_context(|| format!("{}: cannot write the file", path.display()))?,
     };
     file.write_all(bytes)
-        .with_context(|| format!("{}: cannot write it", path.display()))
+        .with_context(|| format!("{}: cannot write the file", path.display()))
 }
 
 /// The table of disputed records. Programs get one only where they say so; people find it beside them, under the next free name.
@@ -95,7 +99,7 @@ fn disagreements(
             }
             Err(_) if path.exists() => {}
             Err(error) => {
-                out.note(&format!("no table of disagreements is written: {error:#}"));
+                out.note(&format!("cannot write the table of disagreements: {error:#}"));
                 return Ok(None);
             }
             Ok(()) => return Ok(Some(path)),

@@ -19,19 +19,19 @@ pub(super) fn text(found: &Evaluated) -> String {
     parts.extend(asked::worst(found));
     if let Some(correlation) = found.view_correlation {
         parts.push(format!(
-            "being right on two views of a record correlates by {correlation:.2}, which `challenge plan \
-             --view-correlation` takes"
+            "correlation of correctness between views of a record: {correlation:.2} (use with `challenge plan \
+             --view-correlation`)"
         ));
     }
     parts.push(String::new());
     parts.push(match found.sent_to.as_slice() {
-        [] => "Nothing left this machine, no budget was spent.".to_owned(),
+        [] => "No data left this machine and no privacy budget was spent.".to_owned(),
         hosts => format!("The records were sent to {}.", text::joined(hosts)),
     });
     parts.join("\n")
 }
 
-/// `loans.csv   480 records, label "defaulted" (no 402, yes 78); always "no" would get 83.8%`
+/// `loans.csv   480 records, label "defaulted" (no 402, yes 78); majority-class baseline ("no") 83.8%`
 fn about(found: &Evaluated) -> String {
     let mut line = format!("{}   {} records", text::plain(&found.dataset), found.records);
     if let Some(label) = &found.label {
@@ -47,7 +47,7 @@ fn about(found: &Evaluated) -> String {
     if let Some(baseline) = &found.baseline {
         let class = text::plain(&baseline.class);
         line.push_str(&format!(
-            "; always \"{class}\" would get {}",
+            "; majority-class baseline (\"{class}\") {}",
             percent(baseline.score)
         ));
     }
@@ -72,10 +72,14 @@ fn table(found: &Evaluated) -> String {
         vec!["model"]
     };
     let answering = asked::Columns::of(found);
-    header.push(if are_numbers { "R²" } else { asked::metric(found) });
+    let metric = format!(
+        "{} [95% CI]",
+        if are_numbers { "R²" } else { asked::metric(found) }
+    );
+    header.push(&metric);
     let others: &[&str] = match (are_numbers, found.task.is_some() || answering.is_any()) {
-        (true, _) => &["mean absolute error", "root mean squared"],
-        (false, false) => &["balanced"],
+        (true, _) => &["MAE", "RMSE"],
+        (false, false) => &["balanced accuracy"],
         (false, true) => &[],
     };
     header.extend(others);
@@ -138,15 +142,15 @@ fn verdicts(found: &Evaluated) -> Vec<String> {
         if pair.lo <= 0.0 {
             let needed = pair
                 .records_needed
-                .map(|needed| format!("; about {} records would", rounded(needed)));
+                .map(|needed| format!("; about {} records needed", rounded(needed)));
             return format!(
-                "{better} and {worse} cannot be told apart{}",
+                "{better} vs {worse}: no significant difference{}",
                 needed.unwrap_or_default()
             );
         }
         let by = if are_numbers {
             format!(
-                "is closer than {worse} by {} [{}, {}]",
+                "has significantly lower error than {worse}, by {} [{}, {}]",
                 unit(pair.difference),
                 unit(pair.lo),
                 unit(pair.hi)
@@ -154,11 +158,11 @@ fn verdicts(found: &Evaluated) -> Vec<String> {
         } else {
             let points = [pair.difference, pair.lo, pair.hi].map(|part| format!("{:.1}", part * 100.0));
             format!(
-                "is better than {worse} by {} points [{}, {}]",
+                "is significantly better than {worse}, by {} points [{}, {}]",
                 points[0], points[1], points[2]
             )
         };
-        format!("{better} {by}, on the same records")
+        format!("{better} {by} (paired comparison)")
     };
     // A model beside each that follows it; all pairs are in the JSON.
     let best = found.models.iter().enumerate().max_by(|(_, a), (_, b)| {

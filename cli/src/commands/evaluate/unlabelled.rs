@@ -83,13 +83,13 @@ fn as_one_class(path: &Path) -> anyhow::Result<Option<TempDir>> {
     {
         return Ok(None);
     }
-    let made = tempfile::tempdir().context("cannot make a temporary folder")?;
+    let made = tempfile::tempdir().context("cannot create a temporary directory")?;
     let class = made.path().join(CLASS);
     // Copies of private pictures are their owner's alone.
     std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(&class)?;
     for path in paths.iter().filter(|path| is_picture(path)) {
         let to = class.join(path.file_name().unwrap_or_default());
-        place::share(path, &to).with_context(|| format!("{}: cannot read it", path.display()))?;
+        place::share(path, &to).with_context(|| format!("{}: cannot read the file", path.display()))?;
     }
     Ok(Some(made))
 }

@@ -110,7 +110,8 @@ fn fitted(
     let mut opened = unlabelled::open(global, (dataset, &args.reading), signature)?;
     if !opened.has_labels && args.record.is_empty() {
         let message = format!(
-            "{dataset} has no labels, so no answer can be called wrong; name their column with --label, or one record with --record"
+            "{dataset} has no labels, which error analysis needs; set the label column with --label, or explain one \
+             record with --record"
         );
         return Err(Failure::new(Exit::Failed, "invalid", message).into());
     }
@@ -133,8 +134,12 @@ fn pixels(
     if summary.kind != DataKind::Table {
         return match args.picture {
             Some(_) => Err(Failure::usage(format!(
-                "--picture is for rows of numbers, and the data holds {}",
-                summary.kind.name()
+                "--picture applies only to numeric rows, but the data contains {}",
+                if summary.kind == DataKind::Pictures {
+                    "images"
+                } else {
+                    summary.kind.name()
+                }
             ))),
             None => Ok(None),
         };
@@ -149,7 +154,7 @@ fn pixels(
         }
         (None, None) => {
             notes.extend(told.map(|Shape { width, height, .. }| {
-                format!("rows are taken for pictures of {width} × {height} pixels; --picture no explains them as columns")
+                format!("treating rows as images of {width} × {height} pixels; use --picture no to explain them as columns")
             }));
             return Ok(told);
         }
@@ -166,7 +171,8 @@ fn pixels(
         .find(|shape| shape.numbers() == Some(numbers));
     fitting.map(Some).ok_or_else(|| {
         Failure::usage(format!(
-            "rows of {numbers} numbers are no pictures of {width} × {height} pixels, grey or in colour; state their size with --picture"
+            "rows of {numbers} values are not greyscale or colour images of {width} × {height} pixels; set the size with \
+             --picture"
         ))
     })
 }
@@ -192,7 +198,7 @@ impl Fit {
             TargetKind::Value => (Reader::Value(Regressor::new(signature)?), BTreeMap::new()),
             TargetKind::Preference => {
                 return Err(Unfit::Answer(
-                    "preferences are no answers of one model; explain it on data with labels".to_owned(),
+                    "preference data cannot be used to explain a single model; use labelled data".to_owned(),
                 ));
             }
             TargetKind::Class if !has_labels => (Reader::of_classes(signature, &[])?, BTreeMap::new()),
@@ -210,7 +216,7 @@ impl Fit {
             let pairs = meant
                 .iter()
                 .take(LABELS_TOLD_MAX)
-                .map(|(label, class)| format!("{label} is {class}"));
+                .map(|(label, class)| format!("{label} → {class}"));
             let more = if meant.len() > LABELS_TOLD_MAX {
                 ", …"
             } else {
@@ -218,7 +224,7 @@ impl Fit {
             };
             let pairs = pairs.collect::<Vec<_>>().join(", ");
             notes.push(format!(
-                "labels beside the classes of {}: {pairs}{more}",
+                "labels mapped to the classes of {}: {pairs}{more}",
                 signature.title
             ));
         }

@@ -26,7 +26,7 @@ pub(super) fn explained(
 ) -> anyhow::Result<Report> {
     if args.picture.is_some() || args.view.is_some() {
         return Err(
-            Failure::usage("--picture and --view are not for language models; leave them out").into(),
+            Failure::usage("--picture and --view do not apply to language models; remove them").into(),
         );
     }
     let single = Single::find(global, found_as, out)?;
@@ -34,7 +34,7 @@ pub(super) fn explained(
     let unsupported = |message: &str| Err(Failure::new(Exit::Failed, "unsupported", message).into());
     if task.judge().is_some() && args.record.is_empty() {
         return unsupported(
-            "the task's judge is not asked here, so no answer is known to be wrong; explain single ones with --record",
+            "explain does not run the task's judge, so it cannot identify errors; explain individual records with --record",
         );
     }
     let column = |name: &str| Column {
@@ -48,7 +48,7 @@ pub(super) fn explained(
     let columns: Vec<Column> = task.shown_columns().filter(has_cells).map(column).collect();
     if columns.is_empty() {
         return unsupported(
-            "the prompt shows no column of texts or numbers that could be varied; conversations are not explained",
+            "the prompt uses no text or numeric column that can be perturbed; conversations are not supported",
         );
     }
     let limit = budget(args, &Form::Texts(Vec::new()), Weight::Language).records;
@@ -61,7 +61,7 @@ pub(super) fn explained(
     let mut notes = single.notes();
     if task.metric() != "accuracy" && task.judge().is_none() {
         notes.push(format!(
-            "an answer counts as right where its {} is at least {RIGHT}",
+            "a response counts as correct if its {} is at least {RIGHT}",
             task.metric()
         ));
     }
@@ -86,8 +86,8 @@ pub(super) fn explained(
     let mut report = work.run(&mut asked, args)?;
     if asked.unread > 0 {
         report.notes.push(format!(
-            "nothing could be read from {}; that counts as another answer, and as wrong",
-            crate::text::plural(asked.unread, "answer")
+            "{} could not be parsed; an unparsed response counts as a different prediction and as incorrect",
+            crate::text::plural(asked.unread, "response")
         ));
     }
     Ok(report)

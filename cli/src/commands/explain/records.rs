@@ -74,7 +74,7 @@ impl Records {
         match self.wanted.first() {
             None => Ok(self),
             Some(id) => Err(Failure::not_found(format!(
-                "{within} has no record '{id}'; its ids are such as {} (--id names their column)",
+                "{within} has no record '{id}'; example ids: {} (set the id column with --id)",
                 self.first_ids.join(", ")
             ))),
         }
@@ -83,7 +83,7 @@ impl Records {
     /// That not all records are looked at.
     pub(super) fn describe(&self) -> Option<String> {
         let (some, all) = (self.some.len(), self.all);
-        (self.limit < all).then(|| format!("{some} of {all} records are looked at, evenly spread (--limit)"))
+        (self.limit < all).then(|| format!("using {some} of {all} records, evenly spaced (--limit)"))
     }
 }
 

@@ -70,7 +70,7 @@ pub(super) fn text(report: &Report, has_colours: bool) -> String {
 fn suspects(overview: &Overview) -> String {
     let suspects = &overview.suspects;
     if overview.wrong == 0 && suspects.found.is_empty() {
-        return "No answer is wrong.".to_owned();
+        return "All predictions are correct.".to_owned();
     }
     let row = |suspect: &Suspect| {
         let (with, without) = (&suspect.with, &suspect.without);
@@ -84,7 +84,10 @@ fn suspects(overview: &Overview) -> String {
     let rows: Vec<Vec<String>> = suspects.found.iter().map(row).collect();
     let mut lines = vec![suspects.summary()];
     if !rows.is_empty() {
-        lines.push(table(&["", "records", "wrong", "wrong without it"], &rows));
+        lines.push(table(
+            &["", "records", "error rate", "error rate elsewhere"],
+            &rows,
+        ));
     }
     lines.extend((suspects.unlisted > 0).then(|| format!("  and {} more", suspects.unlisted)));
     lines.extend(suspects.nearest_told().as_deref().map(plain));
@@ -121,16 +124,16 @@ impl Pen {
         });
         lines.push(self.bars(&bars.collect::<Vec<_>>()));
         let more = shuffled.columns.len() - shown.len();
-        lines.extend((more > 0).then(|| format!("  and {more} more, which --json has")));
+        lines.extend((more > 0).then(|| format!("  and {more} more (see --json)")));
         lines.join("\n")
     }
 
     fn record(self, record: &Explanation) -> String {
         let truth = record.truth.as_deref().map(|truth| cut(truth, ANSWER_MAX));
         let verdict = match (record.is_right, truth) {
-            (Some(true), _) => ", which is right".to_owned(),
-            (Some(false), Some(truth)) => format!(", which is wrong; the truth is {truth}"),
-            (_, Some(truth)) => format!("; the truth is {truth}"),
+            (Some(true), _) => " (correct)".to_owned(),
+            (Some(false), Some(truth)) => format!(" (incorrect; ground truth: {truth})"),
+            (_, Some(truth)) => format!(" (ground truth: {truth})"),
             (_, None) => String::new(),
         };
         let why = record
@@ -141,7 +144,7 @@ impl Pen {
         let answer = cut(&record.answer, ANSWER_MAX);
         let mut lines = vec![
             format!(
-                "Record {}{why}: the model says {answer}{verdict}.",
+                "Record {}{why}: predicted {answer}{verdict}.",
                 plain(&record.record)
             ),
             plain(&record.summary()),
@@ -273,7 +276,9 @@ impl Pen {
             format!("  {picture}   {}\n", row.iter().map(cell).collect::<String>())
         };
         let lines: String = rows.enumerate().map(line).collect();
-        format!("\n{lines}  ▲ much  + some  · little, or within its error  - some against  ▼ much against\n")
+        format!(
+            "\n{lines}  ▲ strongly for  + for  · negligible or within error  - against  ▼ strongly against\n"
+        )
     }
 
     fn shaded(self, text: &str, shade: i8) -> String {

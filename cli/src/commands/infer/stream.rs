@@ -34,7 +34,7 @@ pub(super) fn on_node(client: &Client, ask: &Ask, out: &Output) -> anyhow::Resul
     followed?;
     if !is_whole {
         let message =
-            "the node ended before the answer did; start it with `fieldmark node run`, and ask again";
+            "the node stopped before the response was complete; start it with `fieldmark node run` and retry";
         return Err(Failure::new(Exit::NoNode, "no-node", message).into());
     }
     Ok(())

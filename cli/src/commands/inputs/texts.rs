@@ -21,13 +21,13 @@ pub(super) fn read(path: &Path, ending: &str, note: &dyn Fn(&str)) -> anyhow::Re
 }
 
 fn unread(path: &Path, error: &std::io::Error) -> Failure {
-    Failure::usage(format!("{}: cannot read it: {error}", path.display()))
+    Failure::usage(format!("{}: cannot read the file: {error}", path.display()))
 }
 
 fn table(path: &Path, note: &dyn Fn(&str)) -> anyhow::Result<Vec<View>> {
     let rows = request_rows(path, &[]).map_err(|error| match error {
         DataError::Width { .. } => {
-            anyhow::anyhow!("{error}; a file with one text per line has a name in .txt")
+            anyhow::anyhow!("{error}; for one text per line, use the .txt extension")
         }
         error => error.into(),
     })?;
@@ -85,11 +85,11 @@ pub(super) fn pairs(path: &Path, text: &str, note: &dyn Fn(&str)) -> anyhow::Res
     let found = pair(&lengths(&lines))
         .map(|pair| pair.map(str::to_owned))
         .ok_or_else(|| {
-            let message = "a line has two texts, such as {\"question\": \"…\", \"passage\": \"…\"}";
+            let message = "expected two texts per line, such as {\"question\": \"…\", \"passage\": \"…\"}";
             Failure::usage(format!("{}: {message}", path.display()))
         })?;
     note(&format!(
-        "{}: '{}' is read together with '{}'",
+        "{}: using '{}' and '{}' as a text pair",
         path.display(),
         found[0],
         found[1]
@@ -163,12 +163,12 @@ fn chosen(path: &Path, lengths: Vec<(&str, usize)>, note: &dyn Fn(&str)) -> Resu
                 .collect::<Vec<_>>()
                 .join(", ");
             let message = match lengths.len() {
-                0 => "no column has texts".to_owned(),
-                _ => format!("which column has the texts? Call it 'text'; there are {names}"),
+                0 => "no text column found".to_owned(),
+                _ => format!("ambiguous text column; rename the one to use to 'text' (columns: {names})"),
             };
             Failure::usage(format!("{}: {message}", path.display()))
         })?;
-    note(&format!("{}: the texts are those of '{found}'", path.display()));
+    note(&format!("{}: using '{found}' as the text column", path.display()));
     Ok(found)
 }
 

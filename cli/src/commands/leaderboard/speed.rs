@@ -16,18 +16,15 @@ pub(super) fn speed_text(found: &ModelSpeeds) -> String {
         }
     }
     format!(
-        "{}{failures}\n\nMeasured on this machine with the models' public samples; no part of the board, which is the same \
-         everywhere. This node's page of the challenge shows them beside it.",
-        text::table(
-            &["model", "p50", "p95", "p99", "memory", "energy a request"],
-            &rows
-        )
+        "{}{failures}\n\nMeasured on this machine with the models' public sample inputs. These timings are not part of \
+         the leaderboard, which is identical on every node. This node's challenge page shows them next to it.",
+        text::table(&["model", "p50", "p95", "p99", "memory", "energy/request"], &rows)
     )
 }
 
 fn row(speed: &Speed) -> Vec<String> {
     let ms = |ms: f64| format!("{ms:.3} ms");
-    let unknown = || "not readable here".to_owned();
+    let unknown = || "unavailable".to_owned();
     let mebibytes = |bytes: u64| format!("{:.0} MiB", bytes as f64 / f64::from(1 << 20));
     vec![
         speed.name.clone(),

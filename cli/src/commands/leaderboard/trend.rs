@@ -25,7 +25,7 @@ pub(super) fn trend_text(trend: &Trend) -> String {
     let mut lines = vec![text::table(&header, &rows), String::new()];
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if changes().all(|change| change.direction == Direction::Unclear) {
-        lines.push("no change between neighbouring windows is certain".to_owned());
+        lines.push("no significant change between consecutive windows".to_owned());
     }
     let name = |at: usize| {
         windows

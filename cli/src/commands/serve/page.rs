@@ -24,7 +24,7 @@ fn model(version: &VersionSnapshot) -> ServedModel {
         .find(|replica| replica.pause_ms > 0)
         .map(|replica| {
             format!(
-                "it failed {} times in a row and is left alone for {} ms",
+                "failed {} times in a row; backing off for {} ms",
                 replica.failures, replica.pause_ms
             )
         });

@@ -60,7 +60,7 @@ pub(super) struct Traces {
 /// A layer that posts to `url` (`/v1/traces` is added), and what must be kept until the end.
 pub(super) fn to(url: &str) -> anyhow::Result<(Traces, Posting)> {
     let mut seed = [0; 32];
-    getrandom::fill(&mut seed).context("the operating system gives no randomness")?;
+    getrandom::fill(&mut seed).context("cannot get random bytes from the operating system")?;
     let (sender, spans) = sync_channel(WAITING_MAX);
     let url = format!("{}/v1/traces", url.trim_end_matches('/'));
     let config = fieldmark_http::client::config()
@@ -108,7 +108,7 @@ fn post_all(agent: &Agent, url: &str, spans: &Receiver<Value>) {
             Ok(_) => failing = false,
             Err(error) => {
                 if !failing {
-                    tracing::warn!(%error, url, "spans cannot be posted");
+                    tracing::warn!(%error, url, "cannot export spans");
                 }
                 failing = true;
             }
@@ -204,7 +204,7 @@ where
         if self.spans.try_send(ended).is_err() {
             let lost = self.lost.fetch_add(1, Ordering::Relaxed) + 1;
             if lost.is_power_of_two() {
-                tracing::warn!(lost, "spans are lost: the collector is too slow");
+                tracing::warn!(lost, "dropping spans: the collector is too slow");
             }
         }
     }

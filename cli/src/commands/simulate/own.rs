@@ -113,13 +113,13 @@ fn add_slice(
             slice: slice.to_owned(),
             condition: format!("slice = '{only}'"),
         });
-        return Ok(format!("the records of {data} are taken for the slice '{slice}'"));
+        return Ok(format!("using the records of {data} as slice '{slice}'"));
     }
     let lacks = format!("{data} has no slice '{slice}'");
     let Ok(rule) = reading::corruption(&format!("{slice}={SEVERITY}")) else {
         let message = format!(
-            "{lacks}: name the slice of each row in a column 'slice', or add the data with `fieldmark data add {data} --slice \
-             \"{slice}=CONDITION\"` and use the dataset"
+            "{lacks}: give each row's slice in a 'slice' column, or register the data with `fieldmark data add {data} \
+             --slice \"{slice}=CONDITION\"` and use that dataset"
         );
         return Err(Failure::new(Exit::Failed, "invalid", message));
     };
@@ -134,11 +134,11 @@ fn add_slice(
         // Only its owner knows whether a table holds pixels, and in which range.
         let fix = match (corruption, summary.kind) {
             (Ok(Corruption::Image(_)), DataKind::Table) => format!(
-                "write it to a file with `fieldmark data views {data} --out FILE --clean --severity-of {slice}={SEVERITY}`, and use \
-                 that"
+                "generate it with `fieldmark data views {data} --out FILE --clean --severity-of {slice}={SEVERITY}` and \
+                 use that file"
             ),
             _ => {
-                "leave it out of the challenge's file here, or name the slice of each row in a column 'slice'"
+                "remove it from the challenge file for this run, or give each row's slice in a 'slice' column"
                     .to_owned()
             }
         };
@@ -149,7 +149,7 @@ fn add_slice(
     }
     options.corruptions.push(rule);
     Ok(format!(
-        "the slice '{slice}' is made of the records of {data}, corrupted at severity {SEVERITY} of 5"
+        "generated slice '{slice}' by corrupting the records of {data} at severity {SEVERITY} of 5"
     ))
 }
 

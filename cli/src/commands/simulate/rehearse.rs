@@ -66,11 +66,13 @@ pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Outp
         &kept,
         assumed.all().into_iter().find(|(_, value)| value.is_some()),
     ) {
-        let message = format!("{option} is for assumed scores, and these are the answers of real models");
+        let message =
+            format!("{option} applies only to assumed scores, but this run uses predictions of real models");
         return Err(Failure::usage(message).into());
     }
     if let Some(folder) = &args.out {
-        std::fs::create_dir_all(folder).with_context(|| format!("{}: cannot make it", folder.display()))?;
+        std::fs::create_dir_all(folder)
+            .with_context(|| format!("{}: cannot create the directory", folder.display()))?;
     }
     let options = PlanOptions {
         assumed: if kept.is_some() {
@@ -87,7 +89,7 @@ pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Outp
     let end = args
         .seed
         .checked_add(seeds)
-        .context("the last seed would not fit into 64 bits")?;
+        .context("the last seed does not fit in 64 bits")?;
     let bar = out.bar(seeds, "simulating");
     let study = rehearsal.run(options.answers, args.seed..end, args.threads, |done| {
         bar.inc(done)
@@ -104,8 +106,9 @@ pub(super) fn merge(args: &Merge, out: &Output) -> anyhow::Result<()> {
         } else {
             part.clone()
         };
-        let shown = || format!("{}: it is no part of a rehearsal", file.display());
-        let bytes = std::fs::read(&file).with_context(|| format!("{}: cannot read it", file.display()))?;
+        let shown = || format!("{}: not a rehearsal result", file.display());
+        let bytes =
+            std::fs::read(&file).with_context(|| format!("{}: cannot read the file", file.display()))?;
         serde_json::from_slice::<Study>(&bytes).with_context(shown)
     };
     let parts = args
@@ -124,7 +127,8 @@ fn kept(
     out: &Output,
 ) -> anyhow::Result<Option<Kept>> {
     if let Some(folder) = args.answers.as_ref().and_then(|file| file.parent()) {
-        std::fs::create_dir_all(folder).with_context(|| format!("{}: cannot make it", folder.display()))?;
+        std::fs::create_dir_all(folder)
+            .with_context(|| format!("{}: cannot create the directory", folder.display()))?;
     }
     let kept = match &args.answers {
         Some(file) if file.exists() => Some(read(file, args, spec)?),
@@ -136,26 +140,25 @@ fn kept(
     };
     if let (Some(file), Some(kept)) = (args.answers.as_ref().filter(|file| !file.exists()), &kept) {
         std::fs::write(file, serde_json::to_vec(kept)?)
-            .with_context(|| format!("{}: cannot write it", file.display()))?;
+            .with_context(|| format!("{}: cannot write the file", file.display()))?;
     }
     if kept.is_none() && args.answers.is_some() {
-        let message =
-            "--answers names no file yet: name --models and --data too, whose answers it shall keep";
+        let message = "the --answers file does not exist yet; also specify --models and --data to create it";
         return Err(Failure::usage(message.to_owned()).into());
     }
     Ok(kept)
 }
 
 fn read(file: &Path, args: &Rehearse, spec: &ChallengeSpec) -> anyhow::Result<Kept> {
-    let shown = || format!("{}: it holds no answers of a rehearsal", file.display());
-    let bytes = std::fs::read(file).with_context(|| format!("{}: cannot read it", file.display()))?;
+    let shown = || format!("{}: not a file of saved rehearsal predictions", file.display());
+    let bytes = std::fs::read(file).with_context(|| format!("{}: cannot read the file", file.display()))?;
     let kept: Kept = serde_json::from_slice(&bytes).with_context(shown)?;
     let differs = (!args.models.is_empty() && args.models != kept.models)
         || args.data.as_ref().is_some_and(|data| *data != kept.data)
         || args.divide.as_ref().is_some_and(|divide| *divide != kept.divide);
     if differs {
         let message = format!(
-            "{}: it keeps {}; name another file, or remove it",
+            "{}: the file contains {}; choose another file or remove it",
             file.display(),
             kept.source
         );
@@ -163,7 +166,7 @@ fn read(file: &Path, args: &Rehearse, spec: &ChallengeSpec) -> anyhow::Result<Ke
     }
     anyhow::ensure!(
         kept.answers.fits(&schema(spec, &kept.models)?),
-        "{}: the answers were measured for a challenge with other slices or statistics; ask the models again",
+        "{}: the predictions were saved for a challenge with different slices or statistics; run the models again",
         file.display()
     );
     Ok(kept)
@@ -186,7 +189,9 @@ fn asked(
     out: &Output,
 ) -> anyhow::Result<Kept> {
     if args.models.is_empty() {
-        return Err(Failure::usage("--data needs --models: who shall be asked about it?".to_owned()).into());
+        return Err(
+            Failure::usage("--data requires --models, the models to evaluate on it".to_owned()).into(),
+        );
     }
     let divide = args.divide.clone().unwrap_or_else(|| "evenly".to_owned());
     let (division, column) = division(&divide)?;
@@ -194,7 +199,7 @@ fn asked(
     let schema = schema(spec, &args.models)?;
     let answers = Answers::new(&schema, &found.outcomes, found.column.as_deref(), division)?;
     let source = format!(
-        "the answers of {} to {} records of {data}, divided {} ({})",
+        "predictions of {} on {} records of {data}, split {} ({})",
         text::joined(&args.models),
         answers.records(),
         match division {
@@ -228,7 +233,7 @@ fn division(how: &str) -> anyhow::Result<(Division, Option<String>)> {
         return Ok((Division::Dirichlet(concentration), Some("label".to_owned())));
     }
     let message =
-        format!("--divide is '{how}'; it can be evenly, column:NAME, or dirichlet:0.5 (0.01 to 1000)");
+        format!("invalid --divide '{how}': expected evenly, column:NAME or dirichlet:0.5 (0.01 to 1000)");
     Err(Failure::usage(message).into())
 }
 
@@ -251,7 +256,7 @@ fn expected_sites(
             })
             .collect(),
         (None, None) => {
-            let message = "who takes part? Name a table with --sites sites.csv, or the sites' numbers of records: --sites 80,200,2000";
+            let message = "no sites specified; pass a table with --sites sites.csv, or record counts with --sites 80,200,2000";
             return Err(Failure::usage(message.to_owned()).into());
         }
     };
@@ -262,7 +267,7 @@ fn expected_sites(
     {
         let known: Vec<String> = groups().map(|(name, _)| name.to_owned()).collect();
         let message = format!(
-            "site '{}' is no value of the column; there are {}",
+            "site '{}' is not a value of the column; values: {}",
             site.site,
             text::joined(&known)
         );
@@ -273,7 +278,9 @@ fn expected_sites(
             site.bias == 0.0 && site.severity.values().flatten().all(|severity| *severity == 1.0)
         };
         if !found.iter().all(is_own) {
-            out.note("bias and severity of sites are for assumed scores, and change nothing in real answers");
+            out.note(
+                "site bias and severity apply only to assumed scores and have no effect on real predictions",
+            );
         }
         let needed: u64 = found
             .iter()
@@ -282,7 +289,7 @@ fn expected_sites(
         let records = kept.answers.records() as u64;
         if needed > records {
             out.note(&format!(
-                "the sites have {needed} records and the data {records}: some are drawn several times"
+                "the sites need {needed} records but the data has {records}, so some records are sampled more than once"
             ));
         }
     }
@@ -330,7 +337,7 @@ fn report_text(report: &StudyReport) -> String {
     };
     let mut rows = vec![
         figure("field score", &|shown| half(shown.field)),
-        figure("one slice", &|shown| half(shown.slice)),
+        figure("per slice", &|shown| half(shown.slice)),
         figure("difference", &|shown| half(shown.difference)),
     ];
     for (at, next) in report.planned.neighbours.iter().enumerate() {
@@ -340,11 +347,9 @@ fn report_text(report: &StudyReport) -> String {
             &apart,
         ));
     }
-    rows.push(figure("all of them at once", &|shown| percent(shown.ordered)));
-    rows.push(figure("intervals that hold the truth", &|shown| {
-        percent(shown.covered)
-    }));
-    rows.push(figure("rank sets that are right", &|shown| percent(shown.ranks)));
+    rows.push(figure("all pairs separated", &|shown| percent(shown.ordered)));
+    rows.push(figure("CI coverage", &|shown| percent(shown.covered)));
+    rows.push(figure("rank set coverage", &|shown| percent(shown.ranks)));
     let header: Vec<&str> = std::iter::once("")
         .chain(boards.iter().map(|(name, _)| *name))
         .collect();
@@ -352,13 +357,13 @@ fn report_text(report: &StudyReport) -> String {
         (
             "simulations",
             format!(
-                "{}, each of {} windows of {} sites",
+                "{}, each with {} windows and {} sites",
                 report.seeds, report.windows, report.sites
             ),
         ),
         ("scores", report.source.clone()),
         (
-            "reports of a window",
+            "reports per window",
             format!(
                 "{:.1} counted, {:.1} late, {:.1} missing",
                 report.reports, report.late, report.missing

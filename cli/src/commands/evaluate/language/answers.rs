@@ -90,7 +90,8 @@ impl<'o> Asking<'o> {
     ) -> anyhow::Result<Replies> {
         let first = model.served.first().context("no server has the model")?;
         let kept = Kept::open(&self.kept, first);
-        let kept = kept.with_context(|| format!("{}: cannot keep answers there", self.kept.display()))?;
+        let kept =
+            kept.with_context(|| format!("{}: cannot open the response cache", self.kept.display()))?;
         let mut run = Run {
             asking: self,
             model,
@@ -103,7 +104,7 @@ impl<'o> Asking<'o> {
             .map(|(limit, question)| [limited(question, *limit)]);
         let answers = probe.map(|probe| run.replies(&probe)).transpose()?;
         let reasons = answers.iter().flatten().flatten().any(|reply| !is_brief(reply));
-        let mut replies = Replies(vec![Err("it was not answered".to_owned()); questions.len()], 0);
+        let mut replies = Replies(vec![Err("no response".to_owned()); questions.len()], 0);
         let mut open: Vec<usize> = (0..questions.len()).collect();
         for limit in if reasons { &[None] } else { limits } {
             let asked = open.iter().filter_map(|at| questions.get(*at));
@@ -188,14 +189,14 @@ impl Run<'_> {
         if let Some(error) = unkept {
             asking
                 .out
-                .note(&format!("answers are not kept for later runs: {error}"));
+                .note(&format!("cannot write to the response cache: {error}"));
         }
         let answered = replies
             .iter()
             .filter(|reply| matches!(reply, Some(Ok(_))))
             .count();
         let kept = format!(
-            "{answered} of {} answers of {} are kept, and the same command goes on from there",
+            "{answered} of {} responses from {} are cached; rerun the same command to resume",
             questions.len(),
             model.name
         );
@@ -203,7 +204,7 @@ impl Run<'_> {
             return Err(Failure::new(Exit::Interrupted, "interrupted", format!("stopped: {kept}")).into());
         }
         asked.map_err(|stopped| Failure::new(Exit::Failed, "server", format!("{stopped}; {kept}")))?;
-        let missing = || Err("it was not answered".to_owned());
+        let missing = || Err("no response".to_owned());
         Ok(replies
             .into_iter()
             .map(|reply| reply.unwrap_or_else(missing))
@@ -221,7 +222,7 @@ struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     fn new(out: &'a Output, model: &'a str, questions: usize) -> Self {
-        let bar = out.records_bar(&format!("asking {model}"));
+        let bar = out.records_bar(&format!("querying {model}"));
         bar.set_length(questions as u64);
         Self {
             bar,
@@ -237,7 +238,7 @@ impl<'a> Progress<'a> {
             self.told = Instant::now();
             let (done, all) = (self.bar.position(), self.bar.length().unwrap_or_default());
             self.out
-                .note(&format!("{}: {done} of {all} questions are answered", self.model));
+                .note(&format!("{}: {done} of {all} requests completed", self.model));
         }
     }
 }
@@ -253,12 +254,12 @@ impl Replies {
     /// Questions without an answer, with why the first has none, and answers that were cut.
     pub(super) fn describe(&self, model: &str) -> Vec<String> {
         let cut = (self.1 > 0).then(|| {
-            format!("{} answers of {model} were cut before they said enough; max_tokens in a task gives them more", self.1)
+            format!("{} responses from {model} were truncated at the token limit; increase max_tokens in a task file", self.1)
         });
         let mut failed = self.0.iter().filter_map(|reply| reply.as_ref().err());
         let failed = failed.next().map(|first| {
             format!(
-                "{} questions got no answer of {model}, which counts as wrong ({first})",
+                "{} requests to {model} failed and count as incorrect ({first})",
                 failed.count() + 1
             )
         });

@@ -33,14 +33,14 @@ impl Prices {
                 .and_then(|(asked, answered)| Some([price(asked)?, price(answered)?]));
             let wrong = || {
                 Failure::usage(format!(
-                    "--price '{text}': write what a million tokens cost, of questions and of answers, such as 0.15/0.6"
+                    "invalid --price '{text}': expected INPUT/OUTPUT prices per million tokens, such as 0.15/0.6"
                 ))
             };
             let both = both.ok_or_else(wrong)?;
             match model {
                 Some(model) if !models.iter().any(|known| known == model) => {
                     return Err(Failure::usage(format!(
-                        "--price '{text}': '{model}' is not among the models"
+                        "invalid --price '{text}': '{model}' is not one of the models being evaluated"
                     )));
                 }
                 Some(model) => drop(prices.insert(model.to_owned(), both)),
@@ -62,7 +62,7 @@ impl Prices {
         for model in models {
             if let Some(cost) = self.of(&model.name, Some(((letters / TOKEN_LETTERS) as u64, 0))) {
                 out.note(&format!(
-                    "asking {} costs about {} for questions, and more for answers",
+                    "estimated cost for {}: about {} for input tokens, plus output tokens",
                     model.name,
                     shown(cost)
                 ));

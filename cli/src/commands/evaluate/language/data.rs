@@ -55,10 +55,9 @@ impl Data {
                 (file.to_string_lossy().into_owned(), Vec::new(), records)
             }
             (None, None) => {
-                return Err(Failure::usage(
-                    "the task has no records of its own; name a table with --dataset",
-                )
-                .into());
+                return Err(
+                    Failure::usage("the task includes no records; specify a table with --dataset").into(),
+                );
             }
         };
         let (task, records) = match task {
@@ -80,7 +79,7 @@ impl Data {
                 Exit::Failed,
                 "invalid",
                 format!(
-                    "{}: no record is left to ask about; {}",
+                    "{}: no records left to evaluate; {}",
                     data.name,
                     data.notes.join("; ")
                 ),
@@ -95,11 +94,13 @@ impl Data {
         let task = &self.task;
         let needs_truth = task.answer_column().is_some();
         let reasons: [Reason<'_>; 3] = [
-            ("lack what is asked about", &|record| !task.is_complete(record)),
-            ("have no right answer", &|record| {
+            ("are missing a prompt field", &|record| !task.is_complete(record)),
+            ("have no ground truth", &|record| {
                 needs_truth && task.truth(record).is_none()
             }),
-            ("are the task's examples", &|record| task.is_example(record)),
+            ("are the task's few-shot examples", &|record| {
+                task.is_example(record)
+            }),
         ];
         for (why, is_left_out) in reasons {
             let before = self.records.len();
@@ -107,7 +108,7 @@ impl Data {
             let count = before - self.records.len();
             if count > 0 {
                 self.notes
-                    .push(format!("{count} of {before} records {why} and are left out"));
+                    .push(format!("{count} of {before} records {why} and were skipped"));
             }
         }
         let mut first = std::collections::HashMap::new();
@@ -158,7 +159,7 @@ fn some(records: Vec<Record>, limit: Option<u32>, notes: &mut Vec<String>) -> Ve
     if all <= limit {
         return records;
     }
-    notes.push(format!("{limit} of {all} records are asked about, evenly spread"));
+    notes.push(format!("evaluating {limit} of {all} records, evenly spaced"));
     let is_taken = |at: usize| at * limit / all != (at + 1) * limit / all;
     records
         .into_iter()
@@ -176,7 +177,7 @@ fn slices(options: &ReadOptions, records: &[Record]) -> Result<Vec<(String, Pred
         let condition = Predicate::parse(&rule.condition).map_err(|error| wrong(error.to_string()))?;
         let is_missing = |name: &&str| !records.iter().any(|record| record.fields.contains_key(*name));
         if let Some(name) = condition.names().into_iter().find(is_missing) {
-            return Err(wrong(format!("there is no column '{name}'")));
+            return Err(wrong(format!("column '{name}' not found")));
         }
         Ok((rule.slice.clone(), condition))
     };
@@ -198,7 +199,7 @@ fn refuse_others(options: &ReadOptions) -> Result<(), Failure> {
     ];
     match others.iter().find(|(_, is_stated)| *is_stated) {
         Some((option, _)) => Err(Failure::usage(format!(
-            "{option} is not for language models; --task says what they are asked"
+            "{option} does not apply to language models; use --task to define the prompt"
         ))),
         None => Ok(()),
     }
@@ -278,7 +279,7 @@ fn inferred(
         .filter(|_| !gaps.is_empty() && task.label_names().len() > gaps.len() + 1)
     {
         notes.push(format!(
-            "'{}' in '{answer}' is taken for no label",
+            "treating '{}' in '{answer}' as a missing label",
             gaps.iter()
                 .map(|gap| gap.as_str())
                 .collect::<Vec<_>>()

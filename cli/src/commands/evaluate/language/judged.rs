@@ -56,7 +56,7 @@ pub(super) fn score(
             .next()
             .map_or("nothing", |reply| reply.text.trim());
         let message = format!(
-            "'{}' gives no opinion that can be read; it says: {first:.200}",
+            "cannot parse any verdict from the judge '{}'; its first response was: {first:.200}",
             judge.model()
         );
         return Err(Failure::new(Exit::Failed, "judge", message).into());
@@ -76,16 +76,16 @@ pub(super) fn score(
 
 /// What is to be known of the opinions.
 fn told(judge: &Judge, said: &BTreeMap<Place, f64>, asked: usize, is_graded: bool) -> Vec<String> {
-    let mut notes = vec![format!("scores are the {}, not facts", judge.opinion())];
+    let mut notes = vec![format!("the results are {}, not ground truth", judge.opinion())];
     if said.len() < asked {
         let counts = if is_graded {
-            "as the worst grade"
+            "as the lowest grade"
         } else {
             "as ties"
         };
         let silent = asked - said.len();
         notes.push(format!(
-            "the judge gave no opinion on {silent} of {asked} questions, which count {counts}"
+            "the judge returned no verdict for {silent} of {asked} requests, which count {counts}"
         ));
     }
     let pairs = said.iter().filter(|((.., first, second), _)| first < second);
@@ -96,7 +96,7 @@ fn told(judge: &Judge, said: &BTreeMap<Place, f64>, asked: usize, is_graded: boo
     let (all, torn) = (pairs.clone().count(), pairs.filter(is_torn).count());
     if torn > 0 {
         notes.push(format!(
-            "the judge contradicts itself on {torn} of {all} pairs when they are swapped; these count as ties"
+            "the judge reversed its verdict on {torn} of {all} pairs when the order was swapped; these count as ties"
         ));
     }
     notes

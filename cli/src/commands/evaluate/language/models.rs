@@ -41,15 +41,16 @@ pub(in crate::commands) fn are_served(global: &Global, args: &Evaluate) -> anyho
     match (served.first(), packages.first()) {
         (Some(own), Some(package)) if is_package(global, own) => {
             let message = format!(
-                "'{own}' writes free text and is asked with prompts, '{package}' is not: they cannot be compared in one run. Compare \
-                 each kind by itself, or make a classifier of '{own}': a package with labels in [model] and an instruction in [language]"
+                "'{own}' is a text-generation model and '{package}' is not, so they cannot be compared in one run. \
+                 Evaluate each kind separately, or turn '{own}' into a classifier: a package with labels in [model] and \
+                 an instruction in [language]"
             );
             Err(Failure::usage(message).into())
         }
         (Some(served), Some(package)) => {
             let message = format!(
-                "'{package}' is run by Fieldmark, and '{served}' would be asked of a server: they cannot be compared in one run yet. \
-                 Compare each kind by itself"
+                "'{package}' is run by Fieldmark and '{served}' by an external server; they cannot be compared in one \
+                 run yet. Evaluate each kind separately"
             );
             Err(Failure::usage(message).into())
         }
@@ -59,7 +60,8 @@ pub(in crate::commands) fn are_served(global: &Global, args: &Evaluate) -> anyho
             match stated.iter().find(|(_, is_stated)| *is_stated) {
                 Some((option, _)) => {
                     let message = format!(
-                        "{option} is for language models behind servers and those that write free text, and '{package}' is neither; leave it out"
+                        "{option} applies only to language models on a server and text-generation models, and \
+                         '{package}' is neither; remove the option"
                     );
                     Err(Failure::usage(message).into())
                 }
@@ -92,18 +94,17 @@ impl Models {
             .enumerate()
             .find(|(at, named)| args.references.iter().take(*at).any(|other| other == *named))
         {
-            return Err(Failure::usage(format!(
-                "'{twice}' is named twice, the second time as model {}",
-                at + 1
-            ))
-            .into());
+            return Err(
+                Failure::usage(format!("'{twice}' is listed twice (again as model {})", at + 1)).into(),
+            );
         }
         let judge = judge.map(|judge| judge.model().to_owned());
         let is_own = |named: &String| is_package(global, named) && own::writes(global, named);
         let (own, others): (Vec<String>, Vec<String>) =
             args.references.iter().chain(&judge).cloned().partition(is_own);
         if others.is_empty() && !args.language.endpoint.is_empty() {
-            let message = "--endpoint is for models behind servers, and all that are named are run by Fieldmark; leave it out";
+            let message = "--endpoint applies only to models on a server, but all of these models are run by Fieldmark; \
+                 remove the option";
             return Err(Failure::usage(message).into());
         }
         let servers = if others.is_empty() {
@@ -129,7 +130,7 @@ impl Models {
             let found = that_have(named, &servers).map_err(|error| unknown(named, &error))?;
             for other in &found.others {
                 notes.push(format!(
-                    "{} has '{named}' too and would answer differently, so it is not asked; name the one you mean with --endpoint",
+                    "{} also has '{named}' but would respond differently, so it was not used; select a server with --endpoint",
                     other.server.title()
                 ));
             }
@@ -216,7 +217,7 @@ fn servers(args: &Language) -> anyhow::Result<Vec<Server>> {
     let key = std::env::var(&args.key_from).ok().filter(|key| !key.is_empty());
     if key.is_none() && args.key_from != "FIELDMARK_ENDPOINT_KEY" {
         return Err(Failure::usage(format!(
-            "--key-from {}: there is no such environment variable",
+            "--key-from {}: the environment variable is not set",
             args.key_from
         ))
         .into());
@@ -244,6 +245,6 @@ fn unknown(named: &str, error: &NoModel) -> Failure {
     Failure::new(
         Exit::NotFound,
         code,
-        format!("no {what} '{named}' is known here, and {error}"),
+        format!("{what} '{named}' not found, and {error}"),
     )
 }

@@ -81,8 +81,9 @@ impl Own {
         spinner.finish_and_clear();
         let mut described = named.iter().zip(packages.signatures());
         if let Some((named, _)) = described.find(|(_, signature)| !signature.writes()) {
-            let message =
-                format!("'{named}' writes no answers, so it cannot be asked about records; leave it out");
+            let message = format!(
+                "'{named}' does not generate text, so it cannot be prompted; remove it from the list"
+            );
             return Err(Failure::usage(message).into());
         }
         let (host, mut server) = Host::start(packages)?;
@@ -148,10 +149,10 @@ impl Host {
     fn start(packages: Packages) -> anyhow::Result<(Self, Server)> {
         let runtime = tokio::runtime::Runtime::new().context("cannot start threads")?;
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
-        let listener = listener.context("cannot listen on a port of this machine")?;
+        let listener = listener.context("cannot listen on a local port")?;
         let address = listener.local_addr()?;
         let mut secret = [0; 32];
-        getrandom::fill(&mut secret).context("the operating system gives no randomness")?;
+        getrandom::fill(&mut secret).context("cannot get random bytes from the operating system")?;
         let token = Some(hex::encode(secret));
         let options = ServerOptions {
             token: token.clone(),

@@ -14,19 +14,19 @@ pub(super) fn about(found: &Evaluated) -> String {
     let task = found.task.as_deref().map(text::plain).unwrap_or_default();
     let name = text::plain(&found.dataset);
     let mut lines = vec![format!(
-        "{name:<width$}{task}, {} records        (--task FILE asks otherwise, --save-task FILE writes this one)",
+        "{name:<width$}{task}, {} records        (--task FILE uses another task, --save-task FILE saves this one)",
         found.records,
         width = INDENT.max(name.chars().count() + 3)
     )];
     if let Some(baseline) = &found.baseline {
         let class = text::plain(&baseline.class);
         lines.push(format!(
-            "{:INDENT$}always \"{class}\" would get {}",
+            "{:INDENT$}majority-class baseline (\"{class}\") {}",
             "",
             percent(baseline.score)
         ));
     }
-    lines.push(format!("{:<INDENT$}{}", "asked", text::joined(&found.asked)));
+    lines.push(format!("{:<INDENT$}{}", "served by", text::joined(&found.asked)));
     lines.join("\n")
 }
 
@@ -34,13 +34,12 @@ pub(super) fn about(found: &Evaluated) -> String {
 pub(super) fn metric(found: &Evaluated) -> &str {
     let overall = found.models.iter().find_map(|model| model.overall.as_ref());
     match overall.map_or("accuracy", |overall| overall.metric.as_str()) {
-        "accuracy" => "right",
         "exact_match" => "exact match",
         "f1" => "F1",
         "rouge_l" => "ROUGE-L",
         "chrf" => "chrF",
-        "json" => "equal fields",
-        "judge" => "a model's opinion",
+        "json" => "field match",
+        "judge" => "LLM-judge score",
         other => other,
     }
 }
@@ -49,11 +48,11 @@ pub(super) fn metric(found: &Evaluated) -> &str {
 pub(super) fn worst(found: &Evaluated) -> Option<String> {
     let class = found.worst_class.as_ref().map(|class| {
         let whom = match found.models.len() {
-            1 => "worst",
-            2 => "worst for both",
-            _ => "worst for all",
+            1 => "hardest class",
+            2 => "hardest class for both",
+            _ => "hardest class for all",
         };
-        format!("{whom}: label \"{}\"", text::plain(class))
+        format!("{whom}: \"{}\"", text::plain(class))
     });
     let disputed = found.disagreements.filter(|count| *count > 0).map(|count| {
         let file = found
@@ -61,7 +60,7 @@ pub(super) fn worst(found: &Evaluated) -> Option<String> {
             .as_ref()
             .map(|file| format!(": {}", file.display()));
         format!(
-            "{count} records on which they disagree{}",
+            "the models disagree on {count} records{}",
             file.unwrap_or_default()
         )
     });
@@ -73,13 +72,13 @@ type Column = (&'static str, fn(&Answering) -> Option<String>);
 
 /// Columns about how models answer; of several, those of which anything is known.
 const COLUMNS: [Column; 4] = [
-    ("answers/s", |model| {
+    ("responses/s", |model| {
         model.answers_per_second.map(|rate| short(rate, ""))
     }),
-    ("half within", |model| {
+    ("p50 latency", |model| {
         model.half_within.map(|seconds| short(seconds, " s"))
     }),
-    ("unclear", |model| {
+    ("unparsed", |model| {
         (model.unread > 0).then(|| model.unread.to_string())
     }),
     ("cost", |model| model.cost.map(cost::shown)),
