@@ -75,7 +75,7 @@ fn entropy() -> Result<[u8; 48], NodeError> {
     let mut entropy = [0; 48];
     let (random, time) = entropy.split_at_mut(32);
     getrandom::fill(random).map_err(|e| NodeError::System {
-        step: "give randomness",
+        step: "provide random bytes",
         detail: e.to_string(),
     })?;
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -190,7 +190,7 @@ async fn measure(job: &Job, batch: BatchId, handle: &NodeHandle, slots: &Slots) 
         drop(slot);
         match result {
             Err(error) if evaluate::may_pass(&error) && evaluate::is_open(handle, batch) => {
-                tracing::warn!(%error, "a report cannot be made yet");
+                tracing::warn!(%error, "cannot prepare the report yet");
                 tokio::time::sleep(AGAIN).await;
             }
             result => return Some(JobResult::Evaluated(result.map_err(|error| error.message))),

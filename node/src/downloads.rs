@@ -24,10 +24,10 @@ const ADDRESSES_MAX: usize = 16;
 const ADDRESSES_PER_NAME_MAX: usize = 4;
 /// Why a node is not dialled that is not connected and names private addresses alone.
 const BEHIND_ROUTER: &str =
-    "it is behind a router, where only its own network reaches it, and it is not connected to this node";
+    "it is behind NAT, reachable only from its own network, and not connected to this node";
 /// The same for a large file of a node that is connected through a relay alone, whose owner pays for what it carries.
 const THROUGH_RELAY: &str =
-    "it is behind a router and connected through a relay alone, which carries no file above 16 MB";
+    "it is behind NAT and connected only through a relay, which does not transfer files larger than 16 MB";
 /// The largest file that is fetched through a relay.
 const RELAYED_BYTES_MAX: u64 = 16_000_000;
 /// Longest wait for a host name.
@@ -121,9 +121,9 @@ fn explain(error: &FetchError, unknown: &[String]) -> String {
     let names = if unknown.is_empty() {
         String::new()
     } else {
-        format!(", and these host names lead nowhere: {}", unknown.join(", "))
+        format!(", and these host names do not resolve: {}", unknown.join(", "))
     };
-    format!("{error}{names}; it may be switched off, or behind a firewall that lets nobody in")
+    format!("{error}{names}; it may be offline, or behind a firewall that blocks incoming connections")
 }
 
 #[cfg(test)]

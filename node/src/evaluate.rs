@@ -243,7 +243,7 @@ pub fn unchanged(
     open: impl FnOnce(&ReadOptions) -> Result<DatasetFile, DataError>,
 ) -> Result<DatasetFile, CommandError> {
     let mut reading = ReadOptions::of_note(&data.reading)
-        .map_err(|e| storage(format!("the note on dataset '{}' cannot be read: {e}", data.name)))?;
+        .map_err(|e| storage(format!("cannot read the stored read options of dataset '{}': {e}", data.name)))?;
     reading.ignores_copies = true;
     let file = open(&reading).map_err(unreadable)?;
     if file.summary().version != data.version {
@@ -302,7 +302,7 @@ pub(crate) fn find(node: &NodeHandle, name: &str) -> Result<Dataset, CommandErro
     let missing = || {
         CommandError::new(
             "not-found",
-            format!("no dataset '{name}'; `fieldmark data list` shows them"),
+            format!("dataset '{name}' not found; `fieldmark data list` lists the datasets"),
         )
     };
     data.ok_or_else(missing)

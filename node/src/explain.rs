@@ -52,7 +52,7 @@ impl Served {
         let signature = &self.signature;
         let unfit = || {
             invalid(format!(
-                "the input of prediction {} was not kept in a form that can be explained",
+                "the input of prediction {} was not stored in a form that can be explained",
                 self.id
             ))
         };
@@ -181,7 +181,7 @@ impl From<ExplainError> for Ended {
     fn from(error: ExplainError) -> Self {
         Self(invalid(match error {
             ExplainError::Budget { parts, .. } => {
-                format!("{parts} parts take too long to explain here; `fieldmark explain` does it on a file")
+                format!("explaining {parts} features would take too long on the node; run `fieldmark explain` on a file instead")
             }
             error => error.to_string(),
         }))
@@ -267,7 +267,7 @@ impl Model for Asked<'_> {
         for some in inputs.chunks(self.rows) {
             if !(self.is_wanted)() {
                 return Err(Ended(invalid(
-                    "nobody waits for the explanation any more".to_owned(),
+                    "the explanation was cancelled because the client disconnected".to_owned(),
                 )));
             }
             let tensors = self.tensors(some).map_err(Ended)?;

@@ -203,7 +203,7 @@ impl NodeHandle {
         for text in addresses {
             let addr: Multiaddr = text
                 .parse()
-                .map_err(|_| CommandError::new("invalid", format!("'{text}' is no libp2p address")))?;
+                .map_err(|_| CommandError::new("invalid", format!("'{text}' is not a valid libp2p address")))?;
             let net = self.net.get().ok_or_else(stopping)?;
             net.send(fieldmark_libp2p::Command::Dial { addr })
                 .await

@@ -220,7 +220,7 @@ pub(crate) fn token_of(dir: &Path) -> Result<String, HomeError> {
 fn check_trust(trust: &TrustPolicy, path: &Path) -> Result<(), HomeError> {
     let found = trust.aggregators.len().max(trust.authors.len());
     if found > TRUSTED_MAX {
-        let detail = format!("{found} identities are named, at most {TRUSTED_MAX} are taken");
+        let detail = format!("too many identities: found {found}, the limit is {TRUSTED_MAX}");
         return Err(HomeError::Invalid {
             path: path.to_owned(),
             detail,
@@ -240,7 +240,7 @@ fn trust_text(trust: &TrustPolicy) -> String {
     );
     if !trust.authors.is_empty() {
         text.push_str(&format!(
-            "# Authors whose Python models may be asked about private records.\nauthors = [\n{}]\n",
+            "# Authors whose Python models may run on private records.\nauthors = [\n{}]\n",
             list(&trust.authors)
         ));
     }

@@ -159,9 +159,9 @@ pub fn api(handle: NodeHandle) -> Router {
     let guard = Guard::new(Some(handle.home.token()), true);
     let (routes, _) = routes().split_for_parts();
     let routes = routes
-        .fallback(|| async { Failure::not_found("there is nothing under this path of the API") })
+        .fallback(|| async { Failure::not_found("API endpoint not found") })
         .method_not_allowed_fallback(|| async {
-            Failure::invalid("this path of the API does not take this method")
+            Failure::invalid("this API endpoint does not support this method")
         });
     let guarded = Router::new()
         .nest("/api/v1", routes)
@@ -248,7 +248,7 @@ async fn read<T: Send + 'static>(
         && let Some(damage) = &failure.damage
         && handle.command(Command::SetAside(damage.clone())).await.is_ok()
     {
-        let message = format!("{}; it is set aside now, so try again", failure.message);
+        let message = format!("{}; the damaged value has been quarantined, so try again", failure.message);
         return Err(Failure::new(failure.status, failure.code, message));
     }
     read
@@ -260,5 +260,5 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, Failure> {
     tokio::task::spawn_blocking(work)
         .await
-        .map_err(|_| Failure::internal("the work was interrupted"))?
+        .map_err(|_| Failure::internal("the operation was interrupted"))?
 }

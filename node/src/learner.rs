@@ -86,8 +86,8 @@ impl Learner {
                     .is_some_and(|output| output.role == Some(Role::Probabilities));
                 if is_probability {
                     return Err(unfit(
-                        "its first output is probabilities, and cross-entropy is taken of scores before softmax: save the \
-                         model without its last softmax"
+                        "the model's first output is probabilities, but cross-entropy needs logits: save the model without \
+                         its final softmax"
                             .to_owned(),
                     ));
                 }
@@ -100,8 +100,8 @@ impl Learner {
                 let fixed = signature.inputs.first().and_then(|input| input.shape.first());
                 if let Some(rows @ 2..) = fixed {
                     return Err(unfit(format!(
-                        "it takes {rows} records at a time, and a squared error is taken of one: trace it with a first size \
-                         that is free, or 1"
+                        "the model has a fixed batch size of {rows}, but squared error is computed per record: trace it \
+                         with a dynamic batch dimension or a batch size of 1"
                     )));
                 }
                 None

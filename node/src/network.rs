@@ -131,7 +131,7 @@ fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
             tracing::debug!(
                 ?topic,
                 ?failure,
-                "gossip was not published; the next exchange carries it"
+                "gossip was not published; it will be sent with the next sync"
             );
             return None;
         }

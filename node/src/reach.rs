@@ -111,14 +111,14 @@ fn lasting_ports(home: &Home) -> Result<Ports, NodeError> {
         return Ok(ports);
     }
     let found = free_ports().ok_or_else(|| NodeError::System {
-        step: "give two ports in a row",
-        detail: format!("all of {TRIES} were taken; name others with --listen and --blobs"),
+        step: "allocate two consecutive ports",
+        detail: format!("all {TRIES} candidates were in use; specify ports with --listen and --blobs"),
     })?;
     if let Some(before) = before {
         tracing::warn!(
             before = before.libp2p,
             now = found.libp2p,
-            "another program took this node's port: change what forwards it, and hand out the new address"
+            "another process is using this node's port: update any port forwarding and share the new address"
         );
     }
     home.keep_ports(found)?;

@@ -147,7 +147,8 @@ impl Lab {
             return Err(CommandError::new(
                 "invalid",
                 format!(
-                    "{} records can train and {} are kept to judge by; a rehearsal needs {RECORDS_MIN} of each, about {} in all",
+                    "found {} training records and {} held-out records; a rehearsal needs {RECORDS_MIN} of each, about {} \
+                     in total",
                     training.len(),
                     held_out.len(),
                     RECORDS_MIN * 6
@@ -226,7 +227,7 @@ impl Lab {
         let length = u32::try_from(self.base.len()).unwrap_or(u32::MAX);
         let shape = gradient_shape(length, norm_max(plan.records)).ok_or_else(|| {
             invalid(format!(
-                "{length} numbers are to be trained; a report holds 1 to {}",
+                "there are {length} trainable parameters, but a report supports 1 to {}",
                 fieldmark_fl::gradient::LENGTH_MAX
             ))
         })?;
@@ -376,7 +377,7 @@ impl Lab {
                 best = Some((tried, score));
             }
         }
-        best.ok_or_else(|| invalid("nothing was tried"))
+        best.ok_or_else(|| invalid("no settings were tried"))
     }
 }
 

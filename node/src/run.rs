@@ -90,11 +90,11 @@ pub enum NodeError {
     Multiaddr(String),
     /// What is to be announced is no place.
     #[error(
-        "'{0}' is neither an IP address, a host name nor a libp2p address; announce what others reach this node by"
+        "'{0}' is not an IP address, host name or libp2p address; announce the address at which other nodes can reach this one"
     )]
     Announce(String),
     /// A port cannot be bound.
-    #[error("cannot listen on {address} for {what}: {source}; choose another port, or end whatever holds it")]
+    #[error("cannot listen on {address} for {what}: {source}; choose another port, or stop the process that is using it")]
     Bind {
         what: &'static str,
         address: SocketAddr,
@@ -221,7 +221,7 @@ fn end_with_users(handle: &NodeHandle, asked: bool) -> Result<(), NodeError> {
         match handle.home.without_users() {
             // Held until this process is gone: who comes now waits for that, and starts the next node.
             Ok(lock) => std::mem::forget(lock),
-            Err(error) => tracing::warn!(%error, "cannot tell who uses this node, so it ends"),
+            Err(error) => tracing::warn!(%error, "cannot determine whether this node is still in use; shutting down"),
         }
         handle.shutdown();
     };
@@ -279,7 +279,7 @@ fn builder(home: &Home, supervisor: SupervisorConfig) -> RunnerBuilder {
         builder.python.clone_from(python);
     }
     builder.allowed.clone_from(&home.config.limits);
-    builder.progress = Progress::new(|line| tracing::info!(line, "building a python environment"));
+    builder.progress = Progress::new(|line| tracing::info!(line, "building a Python environment"));
     builder
 }
 
@@ -390,7 +390,7 @@ fn net_config(home: &Home, options: &RunOptions, places: &Places) -> Result<NetC
     config.mdns = !options.no_mdns && (options.mdns || home.config.mdns || found_on_lan);
     let network = &home.network;
     for name in network.unknown.keys() {
-        tracing::warn!("network.toml: there is no setting `{name}`; it is skipped");
+        tracing::warn!("network.toml: ignoring unknown setting `{name}`");
     }
     // Whoever wants no multicast on the LAN gets none.
     config.upnp = network.upnp && !options.no_mdns && !places.is_local;
@@ -452,7 +452,7 @@ fn core(home: &Home) -> Result<NodeCore, NodeError> {
     let (hpke, hpke_public) = seal::keypair(&home.hpke_seed);
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(|e| NodeError::System {
-        step: "give randomness",
+        step: "provide random bytes",
         detail: e.to_string(),
     })?;
     let bit = |role: &Role| match role {

@@ -24,7 +24,7 @@ pub(crate) async fn follow(handle: NodeHandle) {
                 readable = true;
             }
             Err(error) if readable => {
-                tracing::warn!(%error, "the trust policy cannot be read; the one before holds");
+                tracing::warn!(%error, "cannot read the trust policy; keeping the previous one");
                 readable = false;
             }
             Err(_) => {}

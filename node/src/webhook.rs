@@ -39,18 +39,18 @@ static SLOTS: Semaphore = Semaphore::const_new(MESSAGES_MAX);
 #[non_exhaustive]
 pub enum AddressError {
     /// Not a URL.
-    #[error("'{0}' is not an address such as https://example.org/hook")]
+    #[error("'{0}' is not a valid URL; expected one such as https://example.org/hook")]
     Malformed(String),
     /// Neither http nor https.
-    #[error("'{0}' is neither http nor https")]
+    #[error("'{0}' is not supported; use http or https")]
     Scheme(String),
     /// A user or password in the address, which logs and lists would show.
     #[error(
-        "an address with a user or password is not taken; give the receiver another way to know its caller"
+        "URLs with a user name or password are not supported; use another way to authenticate with the receiver"
     )]
     Userinfo,
     /// An address of this machine or of a private network, named as such.
-    #[error("{0} is an address of this machine or of a private network; --allow-private takes it")]
+    #[error("{0} is a local or private network address; use --allow-private to allow it")]
     Private(String),
 }
 
@@ -193,13 +193,13 @@ fn send(post: &Post, authorities: &Authorities) -> Result<(), Unsent> {
         return Ok(());
     }
     let hint = if status.is_redirection() {
-        "; redirects are not followed, subscribe with the address it should be"
+        "; redirects are not followed, so subscribe with the final URL"
     } else {
         ""
     };
     Err(Unsent {
         cause: cause(status, response.headers()),
-        detail: format!("the receiver answered {status}{hint}"),
+        detail: format!("the receiver responded with {status}{hint}"),
     })
 }
 

@@ -47,7 +47,7 @@ pub(crate) fn append(
     let record = Record::sign(&key, ctx.identity(), prev, kind, payload, ctx.now);
     if let Err(why) = readable(&record) {
         let message = format!(
-            "a record of kind '{}' that nobody could read was not signed: {why}",
+            "refused to sign an unreadable record of kind '{}': {why}",
             kind.name()
         );
         return Ok(Err(CommandError::new("invalid", message)));
@@ -86,7 +86,7 @@ fn readable(record: &Record) -> Result<(), String> {
     let known = Body::of(record).is_some();
     known
         .then_some(())
-        .ok_or_else(|| "its payload does not hold what its kind needs".to_owned())
+        .ok_or_else(|| "the payload is not valid for this kind of record".to_owned())
 }
 
 /// What a node says of itself.
@@ -171,8 +171,8 @@ pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult
         return refuse(
             "conflict",
             format!(
-                "{}@{} was published before with other content (release {}); \
-                 a release never changes: raise the version in fieldmark.toml",
+                "{}@{} is already published with different content (release {}); releases are immutable, so raise the \
+                 version in fieldmark.toml",
                 release.name,
                 release.version,
                 before.id.short()
@@ -195,18 +195,18 @@ pub fn check_challenge(task: &Task, challenge: &Challenge) -> Result<(), String>
     Task::decode(&task.encode()).map_err(|error| error.to_string())?;
     params::check(task).map_err(|error| error.to_string())?;
     if !task.counts_unlabelled() {
-        return Err("a feedback window must let records lack views, because served predictions may stay without a truth".to_owned());
+        return Err("a feedback window must allow missing views, because served predictions may never get a label".to_owned());
     }
     // Read back before the task is signed, which would stand alone without its challenge.
     Challenge::decode(&challenge.encode()).map_err(|error| error.to_string())?;
     let names: Vec<&String> = challenge.slices.iter().map(|s| &s.name).collect();
     if names != task.statistics.slices.iter().collect::<Vec<_>>() {
-        return Err("the challenge and its task name different slices".to_owned());
+        return Err("the challenge and its task list different slices".to_owned());
     }
     let measured = task.statistics.extra.score.name();
     if challenge.metric != measured {
         return Err(format!(
-            "the challenge says that its scores are '{}', its task measures '{measured}'; give one of them for both",
+            "the challenge declares the metric '{}', but its task measures '{measured}'; use the same metric for both",
             challenge.metric
         ));
     }
@@ -222,7 +222,7 @@ pub(crate) fn create_challenge(ctx: &mut Context<'_>, task: &Task, challenge: &C
         if catalogue::release(&ctx.view, release)?.is_none() {
             return refuse(
                 "not-found",
-                format!("no release {} is known here", release.short()),
+                format!("release {} not found on this node", release.short()),
             );
         }
     }
@@ -246,7 +246,7 @@ pub(crate) fn unfit_committee(ctx: &Context<'_>, task: &Task) -> Result<Option<S
     for seat in &task.committee {
         let Some(certified) = identity::certificate(&ctx.view, &seat.node_key)? else {
             return Ok(Some(format!(
-                "no certified node {} is known here",
+                "no certificate found for node {}",
                 seat.node_key.short()
             )));
         };
@@ -260,8 +260,8 @@ pub(crate) fn unfit_committee(ctx: &Context<'_>, task: &Task) -> Result<Option<S
         }
         if !certificate.roles.has(Roles::AGGREGATOR) {
             return Ok(Some(format!(
-                "node {} of {} does not aggregate; its owner adds \"aggregator\" to `roles` in the data folder's config.toml and starts \
-                 the node again",
+                "node {} of {} is not an aggregator; its owner must add \"aggregator\" to `roles` in config.toml in the \
+                 data directory and restart the node",
                 seat.node_key.short(),
                 seat.identity.short()
             )));
@@ -276,7 +276,7 @@ pub(crate) fn endorse(ctx: &mut Context<'_>, endorsement: &Endorsement) -> Comma
         return refuse("invalid", error.to_string());
     }
     if endorsement.subject == ctx.identity() {
-        return refuse("invalid", "nobody endorses itself");
+        return refuse("invalid", "an identity cannot endorse itself");
     }
     append(ctx, Signer::Identity, Kind::Endorsement, endorsement.encode()).map(recorded)
 }
@@ -293,13 +293,13 @@ pub(crate) fn revoke(
     if node_key == ctx.node_key() {
         return refuse(
             "refused",
-            "that is the key of this very node, which could sign nothing more; revoke it from another of yours",
+            "a node cannot revoke its own key, because it could no longer sign anything; revoke it from another of your nodes",
         );
     }
     let effects = Effects::new(&ctx.view);
     if !effects.certified(&identity, &node_key)? {
         let message = format!(
-            "this identity never certified a node {}; `fieldmark identity show` lists its nodes",
+            "this identity never certified node {}; `fieldmark identity show` lists its nodes",
             node_key.short()
         );
         return refuse("not-found", message);
@@ -311,7 +311,7 @@ pub(crate) fn revoke(
     };
     if own_log::is_revoked(&ctx.view, &identity, &node_key)? && records >= end {
         let message = format!(
-            "node {} was revoked before, with {end} records that stand",
+            "node {} is already revoked; its first {end} records remain valid",
             node_key.short()
         );
         return refuse("conflict", message);
@@ -333,7 +333,7 @@ pub(crate) fn abort(ctx: &mut Context<'_>, batch: BatchId, detail: &str) -> Comm
     let Some(task) = tasks::task(&ctx.view, &batch.task)? else {
         return refuse(
             "not-found",
-            format!("no task {} is known here", batch.task.short()),
+            format!("task {} not found on this node", batch.task.short()),
         );
     };
     let seat = task.task.seat(&ctx.node_key());
@@ -344,11 +344,11 @@ pub(crate) fn abort(ctx: &mut Context<'_>, batch: BatchId, detail: &str) -> Comm
         );
     }
     match fieldmark_ledger::batch::batch(&ctx.view, batch)?.phase {
-        Phase::Aborted => return refuse("conflict", "the batch is aborted already"),
+        Phase::Aborted => return refuse("conflict", "the batch is already aborted"),
         Phase::Shares | Phase::Released | Phase::Void => {
             return refuse(
                 "conflict",
-                "a share of the batch is public: it counts as released and cannot be aborted any more",
+                "the batch can no longer be aborted: one of its shares is public, so it counts as released",
             );
         }
         _ => {}

@@ -186,7 +186,7 @@ impl Blobs {
         let under_way = self.downloads.contains_key(&id);
         if !self.want(ctx, id)? {
             let message = format!(
-                "no release {} is known here; `fieldmark search` lists them",
+                "release {} not found on this node; `fieldmark search` lists the known releases",
                 id.short()
             );
             ctx.reply(command, Err(CommandError::new("not-found", message)));
@@ -219,7 +219,7 @@ impl Blobs {
             ctx.persist(batch);
             ctx.cancel(|work| matches!(work, Work::Fetch { release, .. } if *release == id));
             for command in download.waiting.into_keys() {
-                let message = format!("the download of release {} was ended", id.short());
+                let message = format!("the download of release {} was cancelled", id.short());
                 ctx.reply(command, Err(CommandError::new("cancelled", message)));
             }
         }
@@ -346,7 +346,7 @@ impl Blobs {
             for command in hopeless {
                 download.waiting.remove(&command);
                 let message = format!(
-                    "release {} could not be fetched so far: {}{}; the node goes on trying",
+                    "release {} could not be fetched yet: {}{}; the node keeps retrying",
                     release.short(),
                     download.ways.describe(),
                     download.help.describe()

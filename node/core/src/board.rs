@@ -49,7 +49,7 @@ const TOO_FEW: &str = "too few records";
 #[non_exhaustive]
 pub enum BoardError {
     /// No such challenge in effect here.
-    #[error("no challenge {0} is known here")]
+    #[error("challenge {0} not found on this node")]
     NoChallenge(RecordId),
     /// The task's statistics make no schema.
     #[error("the challenge's task cannot be read")]
@@ -58,7 +58,7 @@ pub enum BoardError {
     #[error("the aggregate cannot be read")]
     Scores(#[from] scores::BoardError),
     /// The reader's weights do not fit the board.
-    #[error("the weights cannot be used")]
+    #[error("invalid weights")]
     Weights(#[from] WeightsTextError),
     /// The store failed.
     #[error(transparent)]
@@ -343,15 +343,15 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
     }
     if !policy.accepts(task) {
         notices.push(
-            "The trust policy this board is read under does not name every aggregator of the committee."
+            "The trust policy applied to this leaderboard does not include every aggregator of the committee."
                 .to_owned(),
         );
     }
     if inputs.task.author_equivocated || inputs.challenge.author_equivocated {
-        notices.push("The operator's log forked after this challenge: author equivocated.".to_owned());
+        notices.push("The operator's log forked after this challenge: the operator equivocated (signed conflicting records).".to_owned());
     }
     for release in inputs.releases.iter().filter(|r| r.author_equivocated) {
-        notices.push(format!("The author of {} equivocated.", release.release.name));
+        notices.push(format!("The author of {} equivocated (signed conflicting records).", release.release.name));
     }
     for release in inputs
         .releases
@@ -359,8 +359,8 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
         .filter(|held| held.release.runtime.is_code())
     {
         notices.push(format!(
-            "{}@{} runs {}, so nothing can check that it answers each record by that record alone: the privacy stated \
-             here rests on its contributors' trust in its author.",
+            "{}@{} runs {}, so there is no way to verify that each prediction depends only on its own record. The stated \
+             privacy guarantee relies on the contributors' trust in the model's author.",
             release.release.name,
             release.release.version,
             release.release.runtime.title()
@@ -372,12 +372,12 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
     );
     if said != measured {
         notices.push(format!(
-            "The challenge says that its scores are '{said}'; its task measures '{measured}', which is shown."
+            "The challenge declares the metric '{said}', but its task measures '{measured}', which is the metric shown."
         ));
     }
     notices.extend(seats::notices(seats, &inputs.batch));
     if inputs.batch.phase == Phase::Void {
-        notices.push("Two differing aggregates were published: the result is void.".to_owned());
+        notices.push("Two conflicting aggregates were published, so the result is void.".to_owned());
     }
     notices
 }

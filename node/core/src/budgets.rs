@@ -26,13 +26,13 @@ pub const EPSILON_DEFAULT: f64 = 4.0;
 pub const DELTA_DEFAULT: f64 = 1e-6;
 
 /// What to do about a budget or sketch that cannot be read.
-const RESTORE: &str = "restore the data folder from a backup";
+const RESTORE: &str = "restore the data directory from a backup";
 
 /// Makes a refusal of a budget or sketch that cannot be read: the node goes on, and nothing is spent.
 pub(crate) fn closed<T>(read: Result<T, StoreError>) -> Result<Result<T, CommandError>, StoreError> {
     match read {
         Err(StoreError::Damaged(damage)) if matches!(damage.column, Column::Budgets | Column::Datasets) => {
-            let message = format!("{damage}; what was spent is not known, so nothing more is: {RESTORE}");
+            let message = format!("{damage}; the amount already spent is unknown, so no more budget can be spent: {RESTORE}");
             Ok(Err(CommandError::new("budget", message)))
         }
         read => read.map(Ok),
@@ -75,7 +75,7 @@ fn fresh(budget: &SourceBudget) -> Result<Filter, CommandError> {
     let relation = Relation::AddOrRemoveOneRecord;
     Filter::with_accounting(relation, accounting, epsilon, delta).map_err(|error| match accounting {
         Accounting::Renyi(order) => invalid(format!(
-            "order {order} leaves nothing of epsilon {} at delta {:e}: choose a higher order, or none",
+            "Rényi order {order} leaves no usable budget for epsilon {} at delta {:e}: choose a higher order, or omit it",
             epsilon.value(),
             delta.value()
         )),
@@ -100,7 +100,7 @@ pub(crate) fn of_source(
     if let Some(known) = known {
         if budget.order.is_some() && known.accounting() != accounting {
             let message = format!(
-                "the budget of source '{source}' is kept {}, which was fixed when it was made; leave --order away",
+                "the budget of source '{source}' is tracked {}, which was fixed when it was created; omit --order",
                 known.accounting()
             );
             return Ok(Err(CommandError::new("conflict", message)));
@@ -110,15 +110,15 @@ pub(crate) fn of_source(
         if differs(budget.epsilon, epsilon) || differs(budget.delta, delta) {
             let message = format!(
                 "the budget of source '{source}' is epsilon {epsilon} at delta {delta:e}, which was fixed when it was \
-                 made; leave --epsilon and --delta away"
+                 created; omit --epsilon and --delta"
             );
             return Ok(Err(CommandError::new("conflict", message)));
         }
         return Ok(Ok((known, true)));
     }
     if budget.order.is_some() && !matches!(closed(organisation_promise(store))?, Ok(None)) {
-        let message = "the organisation's budget adds up zCDP, which a source at one order cannot be added to; \
-                       leave --order away";
+        let message = "the organisation's budget uses zCDP accounting, which cannot include a source tracked at a single \
+            Rényi order; omit --order";
         return Ok(Err(CommandError::new("conflict", message)));
     }
     Ok(fresh(budget).map(|filter| (filter, false)))
@@ -163,12 +163,12 @@ pub(crate) fn charged(
     if let Err(error) = charged.reserve_under(id, relation, rho) {
         let (epsilon, delta) = (charged.epsilon().value(), charged.delta().value());
         return no(format!(
-            "data source '{source}', promised epsilon {epsilon} at delta {delta:e}: {error}; `fieldmark budget` shows \
-             what is reserved, committed and left"
+            "data source '{source}' (budget: epsilon {epsilon} at delta {delta:e}): {error}; `fieldmark budget` shows the \
+             reserved, committed and remaining budget"
         ));
     }
     let Some(charge) = charged.charge(&id) else {
-        return no(format!("data source '{source}' lost the charge"));
+        return no(format!("the charge was not recorded for data source '{source}'"));
     };
     let promise = match closed(organisation_promise(store))? {
         Ok(promise) => promise,
@@ -185,7 +185,7 @@ pub(crate) fn charged(
         });
         if let Err(error) = whole {
             return no(format!(
-                "the organisation's budget: {error}; `fieldmark budget` shows it"
+                "the organisation's budget: {error}; see `fieldmark budget`"
             ));
         }
     }
@@ -219,8 +219,8 @@ pub(crate) fn set_organisation_limit(
         && !raise
     {
         let message = format!(
-            "this raises the organisation's limit from epsilon {} at delta {:e}: what is released from then on may \
-             tell more about a record than was promised so far; add --raise to do it",
+            "this raises the organisation's limit from epsilon {} at delta {:e}: future results may reveal more about a \
+             record than the current guarantee allows; add --raise to confirm",
             before.epsilon().value(),
             before.delta().value()
         );

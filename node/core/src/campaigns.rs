@@ -191,7 +191,7 @@ impl Campaigns {
                 ctx.event(Event::Unsigned {
                     kind: Kind::Release.name().to_owned(),
                     detail: format!(
-                        "what came of campaign {} is not published yet: {detail}",
+                        "the result of campaign {} is not published yet: {detail}",
                         campaign.short()
                     ),
                 });

@@ -60,23 +60,24 @@ pub enum SpecError {
     #[error(transparent)]
     Resolve(#[from] ResolveError),
     /// An aggregator or contributor is not known.
-    #[error("nobody called '{text}' is known here; give an identity, or connect to their node first")]
+    #[error("no identity named '{text}' was found on this node; specify an identity key, or connect to their node first")]
     NoNode {
         /// As written.
         text: String,
     },
-    #[error("'{text}' fits {}; give the key of the one that is meant", found.join(", "))]
+    #[error("'{text}' is ambiguous: it matches {}; specify the identity key", found.join(", "))]
     Several {
         /// As written.
         text: String,
         found: Vec<String>,
     },
     /// A feedback window about more than one model in use.
-    #[error("a window from real use is about one model and has one slice, which is called 'field'")]
+    #[error("a feedback window must have exactly one model and one slice, named 'field'")]
     Feedback,
     /// The identity has no node that aggregates.
     #[error(
-        "'{text}' has no node that aggregates; its owner adds \"aggregator\" to `roles` in the data folder's config.toml and starts the node again"
+        "'{text}' has no aggregator node; its owner must add \"aggregator\" to `roles` in config.toml in the data directory \
+         and restart the node"
     )]
     NoAggregator {
         /// As written.
@@ -86,7 +87,7 @@ pub enum SpecError {
     #[error(transparent)]
     Schema(#[from] SchemaError),
     /// A metric or statistic is not known.
-    #[error("'{found}' is not known; known are {known}")]
+    #[error("unknown value '{found}'; expected one of {known}")]
     Unknown {
         /// The key of the specification.
         field: &'static str,
@@ -97,7 +98,7 @@ pub enum SpecError {
     },
     /// The metric cannot be had from what else is asked for.
     #[error(
-        "'{metric}' compares models with each other, which does not go with {with}; change one of the two"
+        "'{metric}' compares models pairwise and cannot be used with {with}; change one of the two"
     )]
     Disagree {
         metric: &'static str,
@@ -105,10 +106,10 @@ pub enum SpecError {
         with: String,
     },
     /// The positive class is none of the classes.
-    #[error("'{0}' is none of the classes")]
+    #[error("'{0}' is not one of the classes")]
     Positive(String),
     /// The ends of a target range.
-    #[error("it must be two finite numbers, the lower first, at most a billion in size")]
+    #[error("expected two finite numbers, lower bound first, each at most a billion in absolute value")]
     TargetRange,
     /// What is measured does not fit together.
     #[error(transparent)]
@@ -387,11 +388,11 @@ name = "blur"
                 .to_string()
         };
         let confusion = "metric = \"preference\"\nstatistics = [\"confusion\"]\nclasses = [\"x\", \"y\"]";
-        assert!(refused(confusion).contains("does not go with statistic 'confusion'"));
+        assert!(refused(confusion).contains("cannot be used with statistic 'confusion'"));
         let range = "metric = \"accuracy\"\ntarget_range = [0.0, 1.0]";
         assert!(refused(range).contains("right answers"), "{}", refused(range));
         assert!(refused("metric = \"closeness\"").contains("target range"));
-        assert!(refused("metric = \"speed\"").contains("'speed' is not known"));
+        assert!(refused("metric = \"speed\"").contains("unknown value 'speed'"));
         let alone = SPEC.replace("[\"a\", \"b\", \"c\"]", "[\"a\"]\nmetric = \"win-rate\"");
         let alone: ChallengeSpec = toml::from_str(&alone).unwrap();
         let error = Draft(&alone)

@@ -53,7 +53,8 @@ impl Shape {
             }
             Form::Gradient { length, norm_max } => {
                 let shape =
-                    gradient_shape(*length, *norm_max).ok_or("no report holds gradients like these")?;
+                    gradient_shape(*length, *norm_max).ok_or("the gradient's length or norm is outside the range that a \
+                        report supports")?;
                 Vdaf::new(shape, self.aggregators)
             }
         };
@@ -470,7 +471,7 @@ fn noise(
     let each = sums.len() / groups.max(1);
     if sums.len() != each * groups {
         return Err(format!(
-            "{} bytes are not the sums of {groups} groups",
+            "{} bytes cannot be split into the sums of {groups} groups",
             sums.len()
         ));
     }

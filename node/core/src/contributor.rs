@@ -172,7 +172,7 @@ impl Contribution {
             return self.detail.clone();
         }
         let lasts = if self.schedule.held_back {
-            " so far, and is tried until the window closes"
+            " so far; the node retries until the window closes"
         } else {
             ""
         };
@@ -184,18 +184,18 @@ impl Contribution {
     #[must_use]
     pub fn describe(&self, challenge: &str) -> String {
         let (became, has_report) = match self.state {
-            State::Joined => ("the models are being fetched and tried on their samples", false),
+            State::Joined => ("the models are being fetched and tested on their sample inputs", false),
             State::Reserved => (
-                "its budget is reserved, and the models are being evaluated",
+                "the budget is reserved, and the models are being evaluated",
                 false,
             ),
-            State::Charged { .. } => ("its budget is charged, and the report is being made", false),
-            State::Outbox => ("the report is made and leaves at its time", true),
-            State::Uploaded { .. } => ("the leader has the report", true),
-            State::Refused => ("the leader refused the report", true),
+            State::Charged { .. } => ("the budget is charged, and the report is being prepared", false),
+            State::Outbox => ("the report is ready and will be sent at its scheduled time", true),
+            State::Uploaded { .. } => ("the leader received the report", true),
+            State::Refused => ("the leader rejected the report", true),
             State::Counted => ("the report was counted", true),
-            State::Refunded => ("the challenge was aborted and the budget given back", false),
-            State::Failed => ("it ended without a report", false),
+            State::Refunded => ("the challenge was aborted and the budget was refunded", false),
+            State::Failed => ("the contribution ended without a report", false),
             State::Lost => return format!("you already took part in '{challenge}': {}", self.detail),
         };
         let detail = self.explained();
@@ -208,7 +208,7 @@ impl Contribution {
         }
         if has_report {
             text.push_str(&format!(
-                "; `fieldmark challenge receipt {challenge}` shows what proves it"
+                "; `fieldmark challenge receipt {challenge}` shows the proof"
             ));
         }
         text
@@ -243,7 +243,7 @@ pub(crate) fn give_up(writes: &mut Batch, batch: BatchId, damaged: &[u8]) {
         state: State::Lost,
         schedule: Schedule::default(),
         detail:
-            "what this node kept of its report to this batch could not be read, so it does not report again"
+            "the stored state of this node's report for this batch was unreadable, so the node will not report again"
                 .to_owned(),
         obstacle: String::new(),
         trusted: BTreeSet::new(),
@@ -332,7 +332,7 @@ impl Contributor {
         dataset: &str,
     ) -> CommandResult {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
-            let message = format!("no task {} is known here", task.short());
+            let message = format!("task {} not found on this node", task.short());
             return Ok(Err(CommandError::new("not-found", message)));
         };
         let batch = view.batch();
@@ -433,7 +433,7 @@ impl Contributor {
         let late = ctx.now + SKEW_MS >= view.task.closes_at_ms;
         match &contribution.state {
             State::Joined if late => {
-                let detail = "the window closed before the models had passed their samples";
+                let detail = "the window closed before the models passed the test on their sample inputs";
                 self.fail(ctx, batch, detail.into());
                 Ok(())
             }

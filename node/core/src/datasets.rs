@@ -78,11 +78,11 @@ pub fn pinned(store: &dyn Read, joined: &Pinned) -> Result<Result<Dataset, Comma
         Some(found) if joined.is(&found) => Ok(found),
         Some(_) => Err(CommandError::new(
             "conflict",
-            format!("dataset '{name}' is not what it was when this node joined the task with it"),
+            format!("dataset '{name}' has changed since this node joined the task with it"),
         )),
         None => Err(CommandError::new(
             "not-found",
-            format!("dataset '{name}', which this node joined the task with, is not known any more"),
+            format!("dataset '{name}', which this node joined the task with, is no longer registered"),
         )),
     })
 }
@@ -107,8 +107,8 @@ pub(crate) fn add(
     budget: &SourceBudget,
 ) -> CommandResult {
     for (what, name) in [
-        ("the dataset's name", &dataset.name),
-        ("the data source's name", &dataset.source),
+        ("the dataset name", &dataset.name),
+        ("the data source name", &dataset.source),
     ] {
         if let Err(error) = text::name(what, name) {
             return Ok(Err(CommandError::new("invalid", error.to_string())));
@@ -149,7 +149,7 @@ pub(crate) fn add(
     {
         let (name, from, to) = (&dataset.name, &before.path, &dataset.path);
         warnings.push(format!(
-            "dataset '{name}' was read from {from}, from now on it is read from {to}"
+            "dataset '{name}' was read from {from} and is now read from {to}"
         ));
     }
     let others = known.iter().filter(|known| known.name != dataset.name);
@@ -177,8 +177,8 @@ fn reordered(known: &Dataset, added: &Dataset) -> Option<String> {
     let differ = known.columns.len() == added.columns.len() && known.columns != added.columns;
     (differ && sorted(known) == sorted(added)).then(|| {
         format!(
-            "its columns are those of dataset '{}' in another order: a model that does not name its columns takes them as \
-             they stand, so it can be right about one of the two only",
+            "it has the same columns as dataset '{}' in a different order: a model without column names reads columns by \
+             position, so its predictions can be valid for only one of the two datasets",
             known.name
         )
     })
@@ -210,8 +210,8 @@ fn assign(
         } else {
             let (name, source) = (&before.name, &before.source);
             let message = format!(
-                "dataset '{name}' belongs to source '{source}', whose budget is in use; to put the new data in its \
-                 place, leave --source away or state '{source}', to have both, give the new data another --name"
+                "dataset '{name}' belongs to source '{source}', whose budget is in use; to replace the data, omit --source \
+                 or set it to '{source}'; to keep both, give the new data a different --name"
             );
             return Ok(Err(CommandError::new("conflict", message)));
         }

@@ -223,13 +223,13 @@ impl Feedback {
         budget: &SourceBudget,
     ) -> CommandResult {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
-            let message = format!("no task {} is known here", task.short());
+            let message = format!("task {} not found on this node", task.short());
             return Ok(Err(CommandError::new("not-found", message)));
         };
         let (Some(recurrence), [release]) = (view.task.recurrence, view.task.statistics.releases.as_slice())
         else {
             let message = format!(
-                "'{}' is no feedback window: those recur, and are about one model",
+                "'{}' is not a feedback window: a feedback window recurs and has exactly one model",
                 view.task.name
             );
             return Ok(Err(CommandError::new("invalid", message)));
@@ -307,7 +307,7 @@ fn take_part(
     };
     if ctx.shared.policy.keeping.inputs_max == 0 {
         let detail =
-            "served predictions are not kept here (`serving.keep` is 0), so there is nothing to report";
+            "this node does not store served predictions (`serving.keep` is 0), so there is nothing to report";
         ctx.event(Event::Contribution {
             task: batch.task,
             state: "skipped".to_owned(),

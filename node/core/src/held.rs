@@ -260,22 +260,22 @@ pub(crate) fn remove(ctx: &mut Context<'_>, release: &RecordId, force: bool) -> 
     let Some((_, signed)) = signed(&ctx.view, release)? else {
         return refuse(
             "not-found",
-            format!("no release {} is known here", release.short()),
+            format!("release {} not found on this node", release.short()),
         );
     };
     let title = format!("{}@{}", signed.name, signed.version);
     for found in uses(&ctx.view, release, ctx.now)? {
         if found.runs_here {
             let message = format!(
-                "{title} is being run for the {}; remove it when that is done",
+                "{title} is running for the {}; remove it after that has finished",
                 found.by
             );
             return refuse("refused", message);
         }
         if !force {
             let message = format!(
-                "{title} is in the {}, which still takes reports, and others may fetch it from here; --force removes it \
-                 all the same",
+                "{title} is part of the {}, which still accepts reports, and other nodes may fetch it from this one; use \
+                 --force to remove it anyway",
                 found.by
             );
             return refuse("refused", message);
@@ -310,14 +310,14 @@ pub(crate) fn withdraw(ctx: &mut Context<'_>, release: &RecordId, reason: &str) 
     let Some(view) = catalogue::release(&ctx.view, release)? else {
         return refuse(
             "not-found",
-            format!("no release {} is known here", release.short()),
+            format!("release {} not found on this node", release.short()),
         );
     };
     if view.author != ctx.identity() {
         let author = view.author_name.clone().unwrap_or_else(|| view.author.short());
         let message = format!(
-            "{} is by {author}; only its author withdraws it. `fieldmark rm` removes it here, and `fieldmark issue open` \
-             tells others what is wrong with it",
+            "{} was published by {author}; only its author can withdraw it. Use `fieldmark rm` to remove it from this node, \
+             or `fieldmark issue open` to report a problem with it",
             view.label()
         );
         return refuse("refused", message);
@@ -325,7 +325,7 @@ pub(crate) fn withdraw(ctx: &mut Context<'_>, release: &RecordId, reason: &str) 
     if let Some(before) = &view.withdrawn {
         return refuse(
             "conflict",
-            format!("{} was withdrawn before: {}", view.label(), before.reason),
+            format!("{} is already withdrawn: {}", view.label(), before.reason),
         );
     }
     let withdrawal = Withdrawal {
@@ -373,7 +373,7 @@ pub(crate) fn tidy(ctx: &mut Context<'_>, at_once: bool) -> CommandResult {
     for id in complete(&ctx.view)?.into_iter().chain(unfinished(&ctx.view)?) {
         let Some((_, release)) = signed(&ctx.view, &id)? else {
             // Its record was set aside and is asked of other nodes; until it is back, nobody knows its files.
-            let message = format!("the record of release {} is missing for the moment", id.short());
+            let message = format!("the record of release {} is temporarily missing", id.short());
             return refuse("conflict", message);
         };
         kept.extend(release.artifacts.iter().map(|artifact| artifact.blake3));

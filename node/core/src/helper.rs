@@ -100,13 +100,13 @@ impl Helper {
             Err(refusal) => return Ok(Err(refusal)),
         };
         let Ok(verify_key) = <[u8; 32]>::try_from(message.verify_key.as_slice()) else {
-            return refused(RefusalCode::Rejected, "the verification key has not 32 bytes");
+            return refused(RefusalCode::Rejected, "the verification key is not 32 bytes long");
         };
         if let Some(why) = wrong_key(ctx, batch, &verify_key, &message.key_shares)? {
             return refused(RefusalCode::Rejected, why);
         }
         if message.reports.len() > CHUNK || self.pending.len() >= PENDING_MAX {
-            return refused(RefusalCode::Retry, "too much at a time");
+            return refused(RefusalCode::Retry, "too many reports or pending requests");
         }
         let mut writes = Batch::new();
         seat::put(&mut writes, batch, seat::VERIFY_KEY, &[], verify_key);
@@ -147,7 +147,7 @@ impl Helper {
                 Look::Later => {
                     return refused(
                         RefusalCode::Retry,
-                        "a contributor's certificate or endorsement has not arrived here yet",
+                        "a contributor's certificate or endorsement has not reached this node yet",
                     );
                 }
             }
@@ -218,7 +218,7 @@ impl Helper {
             Err(refusal) => return Ok(Err(refusal)),
         };
         if message.messages.len() > CHUNK || self.pending.len() >= PENDING_MAX {
-            return refused(RefusalCode::Retry, "too much at a time");
+            return refused(RefusalCode::Retry, "too many reports or pending requests");
         }
         let mut pending = Pending {
             decided: BTreeMap::new(),
@@ -238,7 +238,7 @@ impl Helper {
                     pending.working.push(id);
                     jobs.push((held.report_id, message.message.clone()));
                 }
-                None => return refused(RefusalCode::Rejected, "a report was not started here"),
+                None => return refused(RefusalCode::Rejected, "verification of a report was not started on this node"),
             }
         }
         if jobs.is_empty() {
@@ -334,13 +334,13 @@ fn assigned(
     window: u64,
 ) -> HelperResult<(BatchId, Task, usize)> {
     let Ok(batch) = BatchId::from_wire(task, window) else {
-        return refused(RefusalCode::Rejected, "the task is not an id");
+        return refused(RefusalCode::Rejected, "invalid task id");
     };
     let Some(view) = tasks::task(&ctx.view, &batch.task)?.filter(|v| v.batch() == batch) else {
-        return refused(RefusalCode::Retry, "the task has not arrived here yet");
+        return refused(RefusalCode::Retry, "the task has not reached this node yet");
     };
     if view.task.leader().map(|l| l.node_key) != Some(peer) {
-        return refused(RefusalCode::Rejected, "you do not lead this task");
+        return refused(RefusalCode::Rejected, "you are not the leader of this task");
     }
     let own = view.task.seat(&ctx.node_key()).filter(|seat| *seat > 0);
     let Some(own) = own else {
@@ -388,7 +388,7 @@ fn conclude(
     let Some(concluded) = Concluded::from_wire(message) else {
         return refused(
             RefusalCode::Rejected,
-            "the conclusion is not sorted, or decides a report twice",
+            "the conclusion is not sorted, or lists a report twice",
         );
     };
     let group_nonce = match seat::get_key(&ctx.view, batch, seat::KEY_SHARE)? {
@@ -401,7 +401,7 @@ fn conclude(
         return if same {
             Ok(Ok(done))
         } else {
-            refused(RefusalCode::Rejected, "concluded otherwise before")
+            refused(RefusalCode::Rejected, "the batch was already concluded with a different result")
         };
     }
     let expected = usize::try_from(task.reports_expected).unwrap_or(usize::MAX);
@@ -411,7 +411,7 @@ fn conclude(
     }
     for id in &concluded.accepted {
         if seat::get(&ctx.view, batch, seat::OUTPUT, id.as_bytes())?.is_none() {
-            return refused(RefusalCode::Rejected, "a report in it was not accepted here");
+            return refused(RefusalCode::Rejected, "the conclusion accepts a report that this node did not accept");
         }
     }
     for id in concluded.rejected.keys() {
@@ -422,7 +422,7 @@ fn conclude(
         if !shown {
             return refused(
                 RefusalCode::Rejected,
-                "a rejected report in it was never shown here",
+                "the conclusion rejects a report that this node never received",
             );
         }
     }

@@ -18,7 +18,7 @@ pub(crate) fn open(ctx: &mut Context<'_>, issue: &Issue) -> CommandResult {
     if catalogue::release(&ctx.view, &issue.release)?.is_none() {
         return refuse(
             "not-found",
-            format!("no release {} is known here", issue.release.short()),
+            format!("release {} not found on this node", issue.release.short()),
         );
     }
     author::append(ctx, Signer::Identity, Kind::Issue, issue.encode()).map(author::recorded)
@@ -32,19 +32,19 @@ pub(crate) fn comment(
     opens: Option<bool>,
 ) -> CommandResult {
     let Some(thread) = issues::thread(&ctx.view, &issue)? else {
-        return refuse("not-found", format!("no issue {} is known here", issue.short()));
+        return refuse("not-found", format!("issue {} not found on this node", issue.short()));
     };
     let view = &thread.issue;
     if let Some(opens) = opens {
         if ctx.identity() != view.author && ctx.identity() != view.model.owner {
             return refuse(
                 "refused",
-                "only the issue's author and the model's owner close and reopen it; comment on it instead",
+                "only the issue's author and the model's owner can close or reopen it; comment on it instead",
             );
         }
         if view.state.open == opens {
             let state = if opens { "open" } else { "closed" };
-            return refuse("conflict", format!("issue {} is {state} already", issue.short()));
+            return refuse("conflict", format!("issue {} is already {state}", issue.short()));
         }
     }
     let after = view.state.change.as_ref().map(|change| change.comment);

@@ -107,7 +107,7 @@ impl Leader {
             ctx.refuse(
                 inbound,
                 RefusalCode::Rejected,
-                "the report is malformed or its signature is bad",
+                "the report is malformed or its signature is invalid",
             );
             return Ok(());
         };
@@ -119,7 +119,7 @@ impl Leader {
             } else {
                 RefusalCode::Retry
             };
-            ctx.refuse(inbound, code, "no such window is open here");
+            ctx.refuse(inbound, code, "no such window is open on this node");
             return Ok(());
         };
         let before = taken(&ctx.view, batch, &report.metadata.contributor)?;

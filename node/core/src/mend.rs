@@ -128,9 +128,9 @@ pub(crate) fn set_aside(ctx: &mut Context<'_>, damage: &Damage) -> Result<bool, 
 
 fn ledger_meaning(column: Column) -> &'static str {
     match column {
-        Column::Records => "the record is asked of other nodes again",
-        Column::Forks => "the proof that a log forked is asked of other nodes again",
-        _ => "it was made again from the records",
+        Column::Records => "the record will be fetched from other nodes again",
+        Column::Forks => "the proof that a log forked will be fetched from other nodes again",
+        _ => "it was rebuilt from the records",
     }
 }
 
@@ -139,11 +139,11 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
     let mut writes = Batch::new();
     writes.delete(damage.column, damage.key.as_slice());
     let meaning = match damage.column {
-        Column::Addresses => "the node is heard of again when it announces itself",
-        Column::Downloads => "the release's files are looked at again when they are needed",
-        Column::Datasets => "add the dataset again with `fieldmark data add`; its budget goes on",
+        Column::Addresses => "the node will be rediscovered when it next announces itself",
+        Column::Downloads => "the release's files will be checked again when they are needed",
+        Column::Datasets => "add the dataset again with `fieldmark data add`; its budget is preserved",
         Column::Served => {
-            "a served prediction, its truth, or an enrolment is gone; `fieldmark feedback show` tells what is there"
+            "a served prediction, its label or an enrolment was lost; `fieldmark feedback show` lists what remains"
         }
         Column::Aggregation => {
             let batch = damage.key.get(..BATCH_BYTES).unwrap_or(&damage.key);
@@ -156,9 +156,9 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
             if let Some(batch) = damage.key.get(1..).and_then(batch_of) {
                 contributor::give_up(&mut writes, batch, &damage.key);
             }
-            "this node does not report to that batch again; what was charged for it stays charged"
+            "this node will not report to that batch again; any charge for it is not refunded"
         }
-        _ => "a subscription or a mark of delivery is gone; `fieldmark subscriptions` tells what is there",
+        _ => "a subscription or a delivery marker was lost; `fieldmark subscriptions` lists what remains",
     };
     Ok((writes, meaning))
 }

@@ -65,7 +65,7 @@ fn published(model: &Model, release: &ReleaseView) -> News {
 fn variant(model: &Model, release: &ReleaseView, original: &ReleaseView) -> News {
     let (label, of) = (release.label(), original.label());
     News {
-        title: format!("{label} was published, a variant of {of}"),
+        title: format!("{label} was published as a variant of {of}"),
         variant_of: Some(original.id),
         ..published(model, release)
     }

@@ -253,11 +253,11 @@ impl Machines {
         let body = rpc::request(data);
         let traffic = body.as_ref().map_or(Traffic::Malformed, Traffic::of);
         if !ctx.admits(peer, traffic) {
-            ctx.refuse(inbound, RefusalCode::Retry, "too many requests; come again later");
+            ctx.refuse(inbound, RefusalCode::Retry, "too many requests; try again later");
             return Ok(());
         }
         let Ok(body) = body else {
-            ctx.refuse(inbound, RefusalCode::Rejected, "the request does not decode");
+            ctx.refuse(inbound, RefusalCode::Rejected, "the request cannot be decoded");
             return Ok(());
         };
         match body {
@@ -533,14 +533,14 @@ fn included(
         ReportId::from_slice(&query.report_id),
     );
     let (Ok(batch), Ok(report)) = ids else {
-        ctx.refuse(inbound, RefusalCode::Rejected, "the report is not named by ids");
+        ctx.refuse(inbound, RefusalCode::Rejected, "invalid task or report id");
         return Ok(());
     };
     let group_seed = seat::group_seed(&ctx.view, batch)?;
     let has_groups = tasks::task(&ctx.view, &batch.task)?.is_some_and(|view| view.task.has_groups());
     let concluded = Concluded::load(&ctx.view, batch)?;
     match concluded.filter(|_| group_seed.is_some() == has_groups) {
-        None => ctx.refuse(inbound, RefusalCode::Retry, "the batch is not concluded here"),
+        None => ctx.refuse(inbound, RefusalCode::Retry, "the batch is not concluded on this node"),
         Some(concluded) => match concluded.inclusion(&report, group_seed.as_ref()) {
             Some(inclusion) => ctx.respond(inbound, rpc_response::Body::Inclusion(inclusion)),
             None => ctx.refuse(inbound, RefusalCode::Rejected, "the report was not counted"),

@@ -33,12 +33,12 @@ const ASK_MS: u64 = 1_000;
 const MARK: &[u8] = b"put-back";
 
 /// Why nothing is signed while the mark stands.
-const WAITING: &str = "this data folder was put back, and its node has not yet learned from others what it signed \
-                       before: leave it running and connected to a node that knows its identity, which `fieldmark join \
-                       LINE` does; `fieldmark identity show` tells how far it is";
+const WAITING: &str = "this data directory was restored, and its node has not yet recovered its previously signed records \
+    from other nodes: keep it running and connect it to a node that knows its identity with `fieldmark join LINE`; \
+    `fieldmark identity show` shows the progress";
 /// Why a node with a revoked key signs nothing.
-const REVOKED: &str = "the key of this node was revoked by its identity, so it signs nothing more; to use the identity \
-                       here, make a new data folder with `fieldmark identity restore`";
+const REVOKED: &str = "this node's key was revoked by its identity, so the node can no longer sign; to use the identity on \
+    this machine, create a new data directory with `fieldmark identity restore`";
 
 /// Marks a data folder as put back: its identity had signed at least `records` records.
 pub fn put_back(writes: &mut Batch, records: u64) {

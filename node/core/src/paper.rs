@@ -43,10 +43,10 @@ pub enum PaperError {
     #[error("the challenge could not be signed: {0}")]
     Refused(#[from] Refused),
     /// No window, or more than a trend reads.
-    #[error("there are {0} windows, there must be 1 to {WINDOWS_READ_MAX}")]
+    #[error("expected 1 to {WINDOWS_READ_MAX} windows, found {0}")]
     Windows(usize),
     /// The sum of a window is not of the challenge's layout.
-    #[error("window {window} has {found} numbers, the challenge releases {expected}")]
+    #[error("window {window} has {found} values, but the challenge releases {expected}")]
     Length {
         /// From 1.
         window: usize,

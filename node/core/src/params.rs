@@ -18,7 +18,7 @@ pub enum ParamsError {
     #[error(transparent)]
     Privacy(#[from] PrivacyError),
     /// The sensitivity in the task is not that of its statistics.
-    #[error("the task states a squared sensitivity of {stated}, its statistics have {computed}")]
+    #[error("the task declares a squared sensitivity of {stated}, but its statistics have {computed}")]
     Sensitivity {
         /// In the task.
         stated: u64,
@@ -27,8 +27,8 @@ pub enum ParamsError {
     },
     /// The groups' shares do not fit into one record.
     #[error(
-        "{groups} replicate groups of {entries} numbers each do not fit into a share, which has room for {max} \
-         numbers; take fewer groups or collect fewer statistics",
+        "{groups} replicate groups of {entries} values each exceed the share limit of {max} values; use fewer groups or \
+         collect fewer statistics",
         max = schema::ENTRIES_MAX
     )]
     Groups {
@@ -38,8 +38,8 @@ pub enum ParamsError {
     },
     /// A round of training whose gradients fit no report.
     #[error(
-        "a round trains {length} numbers with reports of at most {norm_max} steps; there can be 1 to {} numbers, and \
-         {} to {} steps",
+        "a round trains {length} parameters with a report norm of at most {norm_max} steps; the supported ranges are 1 to \
+         {} parameters and {} to {} steps",
         gradient::LENGTH_MAX,
         gradient::STEPS,
         gradient::NORM_MAX
@@ -51,7 +51,7 @@ pub enum ParamsError {
         norm_max: u32,
     },
     /// The noise is too small for the promise.
-    #[error("the task promises epsilon {promised}, its noise gives {computed:.6}")]
+    #[error("the task declares epsilon {promised}, but its noise gives {computed:.6}")]
     Noise {
         /// In the task.
         promised: f64,

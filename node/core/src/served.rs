@@ -111,13 +111,13 @@ pub(crate) fn serve(
         let found = answers.len();
         return refuse(
             "invalid",
-            format!("{found} answers at once, at most {SERVED_AT_ONCE_MAX} are kept"),
+            format!("too many predictions in one request: found {found}, the limit is {SERVED_AT_ONCE_MAX}"),
         );
     }
     let Some(view) = catalogue::release(&ctx.view, &release)? else {
         return refuse(
             "not-found",
-            format!("no release {} is known here", release.short()),
+            format!("release {} not found on this node", release.short()),
         );
     };
     let (rate, secret) = (rate(&ctx.view, &release, &keeping)?, draw_key(ctx)?);
@@ -127,7 +127,7 @@ pub(crate) fn serve(
         let Some(said) = said(&view.release, answer.text.take(), &answer.probabilities) else {
             return refuse(
                 "invalid",
-                "an answer is no label of the release, and has not one probability for each",
+                "a prediction must be one of the release's labels or have one probability per label",
             );
         };
         // JSON, in which it is kept, has no word for what is not a number.
@@ -187,36 +187,36 @@ fn draw_key(ctx: &mut Context<'_>) -> Result<[u8; 32], StoreError> {
 /// Takes the truth about a prediction.
 pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, label: String, local: bool) -> CommandResult {
     let Some(mut kept) = prediction(&ctx.view, &id)? else {
-        let message = format!("no served prediction {id} is kept here; it may have been pruned");
+        let message = format!("served prediction {id} not found on this node; it may have been pruned");
         return refuse("not-found", message);
     };
     let Some(view) = catalogue::release(&ctx.view, &kept.release)? else {
         return refuse(
             "not-found",
-            format!("release {} is not known here any more", kept.release.short()),
+            format!("release {} is no longer known to this node", kept.release.short()),
         );
     };
     if kept.is_free_text && label.len() > text::TEXT_BYTES_MAX {
         let (found, most) = (label.len(), text::TEXT_BYTES_MAX);
         return refuse(
             "invalid",
-            format!("the truth has {found} bytes, at most {most} are kept"),
+            format!("the label is {found} bytes long; the limit is {most}"),
         );
     }
     if !kept.is_free_text && !view.release.labels.contains(&label) {
         let known = &view.release.labels;
         return refuse(
             "invalid",
-            format!("'{label}' is no label of {}; it knows {known:?}", view.label()),
+            format!("'{label}' is not a label of {}; its labels are {known:?}", view.label()),
         );
     }
     if view::entered(&ctx.view, &id)? {
-        let message = format!("prediction {id} has entered a window's report already, so its truth stays");
+        let message = format!("prediction {id} is already part of a window's report, so its label cannot be changed");
         return refuse("conflict", message);
     }
     // A truth that may be reported is not lost to a look at the least certain.
     if kept.reported_truth().is_some() && local {
-        return refuse("conflict", format!("prediction {id} has a truth already"));
+        return refuse("conflict", format!("prediction {id} already has a label"));
     }
     kept.truth = Some(Truth {
         label,

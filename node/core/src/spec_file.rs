@@ -161,7 +161,7 @@ impl<'t> Found<'t> {
                 (Some(key), Some(section)) if syntax::more_keys_below(self.text, line, self.keys) => {
                     self.stray(key.name, line, &section.header());
                 }
-                _ => self.say(line, format!("`{written}` is there twice; leave one of them")),
+                _ => self.say(line, format!("duplicate key `{written}`; remove one of them")),
             }
         }
     }
@@ -213,8 +213,8 @@ impl<'t> Found<'t> {
         self.say(
             line,
             format!(
-                "{keys} {belong} to the {what}, but whatever stands below {section} is part of that section; move the {what}'s \
-                 own keys above the first section"
+                "{keys} {belong} to the {what}, but every key below {section} is part of that section; move the {what}'s \
+                 top-level keys above the first section"
             ),
         );
     }
@@ -250,12 +250,12 @@ impl<'t> Found<'t> {
         }
         let own = meant(name, keys);
         let words = match own {
-            Some(meant) => format!("there is no key `{name}`; write `{meant}`"),
+            Some(meant) => format!("unknown key `{name}`; did you mean `{meant}`?"),
             None => {
                 let known: Vec<&str> = keys.iter().map(|key| key.name).collect();
                 let whole = format!("a {}", self.what);
                 let place = if section.is_empty() { &whole } else { section };
-                format!("there is no key `{name}`; {place} has {}", known.join(", "))
+                format!("unknown key `{name}`; {place} accepts {}", known.join(", "))
             }
         };
         self.say(line, words);
@@ -267,8 +267,7 @@ impl<'t> Found<'t> {
         if let Kind::Sections(keys) = key.kind {
             let below = keys.iter().find_map(Key::lines).unwrap_or_default();
             let words = format!(
-                "there is no [[{name}]]; add one for every {name} at the end of the file, each with a line such as `{below}` \
-                 below it"
+                "[[{name}]] is missing; add one section per {name} at the end of the file, each with a line such as `{below}`"
             );
             return self.mistakes.push((None, words));
         }

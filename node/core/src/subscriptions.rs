@@ -122,7 +122,7 @@ impl Subscriptions {
         let Some(view) = catalogue::release(&ctx.view, &release)? else {
             return refuse(
                 "not-found",
-                format!("no release {} is known here", release.short()),
+                format!("release {} not found on this node", release.short()),
             );
         };
         if let Channel::Webhook { url, .. } = &channel
@@ -131,7 +131,7 @@ impl Subscriptions {
             let found = url.len();
             return refuse(
                 "invalid",
-                format!("the address has {found} bytes, at most {URL_BYTES_MAX} are taken"),
+                format!("the URL is {found} bytes long; the limit is {URL_BYTES_MAX}"),
             );
         }
         let subscription = subscription::subscription(&view.model(), channel, ctx.now);
@@ -141,7 +141,8 @@ impl Subscriptions {
             return refuse(
                 "refused",
                 format!(
-                    "this node has {SUBSCRIPTIONS_MAX} subscriptions; end one with `fieldmark unsubscribe`"
+                    "this node has reached the limit of {SUBSCRIPTIONS_MAX} subscriptions; remove one with `fieldmark \
+                     unsubscribe`"
                 ),
             );
         }
@@ -172,7 +173,7 @@ impl Subscriptions {
     /// Forgets a subscription and what it was told.
     pub(crate) fn unsubscribe(&mut self, ctx: &mut Context<'_>, id: ContentHash) -> CommandResult {
         if !self.all.iter().any(|s| s.id == id) {
-            return refuse("not-found", format!("there is no subscription {}", id.short()));
+            return refuse("not-found", format!("subscription {} not found", id.short()));
         }
         let mut batch = Batch::new();
         batch.delete(Column::Meta, key(SUBSCRIPTION, &[id.as_bytes()]));
@@ -198,7 +199,7 @@ impl Subscriptions {
         items: &[ContentHash],
     ) -> CommandResult {
         if !self.all.iter().any(|s| s.id == id) {
-            return refuse("not-found", format!("there is no subscription {}", id.short()));
+            return refuse("not-found", format!("subscription {} not found", id.short()));
         }
         self.deliver(ctx, id, items);
         Ok(Ok(Reply::Recorded(Vec::new())))

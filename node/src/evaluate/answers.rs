@@ -141,7 +141,7 @@ impl Place {
         let more = if known.len() > LISTED_MAX { ", …" } else { "" };
         known.truncate(LISTED_MAX);
         let message = format!(
-            "{name} has no column '{column}' to divide by; there are {}{more}",
+            "{name} has no column '{column}' to group by; available columns: {}{more}",
             known.join(", ")
         );
         Err(CommandError::new("invalid", message))

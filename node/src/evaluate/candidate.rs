@@ -148,7 +148,7 @@ impl Fit {
             };
             let pairs = pairs.collect::<Vec<_>>().join(", ");
             fit.notes.push(format!(
-                "labels beside the classes of {}: {pairs}{more}",
+                "labels mapped to the classes of {}: {pairs}{more}",
                 fit.name
             ));
         }
@@ -191,13 +191,13 @@ impl Fit {
             if classifier.assumed {
                 let last = classifier.classes.len().saturating_sub(1);
                 notes.push(format!(
-                    "{name} states no labels: its classes are taken for the numbers 0 to {last}"
+                    "{name} declares no labels: its classes are assumed to be 0 to {last}"
                 ));
             }
         }
         if preparation.is_by_position() && (2..=COLUMNS_TOLD_MAX).contains(&given.columns.len()) {
             notes.push(format!(
-                "{name} does not name its columns: they are taken in the order of the data, {}",
+                "{name} has no column names: columns are passed in the order of the data, {}",
                 given
                     .columns
                     .iter()
@@ -228,13 +228,13 @@ impl Fit {
         let unknown = self.asking.unknown.lock().unwrap_or_else(PoisonError::into_inner);
         let note = |(column, (count, example)): (&String, &(usize, String))| {
             let told = format!(
-                "{} does not know what column '{column}' holds in {count} of {} records, such as '{example}'",
+                "{} does not recognise the value of column '{column}' in {count} of {} records, such as '{example}'",
                 self.name, unknown.records
             );
             if *count < unknown.records {
-                return Ok(format!("{told}: they are missing values to it"));
+                return Ok(format!("{told}: these are treated as missing values"));
             }
-            let fix = "write its words as the manifest does under categories";
+            let fix = "use the values listed under categories in the manifest";
             Err(CommandError::new("invalid", format!("{told}; {fix}")))
         };
         unknown.columns.iter().map(note).collect()
@@ -264,7 +264,7 @@ impl Candidate {
             asking
                 .prepare(&chunk, &slice, &records, &send)
                 .map_err(|(record, error)| {
-                    CommandError::new("invalid", format!("{name} and record '{record}': {error}"))
+                    CommandError::new("invalid", format!("{name}, record '{record}': {error}"))
                 })
         });
         let mut said = Vec::new();
@@ -281,7 +281,7 @@ impl Candidate {
         }
         preparing
             .await
-            .map_err(|_| storage("making the inputs was interrupted"))??;
+            .map_err(|_| storage("preparing the inputs was interrupted"))??;
         Ok(said)
     }
 }

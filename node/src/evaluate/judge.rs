@@ -61,7 +61,7 @@ impl Question<'_> {
             return Ok(());
         }
         Err(format!(
-            "the task's classes are {classes:?}, the model knows {own:?}; they must be the same"
+            "the task's classes are {classes:?}, but the model's are {own:?}; they must be the same"
         ))
     }
 
@@ -75,11 +75,11 @@ impl Question<'_> {
         let nan = || "the model returned NaN".to_owned();
         let answer = match (said, self.extra.target_range) {
             (Prediction::Value(prediction), Some(range)) => {
-                let target = target.value().ok_or("the dataset's labels are no numbers")?;
+                let target = target.value().ok_or("the dataset's labels are not numbers")?;
                 return ViewOutcome::of_value(*prediction, target, range.ends()).ok_or_else(nan);
             }
             (Prediction::Value(prediction), None) if self.raw_errors => {
-                let target = target.value().ok_or("the dataset's labels are no numbers")?;
+                let target = target.value().ok_or("the dataset's labels are not numbers")?;
                 let error = prediction - target;
                 return error
                     .is_finite()
@@ -91,18 +91,18 @@ impl Question<'_> {
                     .ok_or_else(nan);
             }
             (Prediction::Text(answer), None) => {
-                let truth = target.class().ok_or("the dataset's labels are no texts")?;
+                let truth = target.class().ok_or("the dataset's labels are not strings")?;
                 return Ok(of_text(text::is_right(answer, truth)));
             }
             (Prediction::Class(answer), None) => answer,
-            _ => return Err("it answers with something else than the task measures".to_owned()),
+            _ => return Err("the model's output type does not match what the task measures".to_owned()),
         };
         let classes = self.classes(own);
         let place = |name: &str| {
             let at = classes.iter().position(|class| class == name);
             at.and_then(|at| u16::try_from(at).ok())
         };
-        let truth = target.class().ok_or("the dataset's labels are no classes")?;
+        let truth = target.class().ok_or("the dataset's labels are not classes")?;
         let (truth, positive) = (place(truth), self.extra.positive);
         // A class without a score cannot be: `fits` was asked before.
         let score = |class: &String| {

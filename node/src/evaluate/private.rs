@@ -88,7 +88,7 @@ async fn tried(
         let (model, record, outputs) = node.runners.private(*id, (question.slices.len(), room)).await?;
         reader
             .read(&outputs)
-            .map_err(|error| invalid(format!("it fails on its own sample: {error}")))?;
+            .map_err(|error| invalid(format!("the model fails on its own sample input: {error}")))?;
         models.push(model);
         records.push(record);
     }
@@ -242,7 +242,7 @@ async fn window(
     let invalid = |e: &dyn std::fmt::Display| CommandError::new("invalid", e.to_string());
     let id = releases
         .first()
-        .ok_or_else(|| invalid(&"the window is about no release"))?;
+        .ok_or_else(|| invalid(&"the window has no release"))?;
     let reader = Reader::new(&*node.runners.signature(*id)?, &[], question).map_err(|e| invalid(&e))?;
     let models = match node.tried.take(&batch) {
         Some(models) => models,

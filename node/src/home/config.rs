@@ -219,7 +219,7 @@ impl Config {
         let damaged = |e: toml::de::Error| HomeError::damaged(path, e.to_string());
         let table: toml::Table = toml::from_str(text).map_err(damaged)?;
         let format = table.get("format").and_then(toml::Value::as_integer);
-        let found = format.ok_or_else(|| HomeError::damaged(path, "there is no 'format = 1'"))?;
+        let found = format.ok_or_else(|| HomeError::damaged(path, "'format = 1' is missing"))?;
         if found > i64::from(FORMAT) {
             return Err(HomeError::Newer {
                 path: path.to_owned(),
@@ -256,7 +256,7 @@ impl Config {
         let network = &self.network;
         let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if !(1..=32).contains(&network.len()) || !network.chars().all(fits) {
-            return invalid(format!("network '{network}' is not 1 to 32 of a-z, 0-9 and '-'"));
+            return invalid(format!("network '{network}' must be 1 to 32 characters from a-z, 0-9 and '-'"));
         }
         if self.listen.len() > ADDRESSES_MAX || self.bootstrap.len() > ADDRESSES_MAX {
             return invalid(format!(
@@ -266,7 +266,7 @@ impl Config {
         if !self.api.ip().is_loopback() {
             let api = self.api;
             return invalid(format!(
-                "api = \"{api}\" is not on loopback; the private API is for this machine, use 'pages' for others"
+                "api = \"{api}\" is not a loopback address; the private API is local only, use 'pages' for remote access"
             ));
         }
         for (name, said) in &self.limits {
@@ -275,17 +275,17 @@ impl Config {
             }
         }
         if !(0.0..=1.0).contains(&self.serving.rate) {
-            return invalid(format!("serving.rate = {} is not 0 to 1", self.serving.rate));
+            return invalid(format!("serving.rate = {} must be between 0 and 1", self.serving.rate));
         }
         if !(0.01..=20.0).contains(&self.epsilon_max) {
-            return invalid(format!("epsilon_max = {} is not 0.01 to 20", self.epsilon_max));
+            return invalid(format!("epsilon_max = {} must be between 0.01 and 20", self.epsilon_max));
         }
         if !(1e-12..=1e-3).contains(&self.delta_max) {
-            return invalid(format!("delta_max = {:e} is not 1e-12 to 1e-3", self.delta_max));
+            return invalid(format!("delta_max = {:e} must be between 1e-12 and 1e-3", self.delta_max));
         }
         if !(1..=RECORDS_MAX).contains(&self.records_max) {
             return invalid(format!(
-                "records_max = {} is not 1 to {RECORDS_MAX}",
+                "records_max = {} must be between 1 and {RECORDS_MAX}",
                 self.records_max
             ));
         }

@@ -10,12 +10,11 @@ use fieldmark_ledger_rocks::owner;
 #[non_exhaustive]
 pub enum HomeError {
     /// There is none.
-    #[error("{}: there is no data folder here; make one with `fieldmark init`", path.display())]
+    #[error("{}: no data directory found; create one with `fieldmark init`", path.display())]
     Missing { path: PathBuf },
     /// It belongs to another user, who keeps it closed.
     #[error(
-        "{}: it belongs to {owner}, and you may not open it; run this as {owner}, or name a data folder of your own with \
-         --home", path.display()
+        "{}: permission denied, it belongs to {owner}; run this as {owner}, or specify your own data directory with --home", path.display()
     )]
     Foreign {
         /// The file or folder.
@@ -23,13 +22,13 @@ pub enum HomeError {
         owner: String,
     },
     /// There is one already.
-    #[error("{}: there is a data folder here already; use it, or name another with --home", path.display())]
+    #[error("{}: a data directory already exists here; use it, or specify another with --home", path.display())]
     Exists { path: PathBuf },
     /// The folder holds something else, or an init that did not finish.
-    #[error("{}: the folder is not empty and not a data folder; name another with --home, or empty it first", path.display())]
+    #[error("{}: the directory is not empty and not a data directory; specify another with --home, or empty it first", path.display())]
     NotEmpty { path: PathBuf },
     /// Written by a newer version of this program.
-    #[error("{}: the data folder has format {found}, this program knows up to {known}; update fieldmark", path.display())]
+    #[error("{}: the data directory has format {found}, but this version supports up to {known}; update fieldmark", path.display())]
     Newer {
         /// The configuration file.
         path: PathBuf,
@@ -38,7 +37,9 @@ pub enum HomeError {
         known: u32,
     },
     /// Written by a version before the first release.
-    #[error("{}: the data folder has format {found}, which is older than any that can be migrated ({known}); make a new one with `fieldmark init`", path.display())]
+    #[error("{}: the data directory has format {found}, which is older than the oldest that can be migrated \
+        ({known}); create a new \
+        one with `fieldmark init`", path.display())]
     Older {
         /// The configuration file.
         path: PathBuf,
@@ -47,7 +48,8 @@ pub enum HomeError {
         known: u32,
     },
     /// Others can read or enter what only the owner may.
-    #[error("{}: others can open it (mode {found:04o}); run `chmod {expected:o} {}`, and consider what it holds as known to them", path.display(), path.display())]
+    #[error("{}: accessible to other users (mode {found:04o}); run `chmod {expected:o} {}`, and treat its contents as \
+        exposed", path.display(), path.display())]
     Mode {
         /// The file or folder.
         path: PathBuf,
@@ -56,7 +58,7 @@ pub enum HomeError {
         expected: u32,
     },
     /// A file's content is not what it should be.
-    #[error("{}: {detail}; restore the file from a backup, or make a new data folder with `fieldmark init`", path.display())]
+    #[error("{}: {detail}; restore the file from a backup, or create a new data directory with `fieldmark init`", path.display())]
     Damaged {
         path: PathBuf,
         /// What is wrong.
@@ -71,13 +73,13 @@ pub enum HomeError {
         detail: String,
     },
     /// The node's API is not known to run.
-    #[error("no node runs in {}; start it with `fieldmark node run --home {}`", path.display(), path.display())]
+    #[error("no node is running in {}; start it with `fieldmark node run --home {}`", path.display(), path.display())]
     NotRunning {
         /// The data folder.
         path: PathBuf,
     },
     /// The operating system gave no randomness.
-    #[error("the operating system gives no randomness: {detail}")]
+    #[error("cannot get random bytes from the operating system: {detail}")]
     Entropy {
         /// What it said.
         detail: String,

@@ -43,7 +43,7 @@ pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<[u8; 32]>, HomeError>
         let found = digits.len();
         HomeError::damaged(
             path,
-            format!("{SECRET_DIGITS} hex digits expected, {found} characters found"),
+            format!("expected {SECRET_DIGITS} hex digits, found {found} characters"),
         )
     })?;
     Ok(secret)

@@ -53,19 +53,19 @@ pub const PASSPHRASE_CHARS_MIN: usize = 8;
 #[non_exhaustive]
 pub enum BackupError {
     /// Not a backup, or a damaged one.
-    #[error("this is not the backup of an identity: {0}")]
+    #[error("not a valid identity backup: {0}")]
     Malformed(String),
     /// Written by a newer version of this program.
-    #[error("the backup has format {found}, this program knows up to {FORMAT}; update fieldmark")]
+    #[error("the backup has format {found}, but this version supports up to {FORMAT}; update fieldmark")]
     Newer { found: u32 },
     /// Another passphrase, or bytes that were changed.
-    #[error("the passphrase does not open this backup")]
+    #[error("wrong passphrase, or the backup was modified")]
     Passphrase,
     /// The passphrase is too short.
-    #[error("a passphrase has at least {PASSPHRASE_CHARS_MIN} characters")]
+    #[error("the passphrase must have at least {PASSPHRASE_CHARS_MIN} characters")]
     Short,
     /// The operating system gave no randomness.
-    #[error("the operating system gives no randomness: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Entropy(String),
 }
 
@@ -192,7 +192,7 @@ impl Backup {
             return Err(BackupError::Newer { found });
         }
         let file: Sealed = toml::from_str(text).map_err(malformed)?;
-        let not_hex = |_| BackupError::Malformed("what is sealed is not in hexadecimal".to_owned());
+        let not_hex = |_| BackupError::Malformed("the encrypted data is not valid hexadecimal".to_owned());
         let mut nonce = [0; 24];
         hex::decode_to_slice(&file.nonce, &mut nonce).map_err(not_hex)?;
         let sealed = hex::decode(&file.sealed).map_err(not_hex)?;
@@ -228,7 +228,7 @@ impl Backup {
         let mut seed = Zeroizing::new([0; 32]);
         let read = hex::decode_to_slice(&inside.seed, seed.as_mut_slice());
         inside.seed.zeroize();
-        read.map_err(|_| BackupError::Malformed("it holds no key".to_owned()))?;
+        read.map_err(|_| BackupError::Malformed("it contains no valid key".to_owned()))?;
         Ok(Self {
             identity: SecretKey::from_seed(&seed),
             name: inside.name,
@@ -256,7 +256,7 @@ impl Sealed {
     }
 
     fn cipher(&self, passphrase: &str) -> Result<XChaCha20Poly1305, BackupError> {
-        let costs = "it asks for more memory or time than a passphrase needs";
+        let costs = "its key derivation parameters exceed the memory or time limit";
         if self.memory_kib > MEMORY_KIB_MAX || self.passes > PASSES_MAX {
             return Err(BackupError::Malformed(costs.to_owned()));
         }

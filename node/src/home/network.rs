@@ -113,7 +113,7 @@ impl Network {
         ] {
             if !(1..=CONNECTIONS_CEILING).contains(&value) {
                 return Err(invalid(format!(
-                    "{name} = {value} is not 1 to {CONNECTIONS_CEILING}"
+                    "{name} = {value} must be between 1 and {CONNECTIONS_CEILING}"
                 )));
             }
         }
@@ -172,7 +172,7 @@ fn addresses(name: &str, list: &[String]) -> Result<(), String> {
         !text.is_empty() && text.len() <= ADDRESS_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic())
     };
     match list.iter().find(|text| !fits(text)) {
-        Some(text) => Err(format!("{name} has '{text}', which is no address")),
+        Some(text) => Err(format!("{name} contains '{text}', which is not a valid address")),
         None => Ok(()),
     }
 }

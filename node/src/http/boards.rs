@@ -77,7 +77,7 @@ board_file!(
     "/challenges/{reference}/board",
     BoardWithSpeed,
     "application/json",
-    "A leaderboard, the same bytes on every node with the same records"
+    "The leaderboard, byte-identical on every node with the same records"
 );
 board_file!(
     html,
@@ -85,7 +85,7 @@ board_file!(
     "/challenges/{reference}/board.html",
     String,
     "text/html",
-    "A leaderboard as one page that needs nothing else"
+    "The leaderboard as a self-contained HTML page"
 );
 board_file!(
     csv,
@@ -93,7 +93,7 @@ board_file!(
     "/challenges/{reference}/board.csv",
     String,
     "text/csv",
-    "A leaderboard as a table, one line for each cell"
+    "The leaderboard as CSV, one row per cell"
 );
 board_file!(
     parquet,
@@ -101,7 +101,7 @@ board_file!(
     "/challenges/{reference}/board.parquet",
     Vec<u8>,
     "application/vnd.apache.parquet",
-    "The same table as Parquet"
+    "The leaderboard as Parquet, one row per cell"
 );
 board_file!(
     provenance,
@@ -109,7 +109,7 @@ board_file!(
     "/challenges/{reference}/provenance.json",
     Provenance,
     "application/json",
-    "Where every cell of a leaderboard comes from"
+    "The provenance of every leaderboard cell"
 );
 
 /// A board in a format.

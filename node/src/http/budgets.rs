@@ -10,7 +10,7 @@ use super::extract::Json;
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 
-/// Budgets of the data sources, and of the organisation if its owner set one.
+/// Lists the privacy budgets of the data sources, and the organisation's budget if one is set.
 #[utoipa::path(get, path = "/budgets", responses((status = OK, body = Budgets), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Budgets>, Failure> {
     super::read(&handle, |store| {
@@ -22,7 +22,7 @@ pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Budget
     .await
 }
 
-/// Sets the organisation's own budget, which every charge of every data source must fit too.
+/// Sets the organisation-wide privacy budget. Every charge to a data source must also fit within it.
 #[utoipa::path(post, path = "/budgets/limit", responses((status = OK, body = Budgets), Failure))]
 pub(super) async fn limit(
     State(handle): State<NodeHandle>,
@@ -44,7 +44,7 @@ pub(super) async fn limit(
     list(State(handle)).await
 }
 
-/// Gives back what an aborted challenge charged while an aggregator that is trusted stays silent.
+/// Refunds the charge for an aborted challenge when a trusted aggregator has not responded.
 #[utoipa::path(post, path = "/budgets/refund", responses((status = OK, body = Budgets), Failure))]
 pub(super) async fn refund(
     State(handle): State<NodeHandle>,

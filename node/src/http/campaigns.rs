@@ -27,11 +27,11 @@ use crate::improve;
 /// The campaign that a reference names.
 pub(super) fn find(store: &dyn Read, reference: &str) -> Result<CampaignView, Failure> {
     let id = ledger::resolve(store, reference)?;
-    let missing = || Failure::not_found(format!("campaign {} is not here yet", id.short()));
+    let missing = || Failure::not_found(format!("campaign {} has not reached this node yet", id.short()));
     ledger::campaign(store, &id)?.ok_or_else(missing)
 }
 
-/// The campaigns that this node knows.
+/// Lists the campaigns known to this node.
 #[utoipa::path(get, path = "/campaigns", responses((status = OK, body = Campaigns), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Campaigns>, Failure> {
     super::read(&handle, |store| {
@@ -44,7 +44,7 @@ pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Campai
     .await
 }
 
-/// A campaign with this node's own part in it.
+/// Returns a campaign and this node's participation in it.
 #[utoipa::path(
     get, path = "/campaigns/{reference}", responses((status = OK, body = CampaignDetail), Failure)
 )]
@@ -109,7 +109,7 @@ fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, 
     read().map_err(|error| Mistake::new("train", error.to_string()))
 }
 
-/// Signs a campaign.
+/// Creates and signs a campaign.
 #[utoipa::path(post, path = "/campaigns", responses((status = OK, body = CampaignDetail), Failure))]
 pub(super) async fn create(
     State(handle): State<NodeHandle>,
@@ -128,7 +128,7 @@ pub(super) async fn create(
     show(State(handle), Path(id.to_string())).await
 }
 
-/// Takes part in every step of a campaign, until the ε that is allowed is used.
+/// Joins a campaign. The node contributes to every step until its ε (epsilon) limit is reached.
 #[utoipa::path(
     post, path = "/campaigns/{reference}/join", responses((status = OK, body = CampaignDetail), Failure)
 )]
@@ -149,7 +149,7 @@ pub(super) async fn join(
     show(State(handle), Path(campaign.to_string())).await
 }
 
-/// Takes part in no further step of a campaign.
+/// Leaves a campaign. The node contributes to no further steps.
 #[utoipa::path(
     post, path = "/campaigns/{reference}/leave", responses((status = OK, body = LeftCampaign), Failure)
 )]
@@ -164,7 +164,7 @@ pub(super) async fn leave(
     Ok(Json(LeftCampaign { campaign, left: true }))
 }
 
-/// Ends a campaign.
+/// Stops a campaign.
 #[utoipa::path(
     post, path = "/campaigns/{reference}/stop", responses((status = OK, body = StoppedCampaign), Failure)
 )]
@@ -185,7 +185,7 @@ pub(super) async fn stop(
     }))
 }
 
-/// Computes the release of a campaign anew from the base and the released rounds.
+/// Verifies a campaign's release by recomputing it from the base release and the released rounds.
 #[utoipa::path(
     post, path = "/campaigns/{reference}/verify", responses((status = OK, body = VerifiedCampaign), Failure)
 )]
@@ -202,7 +202,7 @@ pub(super) async fn verify(
     let name = view.campaign.name().to_owned();
     let (Some(last), Some(result)) = (course.released.last(), course.result) else {
         return Err(Failure::refused(format!(
-            "nothing has come of campaign '{name}' yet: {} of {} rounds are released, and it is {}",
+            "campaign '{name}' has no result yet: {} of {} rounds are released, and it is {}",
             course.released.len(),
             view.campaign.rounds(),
             course.stage.name()
@@ -211,7 +211,7 @@ pub(super) async fn verify(
     let (last, rounds) = (last.task.id, course.released.len());
     let of = view.clone();
     let (finished, base, release) = super::read(&handle, move |store| {
-        let missing = || Failure::not_found("a record of the campaign is not here yet");
+        let missing = || Failure::not_found("a record of the campaign has not reached this node yet");
         let finished = campaigns::finished(store, &of, last)?.ok_or_else(missing)?;
         let base = catalogue::release(store, &finished.lesson.base)?.ok_or_else(missing)?;
         let release = catalogue::release(store, &result)?.ok_or_else(missing)?;
@@ -228,7 +228,8 @@ pub(super) async fn verify(
     let published = published.ok_or_else(super::models::unexpected)?;
     if published != computed {
         return Err(Failure::refused(format!(
-            "{}@{} is not what campaign '{name}' came to: its {} hashes to {published}, base and ledger give {computed}",
+            "{}@{} does not match the result of campaign '{name}': its {} hashes to {published}, but recomputing it from \
+             the base release and the ledger gives {computed}",
             release.name, release.version, release.entry
         )));
     }

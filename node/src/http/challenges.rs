@@ -34,7 +34,7 @@ pub(super) struct Found {
     pub(super) batch: BatchView,
 }
 
-/// The challenges that this node knows.
+/// Lists the challenges known to this node.
 #[utoipa::path(get, path = "/challenges", responses((status = OK, body = Challenges), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Challenges>, Failure> {
     super::read(&handle, |store| {
@@ -44,7 +44,7 @@ pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Challe
     .await
 }
 
-/// A challenge with its task.
+/// Returns a challenge and its task.
 #[utoipa::path(
     get, path = "/challenges/{reference}", params(ShowWindow), responses((status = OK, body = ChallengeDetail), Failure)
 )]
@@ -61,7 +61,7 @@ pub(super) async fn show(
     .await
 }
 
-/// Why a challenge would not be signed; nothing where it would.
+/// Validates a challenge without signing it. Returns the errors found, if any.
 #[utoipa::path(post, path = "/challenge-checks", responses((status = OK, body = ChallengeMistakes), Failure))]
 pub(super) async fn check(
     State(handle): State<NodeHandle>,
@@ -76,7 +76,7 @@ pub(super) async fn check(
     .await
 }
 
-/// Signs a challenge.
+/// Creates and signs a challenge.
 #[utoipa::path(post, path = "/challenges", responses((status = OK, body = CreatedChallenge), Failure))]
 pub(super) async fn create(
     State(handle): State<NodeHandle>,
@@ -105,8 +105,8 @@ pub(super) async fn create(
     }))
 }
 
-/// Takes part in a challenge with a dataset, within its privacy budget. The name that its windows are called after means the
-/// one that is open, or the next to open.
+/// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
+/// window, or to the next one to open.
 #[utoipa::path(
     post, path = "/challenges/{reference}/join", responses((status = OK, body = JoinedChallenge), Failure)
 )]
@@ -157,7 +157,7 @@ pub(super) async fn join(
     }))
 }
 
-/// Ends a challenge early.
+/// Aborts a challenge.
 #[utoipa::path(
     post, path = "/challenges/{reference}/abort", responses((status = OK, body = AbortedChallenge), Failure)
 )]
@@ -181,7 +181,7 @@ pub(super) async fn abort(
     }))
 }
 
-/// How fast the models of a challenge are on this machine, each on its public sample. No part of the board.
+/// Returns each model's speed on this machine, measured on its public sample input. Not part of the leaderboard.
 #[utoipa::path(
     get, path = "/challenges/{reference}/speed", responses((status = OK, body = ModelSpeeds), Failure)
 )]
@@ -234,7 +234,7 @@ pub(super) fn find_to_join(store: &dyn Read, reference: &str) -> Result<Found, F
 
 fn held(store: &dyn Read, id: RecordId) -> Result<Found, Failure> {
     let missing =
-        |what: &str| Failure::not_found(format!("the {what} of challenge {} is not here yet", id.short()));
+        |what: &str| Failure::not_found(format!("the {what} of challenge {} has not reached this node yet", id.short()));
     let challenge = tasks::challenge(store, &id)?.ok_or_else(|| missing("record"))?;
     let task = tasks::task(store, &challenge.challenge.task)?.ok_or_else(|| missing("task"))?;
     let batch = batch::batch(store, task.batch())?;

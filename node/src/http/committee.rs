@@ -70,8 +70,8 @@ pub(super) async fn for_operator(handle: &NodeHandle, task: &Task) -> Result<Vec
         .unwrap_or_else(PoisonError::into_inner)
         .is_empty()
     {
-        let alone = "This node is connected to no other, so nobody hears of the challenge yet. `fieldmark doctor` says what is \
-                     in the way.";
+        let alone = "This node has no peers, so no other node can see the challenge yet. Run `fieldmark doctor` to find the \
+            cause.";
         return Ok(vec![alone.to_owned()]);
     }
     if let Some(leader) = task.committee.first() {
@@ -97,8 +97,8 @@ pub(super) async fn for_contributor(handle: &NodeHandle, task: &Task) -> Result<
             break;
         };
         if Instant::now() >= end {
-            let waits = "Your report waits on this node until it can be; if the window closes first, nothing is charged. \
-                         `fieldmark challenge receipt` says how that stands.";
+            let waits = "Your report stays on this node until the leader is reachable; if the window closes first, nothing \
+                is charged. `fieldmark challenge receipt` shows the status.";
             return Ok(unreached(leader, waits).into_iter().collect());
         }
         tokio::time::sleep(LOOK).await;
@@ -175,7 +175,7 @@ fn hidden(seats: &[Seat]) -> Vec<String> {
     };
     if leader.told == Told::Open {
         // The others keep connections to it open themselves.
-        let lost = "Until it can be, no report arrives.";
+        let lost = "No reports can be delivered until it is reachable.";
         return unreached(leader, lost).into_iter().collect();
     }
     let mut notes = Vec::new();
@@ -185,8 +185,8 @@ fn hidden(seats: &[Seat]) -> Vec<String> {
             _ => format!("The leader '{}'", leader.name),
         };
         notes.push(format!(
-            "{who} is behind a router, and no other node passes connections on to it so far: companies elsewhere cannot send \
-             it their reports. Keep it running and connected to a node that everybody can reach, or name another leader."
+            "{who} is behind NAT and has no relay yet, so companies on other networks cannot send it their reports. Keep it \
+             running and connected to a publicly reachable node, or choose another leader."
         ));
     }
     for helper in helpers
@@ -194,8 +194,8 @@ fn hidden(seats: &[Seat]) -> Vec<String> {
         .filter(|helper| helper.is_hidden() && helper.link == Link::Missing)
     {
         notes.push(format!(
-            "The aggregator '{}' is behind a router, too, so the leader may be unable to reach it. Without it the challenge \
-             has no board.",
+            "The aggregator '{}' is also behind NAT, so the leader may be unable to reach it. Without it the challenge \
+             cannot produce a leaderboard.",
             helper.name
         ));
     }
@@ -211,7 +211,7 @@ fn is_awaited(leader: &Seat) -> bool {
 fn unreached(leader: &Seat, follows: &str) -> Option<String> {
     (leader.link == Link::Missing && leader.told != Told::Nothing).then(|| {
         format!(
-            "The leader '{}' cannot be reached so far: it is off, or behind a router. {follows}",
+            "The leader '{}' is not reachable yet: it is offline or behind NAT. {follows}",
             leader.name
         )
     })
@@ -253,7 +253,7 @@ mod tests {
         for link in [router, Link::Missing] {
             let notes = hidden(&[seat("lead", Told::Private, link), helper.clone()]);
             assert!(
-                notes.len() == 1 && notes[0].starts_with("The leader 'lead' is behind a router"),
+                notes.len() == 1 && notes[0].starts_with("The leader 'lead' is behind NAT"),
                 "{notes:?}"
             );
         }

@@ -15,7 +15,7 @@ use super::failure::Failure;
 use crate::checked::Checked;
 use crate::handle::NodeHandle;
 
-/// Private datasets that this node was told of.
+/// Lists the private datasets registered on this node.
 #[utoipa::path(get, path = "/datasets", responses((status = OK, body = Datasets), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Datasets>, Failure> {
     super::read(&handle, |store| {
@@ -126,8 +126,8 @@ async fn look_again(handle: &NodeHandle) -> Result<Vec<String>, Failure> {
         };
         if let Err(failure) = added {
             warnings.push(format!(
-                "nobody can tell whether source '{source}' has the same records ({}): if it does, add the data again with \
-                 `--source {source}`, so that they share one budget",
+                "cannot check whether source '{source}' has the same records ({}): if it does, add the data again with \
+                 `--source {source}` so that they share one budget",
                 failure.message
             ));
         }
@@ -141,12 +141,12 @@ fn sketched_again(dataset: &Dataset, secret: &[u8; 32]) -> Result<DatasetSketch,
     let file = fieldmark_node_data::open_with(&dataset.path, &noted.clone().fresh());
     let file = file.or_else(|_| fieldmark_node_data::open_with(&dataset.path, &noted))?;
     if file.summary().version != dataset.version {
-        return Err(Failure::invalid(format!("{} has changed since", dataset.path)));
+        return Err(Failure::invalid(format!("{} has changed since it was added", dataset.path)));
     }
     Ok(crate::sketch::of(file, secret)?)
 }
 
-/// Reads a private dataset and takes note of it. The data stays where it is.
+/// Reads and registers a private dataset. The data is not copied or moved.
 #[utoipa::path(post, path = "/datasets", responses((status = OK, body = AddedDataset), Failure))]
 pub(super) async fn add(
     State(handle): State<NodeHandle>,

@@ -19,8 +19,8 @@ const TOKEN: &str = "token";
 #[openapi(
     info(
         title = "Private API of a Fieldmark node",
-        description = "For the command line and other programs of the machine that the node runs on. It listens on \
-                       loopback alone, and wants the token of the data folder with every request.",
+        description = "The API for the command line and other local clients. It listens only on loopback, and every request \
+            needs the token from the data directory.",
     ),
     servers((url = "/api/v1")),
     components(schemas(FailureAnswer)),
@@ -81,12 +81,12 @@ fn describe(operation: &mut Operation) {
         if let RefOr::T(response) = response
             && response.description.is_empty()
         {
-            "It was done".clone_into(&mut response.description);
+            "Success".clone_into(&mut response.description);
         }
     }
 }
 
-/// This document.
+/// Returns this OpenAPI document.
 #[utoipa::path(get, path = "/openapi.json", responses((status = OK, content_type = "application/json"), Failure))]
 pub(super) async fn show() -> impl IntoResponse {
     static TEXT: LazyLock<String> = LazyLock::new(|| {

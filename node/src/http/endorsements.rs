@@ -12,7 +12,7 @@ use super::extract::{Json, Path};
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 
-/// Signs a word for another identity, or takes it back.
+/// Signs or revokes an endorsement of another identity.
 #[utoipa::path(post, path = "/endorsements", responses((status = OK, body = Endorsed), Failure))]
 pub(super) async fn endorse(
     State(handle): State<NodeHandle>,
@@ -35,7 +35,7 @@ pub(super) async fn endorse(
     }))
 }
 
-/// The latest word of everyone on an identity.
+/// Lists each endorser's latest endorsement of an identity.
 #[utoipa::path(
     get, path = "/endorsements/{identity}", params(("identity" = PublicKey, Path)),
     responses((status = OK, body = Endorsements), Failure)

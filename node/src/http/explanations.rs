@@ -18,10 +18,10 @@ const OTHERS_MAX: usize = 200;
 /// One explanation at a time, so that they never crowd out what is served.
 static TURN: Semaphore = Semaphore::const_new(1);
 
-/// Explains a served prediction: what each column, word or region of its input added to the answer.
+/// Explains a served prediction: the contribution of each input column, word or image region.
 ///
-/// The model is asked about variants of the input, which are no served predictions and count for neither feedback nor drift. It
-/// stops when the connection is closed.
+/// The model runs on perturbed copies of the input. These are not served predictions and do not count towards feedback or drift.
+/// Closing the connection cancels the explanation.
 #[utoipa::path(get, path = "/served/{id}/explanation", params(("id" = ServedId, Path)), responses((status = OK, body = Explanation), Failure))]
 pub(super) async fn show(
     State(handle): State<NodeHandle>,
@@ -50,7 +50,7 @@ pub(super) async fn show(
 fn inputs(store: &dyn Read, id: &ServedId) -> Result<(RecordId, Value, Vec<Value>), Failure> {
     let missing = || {
         Failure::not_found(format!(
-            "no served prediction {id} is kept here; it may have been pruned"
+            "served prediction {id} not found on this node; it may have been pruned"
         ))
     };
     let Prediction { release, input, .. } = served::prediction(store, id)?.ok_or_else(missing)?;
@@ -60,7 +60,7 @@ fn inputs(store: &dyn Read, id: &ServedId) -> Result<(RecordId, Value, Vec<Value
     };
     let gone = || {
         Failure::not_found(format!(
-            "the input of prediction {id} was pruned, or too large to be kept"
+            "the input of prediction {id} was pruned, or was too large to store"
         ))
     };
     let others = view::predictions(store, Some(&release))?.into_iter().rev();

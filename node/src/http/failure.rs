@@ -85,7 +85,8 @@ impl IntoResponses for Failure {
     fn responses() -> BTreeMap<String, RefOr<utoipa::openapi::Response>> {
         let answer = Ref::from_schema_name(FailureAnswer::name());
         let response = ResponseBuilder::new()
-            .description("It was not done: 400 for what makes no sense, 404 for what is not here, 409, 422 and 507 for what is refused, 500 and 503 for a fault of the node")
+            .description("Error: 400 for an invalid request, 404 if not found, 409, 422 or 507 for a rejected request, 500 \
+                or 503 for a node error")
             .content("application/json", ContentBuilder::new().schema(Some(answer)).build());
         BTreeMap::from([("default".to_owned(), response.build().into())])
     }

@@ -15,11 +15,11 @@ pub async fn check(State(guard): State<Guard>, request: Request, next: Next) -> 
     match guard.check(request.uri(), request.headers(), false) {
         Ok(()) => next.run(request).await,
         Err(Denial::Host(_)) => {
-            let message = "the Host header does not name this machine; use 127.0.0.1 or localhost";
+            let message = "the Host header does not refer to this machine; use 127.0.0.1 or localhost";
             Failure::new(StatusCode::BAD_REQUEST, "host", message).into_response()
         }
         Err(Denial::Origin) => {
-            let message = "the request comes from a web page of another origin";
+            let message = "cross-origin requests are not allowed";
             Failure::new(StatusCode::BAD_REQUEST, "origin", message).into_response()
         }
         Err(Denial::Token) => {

@@ -24,7 +24,7 @@ async fn ready(State(handle): State<NodeHandle>) -> Result<(StatusCode, &'static
     let status = super::blocking(move || Ok(handle.status())).await?;
     Ok(match status {
         Some(status) if !status.catching_up => (StatusCode::OK, "ready\n"),
-        Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "learning from other nodes\n"),
+        Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "syncing from other nodes\n"),
         None => (StatusCode::SERVICE_UNAVAILABLE, "starting\n"),
     })
 }
@@ -51,11 +51,11 @@ fn exposition(status: Option<&Status>) -> String {
     if let Some(status) = status {
         let count = |found: usize| u64::try_from(found).unwrap_or(u64::MAX);
         for (name, help, value) in [
-            ("peers", "Nodes it is connected to", count(status.peers.len())),
-            ("logs", "Logs it holds", status.logs),
-            ("records", "Records it holds", status.records),
-            ("forks", "Logs that forked", status.forks),
-            ("runners", "Models that run", count(status.runners.len())),
+            ("peers", "Connected peers", count(status.peers.len())),
+            ("logs", "Stored logs", status.logs),
+            ("records", "Stored records", status.records),
+            ("forks", "Forked logs", status.forks),
+            ("runners", "Running models", count(status.runners.len())),
             (
                 "unreadable",
                 "Stored values that cannot be read",
@@ -69,12 +69,12 @@ fn exposition(status: Option<&Status>) -> String {
         for (name, help, value) in [
             (
                 "blob_bytes_fetched_total",
-                "Bytes of models from others",
+                "Bytes of models fetched from other nodes",
                 status.blob_bytes_fetched,
             ),
             (
                 "message_bytes_sent_total",
-                "Bytes of messages to peers",
+                "Bytes of messages sent to peers",
                 status.message_bytes_sent,
             ),
         ] {

@@ -29,7 +29,7 @@ use crate::runners::laid_out;
 /// Longest time for asking who holds a release: what peers are given, and some for the machines.
 const HOLDERS_MAX: Duration = Duration::from_millis(blobs::ANSWERS_MS + 2_000);
 
-/// What is here of releases, and the room that it takes.
+/// Lists the releases stored on this node and their disk usage.
 #[utoipa::path(get, path = "/held", responses((status = OK, body = Held), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Held>, Failure> {
     let node = handle.clone();
@@ -86,7 +86,7 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
     }))
 }
 
-/// Removes a release from this machine, with what nothing else needs.
+/// Removes a release from this machine, including the files that nothing else uses.
 #[utoipa::path(
     delete, path = "/releases/{reference}", params(Removal), responses((status = OK, body = Removed), Failure)
 )]
@@ -98,11 +98,11 @@ pub(super) async fn remove(
     let (id, release) = super::read(&handle, move |store| {
         let id = here(store, &reference)?;
         let signed = held::signed(store, &id)?;
-        let (_, release) = signed.ok_or_else(|| Failure::not_found("the release is gone already"))?;
+        let (_, release) = signed.ok_or_else(|| Failure::not_found("the release was already removed"))?;
         let unfinished = held::unfinished(store)?.contains(&id);
         if !unfinished && !blobs::is_complete(store, &id)? {
             let (name, version) = (&release.name, &release.version);
-            let message = format!("nothing of {name}@{version} is here; `fieldmark list` shows what is");
+            let message = format!("{name}@{version} has no files on this node; `fieldmark list` shows the stored releases");
             return Err(Failure::not_found(message));
         }
         Ok((id, release))
@@ -110,7 +110,7 @@ pub(super) async fn remove(
     .await?;
     let name = format!("{}@{}", release.name, release.version);
     if laid_out::is_claimed(handle.home.path(), &release) {
-        let message = format!("{name} is served by `fieldmark serve` on this machine; end that first");
+        let message = format!("{name} is being served by `fieldmark serve` on this machine; stop that server first");
         return Err(Failure::refused(message));
     }
     let _files = handle.runners.tidying().await;
@@ -146,7 +146,7 @@ fn here(store: &dyn Read, reference: &str) -> Result<RecordId, Failure> {
     }
 }
 
-/// Says that a release of this identity should not be used any more.
+/// Withdraws a release published by this identity, marking it as no longer to be used.
 #[utoipa::path(
     post, path = "/releases/{reference}/withdrawal", responses((status = OK, body = WithdrawnRelease), Failure)
 )]
@@ -157,7 +157,7 @@ pub(super) async fn withdraw(
 ) -> Result<Json<WithdrawnRelease>, Failure> {
     if reason.trim().is_empty() {
         return Err(Failure::invalid(
-            "the reason is empty; say what is wrong with the release",
+            "the reason is empty; describe what is wrong with the release",
         ));
     }
     let view = super::read(&handle, move |store| {
@@ -173,7 +173,7 @@ pub(super) async fn withdraw(
     }))
 }
 
-/// Ends a pull. What has arrived stays for a week, and the next pull goes on there.
+/// Cancels a pull. Downloaded data is kept for a week, and the next pull resumes from it.
 #[utoipa::path(delete, path = "/pulls/{reference}", responses((status = OK, body = CancelledPull), Failure))]
 pub(super) async fn cancel(
     State(handle): State<NodeHandle>,
@@ -184,7 +184,7 @@ pub(super) async fn cancel(
     Ok(Json(CancelledPull { release }))
 }
 
-/// Connected nodes that have a release, as far as they say so within two seconds.
+/// Lists the connected nodes that report within two seconds that they have a release.
 #[utoipa::path(
     get, path = "/releases/{reference}/holders", responses((status = OK, body = Holders), Failure)
 )]

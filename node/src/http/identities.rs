@@ -79,14 +79,14 @@ fn role_names(roles: Roles) -> Vec<String> {
         .collect()
 }
 
-/// This node's identity, as far as it is known here.
+/// Returns this node's identity, based on the records that the node has.
 #[utoipa::path(get, path = "/identity", responses((status = OK, body = IdentityView), Failure))]
 pub(super) async fn show(State(handle): State<NodeHandle>) -> Result<Json<IdentityView>, Failure> {
     let home = handle.home.clone();
     super::read(&handle, move |store| Ok(Json(view(store, &home)?))).await
 }
 
-/// Ends the certificate of one of the identity's nodes.
+/// Revokes the certificate of one of the identity's nodes.
 #[utoipa::path(post, path = "/identity/revocations", responses((status = OK, body = RevokedNode), Failure))]
 pub(super) async fn revoke(
     State(handle): State<NodeHandle>,

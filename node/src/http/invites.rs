@@ -18,7 +18,7 @@ use crate::handle::NodeHandle;
 /// Most addresses that one request names.
 const DIALS_MAX: usize = 64;
 
-/// A signed line with which somebody on another machine joins this network, and what it says.
+/// Returns a signed invite that another machine can use to join this network, and its decoded contents.
 #[utoipa::path(get, path = "/invite", params(InviteTo), responses((status = OK, body = MadeInvite), Failure))]
 pub(super) async fn invite(
     State(handle): State<NodeHandle>,
@@ -28,8 +28,7 @@ pub(super) async fn invite(
     let addresses = to_join_through(&status);
     if addresses.is_empty() {
         return Err(Failure::refused(
-            "this node listens nowhere that another could reach; name an address with `fieldmark node run --announce \
-             HOST`",
+            "this node has no address that other nodes can reach; specify one with `fieldmark node run --announce HOST`",
         ));
     }
     let challenge = match wanted.challenge {
@@ -136,7 +135,7 @@ fn to_challenge(store: &dyn Read, reference: &str) -> Result<ChallengeInvite, Fa
     })
 }
 
-/// Connects to nodes now. Whether that works shows in the state of the node.
+/// Starts connecting to the given nodes. The node's status shows whether the connections succeeded.
 #[utoipa::path(post, path = "/peers", responses((status = OK, body = Connecting), Failure))]
 pub(super) async fn dial(
     State(handle): State<NodeHandle>,
@@ -145,7 +144,7 @@ pub(super) async fn dial(
     let count = peers.addresses.len();
     if count > DIALS_MAX {
         return Err(Failure::invalid(format!(
-            "{count} addresses are named, at most {DIALS_MAX} are taken"
+            "too many addresses: found {count}, the limit is {DIALS_MAX}"
         )));
     }
     handle.dial(peers.addresses).await?;

@@ -18,7 +18,7 @@ use super::failure::Failure;
 use super::models::recorded;
 use crate::handle::NodeHandle;
 
-/// The issues of a model.
+/// Lists the issues of a model.
 #[utoipa::path(get, path = "/models/{reference}/issues", responses((status = OK, body = IssueRows), Failure))]
 pub(super) async fn list(
     State(handle): State<NodeHandle>,
@@ -37,7 +37,7 @@ pub(super) async fn list(
     .await
 }
 
-/// An issue with its comments.
+/// Returns an issue and its comments.
 #[utoipa::path(get, path = "/issues/{id}", responses((status = OK, body = IssueDetail), Failure))]
 pub(super) async fn show(
     State(handle): State<NodeHandle>,
@@ -47,7 +47,7 @@ pub(super) async fn show(
         let id = issues::resolve(store, &id)?;
         let thread = issues::thread(store, &id)?;
         let thread =
-            thread.ok_or_else(|| Failure::not_found(format!("no issue {} is known here", id.short())))?;
+            thread.ok_or_else(|| Failure::not_found(format!("issue {} not found on this node", id.short())))?;
         Ok(Json(detail(thread)))
     })
     .await
@@ -69,7 +69,7 @@ pub(super) async fn public_show(
     show(state, id).await
 }
 
-/// Signs an issue on the release that the reference names, or shows what would be signed.
+/// Opens a signed issue on the referenced release, or previews it without signing.
 #[utoipa::path(
     post, path = "/models/{reference}/issues", responses((status = OK, body = OpenedIssue), Failure)
 )]
@@ -104,7 +104,7 @@ pub(super) async fn open(
     Ok(Json(answer))
 }
 
-/// Signs a comment on an issue, which may close or reopen it.
+/// Adds a signed comment to an issue, optionally closing or reopening it.
 #[utoipa::path(
     post, path = "/issues/{id}/comments", responses((status = OK, body = WrittenComment), Failure)
 )]
@@ -148,7 +148,7 @@ fn told(environment: &Environment) -> IssueEnvironment {
 fn release(store: &dyn Read, reference: &str) -> Result<ReleaseView, Failure> {
     let id = catalogue::resolve(store, reference)?;
     let view = catalogue::release(store, &id)?;
-    view.ok_or_else(|| Failure::not_found(format!("no release {} is known here", id.short())))
+    view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))
 }
 
 fn row(view: IssueView) -> IssueRow {

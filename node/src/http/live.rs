@@ -94,7 +94,7 @@ pub(super) async fn campaign(
 
 fn changes(receiver: Receiver<Event>, kinds: &'static [&'static str]) -> Result<Messages, Failure> {
     let slot = READERS.try_acquire().map_err(|_| {
-        let message = "too many readers watch this node's pages; reload, or try again later";
+        let message = "too many clients are watching this node's pages; reload, or try again later";
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, "busy", message)
     })?;
     let stream = stream::unfold(

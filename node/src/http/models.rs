@@ -41,7 +41,7 @@ pub(super) fn query(search: &Search) -> catalogue::Query {
     }
 }
 
-/// Releases that match.
+/// Searches releases.
 #[utoipa::path(get, path = "/releases", params(Search), responses((status = OK, body = Releases), Failure))]
 pub(super) async fn list(
     State(handle): State<NodeHandle>,
@@ -69,7 +69,7 @@ fn peers(handle: &NodeHandle) -> usize {
     peers.unwrap_or_else(PoisonError::into_inner).len()
 }
 
-/// A release with its files and tensors.
+/// Returns a release with its files and tensors.
 #[utoipa::path(
     get, path = "/releases/{reference}", params(WhichRelease), responses((status = OK, body = ReleaseDetail), Failure)
 )]
@@ -92,7 +92,7 @@ pub(super) async fn show(
 /// A release of the catalogue.
 pub(super) fn known(store: &dyn Read, id: &RecordId) -> Result<ReleaseView, Failure> {
     let view = catalogue::release(store, id)?;
-    view.ok_or_else(|| Failure::not_found(format!("no release {} is known here", id.short())))
+    view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))
 }
 
 /// The release that a reference names.
@@ -109,7 +109,7 @@ pub(super) fn recorded(reply: Reply) -> Result<RecordId, Failure> {
 }
 
 pub(super) fn unexpected() -> Failure {
-    Failure::internal("the node answered something else than was asked; please report this")
+    Failure::internal("unexpected response from the node; please report this bug")
 }
 
 fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<ReleaseRow, StoreError> {

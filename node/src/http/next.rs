@@ -10,7 +10,7 @@ use super::extract::{Json, Path};
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 
-/// Registers the next window of a challenge: everything as before, with late models.
+/// Registers the next window of a challenge with the same settings, optionally adding models.
 #[utoipa::path(
     post, path = "/challenges/{reference}/next", responses((status = OK, body = RegisteredWindow), Failure)
 )]

@@ -13,7 +13,7 @@ use super::extract::Json;
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 
-/// The state of the node.
+/// Returns the node's status.
 #[utoipa::path(get, path = "/status", responses((status = OK, body = Status), Failure))]
 pub(super) async fn status(State(handle): State<NodeHandle>) -> Result<Json<Status>, Failure> {
     let status = super::blocking(move || Ok(handle.status())).await?;
@@ -27,16 +27,16 @@ pub(super) async fn status(State(handle): State<NodeHandle>) -> Result<Json<Stat
     Ok(Json(status.ok_or_else(starting)?))
 }
 
-/// Ends the node in an orderly way. The answer comes before that.
+/// Shuts the node down gracefully. The response is sent before the shutdown.
 #[utoipa::path(post, path = "/shutdown", responses((status = ACCEPTED, body = Stopping), Failure))]
 pub(super) async fn shutdown(State(handle): State<NodeHandle>) -> (StatusCode, Json<Stopping>) {
     handle.shutdown();
     (StatusCode::ACCEPTED, Json(Stopping { stopping: true }))
 }
 
-/// Server-sent events from now on.
+/// Streams new node events as server-sent events.
 ///
-/// The data of each is one JSON object. A watcher that is too slow is told how many it missed.
+/// Each event's data is one JSON object. A client that falls behind receives the number of events it missed.
 #[utoipa::path(
     get, path = "/events", responses((status = OK, body = Happened, content_type = "text/event-stream"), Failure)
 )]

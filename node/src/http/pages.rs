@@ -59,7 +59,7 @@ impl IntoResponse for PageFailure {
             }
             status => (
                 status,
-                "the page cannot be made; the node's operator finds why in its log\n",
+                "the page could not be rendered; the node's log has the cause\n",
             )
                 .into_response(),
         }

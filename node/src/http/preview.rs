@@ -23,7 +23,7 @@ use super::extract::{Json, Path, Query};
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 
-/// What joining a challenge would come to. Joins and charges nothing.
+/// Previews joining a challenge, without joining it or charging the privacy budget.
 #[utoipa::path(
     get, path = "/challenges/{reference}/preview", params(PreviewWith), responses((status = OK, body = JoinPreview), Failure)
 )]
@@ -79,12 +79,12 @@ fn shown(
 }
 
 fn invalid(error: &dyn std::fmt::Display) -> Failure {
-    Failure::invalid(format!("the task's parameters do not hold: {error}"))
+    Failure::invalid(format!("invalid task parameters: {error}"))
 }
 
 fn leaves(task: &Task) -> Result<ReportSize, Failure> {
     let vdaf = params::shape(task).vdaf().map_err(|e| invalid(&e))?;
-    let schema = vdaf.schema().ok_or_else(|| invalid(&"it measures nothing"))?;
+    let schema = vdaf.schema().ok_or_else(|| invalid(&"the task has no statistics"))?;
     let part = |row: StatisticRow| ReportPart {
         numbers: row.entries,
         words: words(&row.name).to_owned(),
@@ -100,21 +100,21 @@ fn leaves(task: &Task) -> Result<ReportSize, Failure> {
 /// What a part of the vector counts.
 fn words(name: &str) -> &'static str {
     match (name, Statistic::parse(name)) {
-        ("scores", _) => "how many records there are, and the score of each model in each slice",
-        ("paired", _) => "how much scores vary from record to record, and differ between models",
-        ("calibration", _) => "how sure each model is on average",
-        ("views", _) => "how many records each slice has",
-        (_, Some(Statistic::Confusion)) => "how often each class is answered with each class",
-        (_, Some(Statistic::CalibrationBins)) => "how often answers are right, by how sure the model is",
-        (_, Some(Statistic::Brier)) => "squared errors of the probabilities",
-        (_, Some(Statistic::LogLoss)) => "how unlikely each model holds the truth",
+        ("scores", _) => "record count, and each model's score on each slice",
+        ("paired", _) => "score variance across records, and differences between models",
+        ("calibration", _) => "mean confidence of each model",
+        ("views", _) => "record count per slice",
+        (_, Some(Statistic::Confusion)) => "confusion matrix: counts by true and predicted class",
+        (_, Some(Statistic::CalibrationBins)) => "accuracy by confidence bin",
+        (_, Some(Statistic::Brier)) => "squared errors of the predicted probabilities",
+        (_, Some(Statistic::LogLoss)) => "log loss of each model",
         (_, Some(Statistic::Regression)) => "errors, targets, and their squares",
         (_, Some(Statistic::ScoreHistogram)) => {
-            "how often each score is given, to positive and to other records"
+            "score histograms for positive and other records"
         }
-        (_, Some(Statistic::Wins)) => "how often each model beats each other one",
-        (_, Some(Statistic::GroupConfusion)) => "right and wrong answers by group of records",
-        (_, Some(Statistic::Drift)) => "how often each answer is given",
+        (_, Some(Statistic::Wins)) => "pairwise win counts between models",
+        (_, Some(Statistic::GroupConfusion)) => "correct and incorrect predictions by group",
+        (_, Some(Statistic::Drift)) => "distribution of predictions",
         (_, Some(Statistic::InputDrift)) => "how unusual the inputs are",
         _ => "",
     }
@@ -150,14 +150,14 @@ fn reveals(task: &Task) -> Result<Revealed, Failure> {
 
 fn shows(task: &Task) -> Vec<String> {
     let others = match &task.eligibility {
-        Eligibility::List(_) => "Everybody sees who may take part, and how many did.",
-        Eligibility::EndorsedBy(_) => "Everybody sees whom the endorsers named, and how many took part.",
-        _ => "Everybody sees how many took part. Anybody may, so the other reports may all be one party's.",
+        Eligibility::List(_) => "The list of eligible contributors and the number that took part are public.",
+        Eligibility::EndorsedBy(_) => "The endorsed identities and the number that took part are public.",
+        _ => "The number of contributors is public. Anyone may take part, so all other reports could come from a single party.",
     };
     let all = [
         "The aggregators see that you took part, and when.",
         others,
-        "Nodes that pass the models on see that you fetched them.",
+        "Nodes that supply the models see that you fetched them.",
     ];
     all.map(str::to_owned).into()
 }

@@ -9,7 +9,7 @@ use super::extract::{Json, Path};
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 
-/// What proves that this node's report was received and counted.
+/// Returns proof that this node's report was received and counted.
 #[utoipa::path(
     get, path = "/challenges/{reference}/receipt", responses((status = OK, body = ShownReceipt), Failure)
 )]
@@ -25,7 +25,7 @@ pub(super) async fn receipt(
         let Some((proof, own)) = contributor::proof(store, &found.task.task, &found.batch)?.zip(own) else {
             let why = detail.filter(|detail| !detail.is_empty());
             let why = why.map_or_else(String::new, |detail| format!(": {detail}"));
-            let message = format!("this node has made no report for '{reference}'{why}");
+            let message = format!("this node has no report for '{reference}'{why}");
             return Err(Failure::not_found(message));
         };
         Ok(Json(ShownReceipt {

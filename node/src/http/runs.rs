@@ -38,9 +38,9 @@ pub(super) async fn infer(
     Ok(Json(asked.answer(&handle, None).await?))
 }
 
-/// Asks a language model one text, and tells the answer as it comes, in server-sent events.
+/// Sends one prompt to a language model and streams the response as server-sent events.
 ///
-/// The data of each is one JSON object. The model stops when the connection is closed, and nothing is kept then.
+/// Each event's data is one JSON object. Closing the connection stops the model, and nothing is stored.
 #[utoipa::path(
     post, path = "/infer/stream", responses((status = OK, body = Writing, content_type = "text/event-stream"), Failure)
 )]
@@ -52,7 +52,7 @@ pub(super) async fn stream(
     let is_one_text = matches!(asked.inputs.as_slice(), [texts] if texts.text_elements().len() == 1);
     if !handle.runners.signature(asked.id)?.answers_in_words() || !is_one_text {
         return Err(Failure::invalid(format!(
-            "{}: only the answer of a language model to one text comes in pieces; ask at /infer",
+            "{}: streaming requires a language model and a single text input; use /infer instead",
             asked.name
         )));
     }
@@ -83,7 +83,7 @@ impl Asked {
             let id = catalogue::resolve(store, &infer.release)?;
             let view = catalogue::release(store, &id)?;
             let view =
-                view.ok_or_else(|| Failure::not_found(format!("no release {} is known here", id.short())))?;
+                view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))?;
             Ok(Self {
                 id,
                 name: view.label(),
@@ -134,7 +134,7 @@ impl Asked {
     }
 }
 
-/// How far an evaluation is that is running.
+/// Returns the progress of a running evaluation.
 #[utoipa::path(get, path = "/evaluations/{name}", responses((status = OK, body = Progress), Failure))]
 pub(super) async fn progress(
     State(handle): State<NodeHandle>,
@@ -143,10 +143,10 @@ pub(super) async fn progress(
     let found = handle.evaluations.progress(&name);
     found
         .map(Json)
-        .ok_or_else(|| Failure::not_found(format!("no evaluation called '{name}' is running")))
+        .ok_or_else(|| Failure::not_found(format!("no evaluation named '{name}' is running")))
 }
 
-/// Compares releases on a private dataset. Nothing leaves, no budget is spent.
+/// Compares releases on a private dataset. No data leaves the machine, and no privacy budget is spent.
 #[utoipa::path(post, path = "/evaluate", responses((status = OK, body = Evaluated), Failure))]
 pub(super) async fn evaluate(
     State(handle): State<NodeHandle>,
@@ -162,7 +162,7 @@ pub(super) async fn evaluate(
     if releases.is_empty() || releases.len() > RELEASES_MAX {
         let found = releases.len();
         return Err(Failure::invalid(format!(
-            "1 to {RELEASES_MAX} releases are compared, {found} are named"
+            "expected 1 to {RELEASES_MAX} releases to compare, found {found}"
         )));
     }
     let ids = super::read(&handle, move |store| {
@@ -197,12 +197,13 @@ async fn file(
     let path = match (known, path) {
         (Ok(_), _) if !reading.is_empty() => {
             return Err(Failure::invalid(format!(
-                "'{name}' is a dataset, and read as it was added; to have its file read otherwise, write its path"
+                "'{name}' is a registered dataset and is read with the options it was added with; to use other options, \
+                 pass the file's path"
             )));
         }
         (Err(error), path) if error.code == "not-found" => path.ok_or_else(|| {
-            let there = "`fieldmark data list` shows the datasets";
-            Failure::not_found(format!("there is no dataset and no file '{name}'; {there}"))
+            let there = "`fieldmark data list` lists the datasets";
+            Failure::not_found(format!("no dataset or file named '{name}'; {there}"))
         })?,
         (known, _) => return Ok(evaluate::file(handle, &known?).await?),
     };

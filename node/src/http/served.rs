@@ -119,7 +119,7 @@ fn shortest(datatype: Datatype, value: f64) -> Value {
     }
 }
 
-/// Tells the truth about one prediction.
+/// Records the ground truth for one prediction.
 #[utoipa::path(post, path = "/feedback", responses((status = OK, body = ServedPrediction), Failure))]
 pub(super) async fn feedback(
     State(handle): State<NodeHandle>,
@@ -131,7 +131,7 @@ pub(super) async fn feedback(
         (Some(right), true) => super::read(&handle, move |store| judged(store, &request_id, right)).await?,
         _ => {
             return Err(Failure::invalid(
-                "tell either the truth, or whether the answer was right",
+                "provide either the label or whether the response was correct",
             ));
         }
     };
@@ -151,7 +151,7 @@ fn judged(store: &dyn Read, id: &ServedId, is_right: bool) -> Result<String, Fai
     match served::prediction(store, id)? {
         Some(kept) if is_right => Ok(kept.answer),
         Some(kept) if !kept.is_free_text => Err(Failure::invalid(format!(
-            "the model of prediction {id} has labels; tell the one that is right"
+            "the model of prediction {id} has class labels; provide the correct label"
         ))),
         // The core tells of a prediction that is not kept.
         _ => Ok(String::new()),
@@ -184,7 +184,7 @@ fn shown(kept: Prediction) -> ServedPrediction {
     }
 }
 
-/// Predictions that wait for a truth, and how many of each release have one.
+/// Lists unlabelled predictions, and the number of labelled predictions per release.
 #[utoipa::path(get, path = "/served", params(AskServed), responses((status = OK, body = Served), Failure))]
 pub(super) async fn list(
     State(handle): State<NodeHandle>,
@@ -250,7 +250,7 @@ fn about(store: &dyn Read, release: &RecordId) -> Result<(String, Vec<String>), 
     ))
 }
 
-/// Forgets what was served before a time.
+/// Deletes the predictions served before a given time.
 #[utoipa::path(post, path = "/served/forget", responses((status = OK, body = ForgottenServed), Failure))]
 pub(super) async fn forget(
     State(handle): State<NodeHandle>,

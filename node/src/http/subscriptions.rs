@@ -30,7 +30,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// Fewest hex digits that name a subscription.
 const DIGITS_MIN: usize = 6;
 
-/// The subscriptions of this node.
+/// Lists this node's subscriptions.
 #[utoipa::path(get, path = "/subscriptions", responses((status = OK, body = Subscriptions), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Subscriptions>, Failure> {
     let trust = handle.home.trust_now()?;
@@ -82,7 +82,7 @@ pub(super) async fn create(
     }))
 }
 
-/// Ends a subscription.
+/// Deletes a subscription.
 #[utoipa::path(
     delete, path = "/subscriptions/{id}", responses((status = OK, body = EndedSubscription), Failure)
 )]
@@ -96,7 +96,7 @@ pub(super) async fn end(
     Ok(Json(EndedSubscription { ended: found }))
 }
 
-/// News of a subscription that is not confirmed yet, waiting for some if asked to.
+/// Returns a subscription's unconfirmed news, optionally waiting for new items.
 #[utoipa::path(
     get, path = "/subscriptions/{id}/news", params(WaitForNews), responses((status = OK, body = PendingNews), Failure)
 )]
@@ -143,7 +143,7 @@ async fn heard(
     }
 }
 
-/// Confirms news, which are not told again.
+/// Confirms news items so that they are not delivered again.
 #[utoipa::path(
     post, path = "/subscriptions/{id}/confirm", responses((status = OK, body = ConfirmedNews), Failure)
 )]
@@ -160,7 +160,7 @@ pub(super) async fn confirm(
     Ok(Json(ConfirmedNews { confirmed: count }))
 }
 
-/// All news of a model, whether this node subscribes to it or not.
+/// Lists all news of a model, whether or not this node subscribes to it.
 #[utoipa::path(get, path = "/models/{reference}/news", responses((status = OK, body = ModelNews), Failure))]
 pub(super) async fn all(
     State(handle): State<NodeHandle>,
@@ -215,7 +215,7 @@ async fn of_model(
         let id = catalogue::resolve(store, &reference)?;
         let view = catalogue::release(store, &id)?;
         let view =
-            view.ok_or_else(|| Failure::not_found(format!("no release {} is known here", id.short())))?;
+            view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))?;
         let items = news::news(store, &view.model(), &trust)?;
         Ok((view, items))
     })
@@ -230,12 +230,12 @@ fn find(store: &dyn Read, text: &str) -> Result<Subscription, Failure> {
     match all.len() {
         1 => Ok(all.swap_remove(0)),
         0 => Err(Failure::not_found(format!(
-            "there is no subscription '{text}'; `fieldmark subscriptions` lists them"
+            "subscription '{text}' not found; `fieldmark subscriptions` lists the subscriptions"
         ))),
         _ => Err(Failure::new(
             StatusCode::CONFLICT,
             "ambiguous",
-            format!("'{text}' could mean several subscriptions; give more of its id"),
+            format!("'{text}' matches several subscriptions; use a longer id prefix"),
         )),
     }
 }

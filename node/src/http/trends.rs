@@ -53,7 +53,7 @@ trend_file!(
     "/challenges/{reference}/trend",
     Trend,
     "application/json",
-    "The windows of a challenge, with what rose or fell",
+    "The results of a challenge across its windows, with increases and decreases",
     |trend| Ok(([(CONTENT_TYPE, "application/json")], pretty(trend)?).into_response())
 );
 trend_file!(
@@ -61,7 +61,7 @@ trend_file!(
     "/challenges/{reference}/trend.csv",
     String,
     "text/csv",
-    "The windows of a challenge as a table, one line for each window, model and column",
+    "The trend as CSV, one row per window, model and column",
     |trend| csv_file(export::trend_table(trend))
 );
 trend_file!(
@@ -69,7 +69,7 @@ trend_file!(
     "/challenges/{reference}/trend.parquet",
     Vec<u8>,
     "application/vnd.apache.parquet",
-    "The same table as Parquet",
+    "The trend as Parquet, one row per window, model and column",
     |trend| parquet_file(export::trend_table(trend), "trend.parquet")
 );
 

@@ -13,7 +13,7 @@ use super::extract::{Json, Path};
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 
-/// Reports the real use of a model in the recurring windows of a challenge.
+/// Enrols this node to report a model's production use in the recurring windows of a challenge.
 #[utoipa::path(
     post, path = "/challenges/{reference}/enrol", responses((status = OK, body = EnrolledRelease), Failure)
 )]
@@ -37,7 +37,7 @@ pub(super) async fn enrol(
     Ok(Json(EnrolledRelease { enrolled: task }))
 }
 
-/// The series that this node reports to, with what entered each window.
+/// Lists the series that this node reports to, and what it contributed to each window.
 #[utoipa::path(get, path = "/windows", responses((status = OK, body = Windows), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Windows>, Failure> {
     super::read(&handle, |store| {

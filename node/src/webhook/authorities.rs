@@ -30,14 +30,14 @@ pub enum AuthoritiesError {
         source: std::io::Error,
     },
     /// It is too large to be a list of certificates.
-    #[error("{}: {found} bytes are no list of certificate authorities, which has at most {FILE_BYTES_MAX}", path.display())]
+    #[error("{}: the file is too large for a CA bundle ({found} bytes; the limit is {FILE_BYTES_MAX})", path.display())]
     TooLarge {
         path: PathBuf,
         /// Its size in bytes.
         found: u64,
     },
     /// Something in it is no certificate, or nothing is.
-    #[error("{}: {detail}; give the authority's certificate in PEM (-----BEGIN CERTIFICATE-----)", path.display())]
+    #[error("{}: {detail}; provide the CA certificate in PEM format (-----BEGIN CERTIFICATE-----)", path.display())]
     Certificate {
         path: PathBuf,
         /// What is wrong.
@@ -76,7 +76,7 @@ impl Authorities {
         let own = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
         let own = own.map_err(|e| wrong(e.to_string()))?;
         if own.is_empty() {
-            return Err(wrong("it holds no certificate".to_owned()));
+            return Err(wrong("the file contains no certificate".to_owned()));
         }
         let mut roots = rustls::RootCertStore::empty();
         for (at, certificate) in own.iter().enumerate() {
@@ -111,19 +111,19 @@ fn certificate_refused(reason: &CertificateError) -> String {
     let detail = match reason {
         // Another authority of the same name is as unknown as one of another name.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "no authority that this node trusts has signed it; name the company's own with \
-             `fieldmark node run --webhook-ca FILE` or `webhook_ca` in config.toml"
+            "it is not signed by a trusted certificate authority; specify your company's CA with `fieldmark node run \
+             --webhook-ca FILE` or `webhook_ca` in config.toml"
         }
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "it is for another name than the webhook's address has"
+            "it does not match the webhook's host name"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired",
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not valid yet; check this machine's clock"
         }
-        other => return format!("the receiver's certificate is refused: {other}"),
+        other => return format!("the receiver's certificate was rejected: {other}"),
     };
-    format!("the receiver's certificate is refused: {detail}")
+    format!("the receiver's certificate was rejected: {detail}")
 }
 
 #[cfg(test)]

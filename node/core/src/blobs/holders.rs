@@ -131,7 +131,7 @@ impl Blobs {
     /// A user asks which connected peers hold a release.
     pub(crate) fn holders(&mut self, ctx: &mut Context<'_>, command: CommandId, release: RecordId) {
         if self.questions.of_users.len() >= QUESTIONS_MAX {
-            let message = "too many questions for holders are under way; ask again in a moment";
+            let message = "too many holder lookups are in progress; try again in a moment";
             ctx.reply(command, Err(CommandError::new("conflict", message)));
             return;
         }

@@ -199,7 +199,7 @@ fn who_waits_in_vain_is_told_soon_what_was_tried_and_the_download_goes_on() {
         &adas().short(),
         "of its author",
         "192.0.2.7:4601: connection refused",
-        "goes on",
+        "keeps retrying",
     ] {
         assert!(told.contains(part), "{told}");
     }
@@ -228,7 +228,7 @@ fn without_anybody_to_ask_the_answer_comes_after_twenty_seconds() {
     let begin = node.now;
     node.pull();
     node.fail_for(60_000);
-    assert!(node.describe().contains("no node of its author can be reached"));
+    assert!(node.describe().contains("none of its author's nodes is reachable"));
     assert_eq!(node.now - begin, PATIENCE_MS);
 }
 

@@ -177,7 +177,7 @@ impl Ways {
             let place = provider
                 .addresses
                 .first()
-                .map_or("its own connection", String::as_str);
+                .map_or("the existing connection", String::as_str);
             let detail: String = detail.chars().take(FAILURE_CHARS_MAX).collect();
             way.failure = format!("{place}: {detail}");
         }
@@ -205,13 +205,13 @@ impl Ways {
         let mut told: Vec<String> = nodes.iter().take(likely.min(TOLD_MAX)).map(told).collect();
         if told.is_empty() {
             told.push(
-                "no node of its author can be reached, and no connected peer says that it holds it"
+                "none of its author's nodes is reachable, and no connected peer reports having it"
                     .to_owned(),
             );
         }
         let others = nodes.len().saturating_sub(likely.min(TOLD_MAX));
         if others > 0 {
-            told.push(format!("others that were asked in vain: {others}"));
+            told.push(format!("other nodes tried without success: {others}"));
         }
         told.join("; ")
     }

@@ -34,13 +34,13 @@ fn faults(inputs: &BoardInputs, at: usize, sum: Option<&[i128]>) -> Vec<String> 
     let batch = &inputs.batch;
     let mut faults = Vec::new();
     if batch.silent().contains(&at) {
-        faults.push("fell silent: its share is missing while others are public".to_owned());
+        faults.push("stopped responding: its share is missing while other shares are public".to_owned());
     }
     let contradictions = batch.contradictions.iter().filter(|found| found.seat == at);
-    faults.extend(contradictions.map(|found| format!("published two {} that differ", plural(found.kind))));
+    faults.extend(contradictions.map(|found| format!("published two conflicting {}", plural(found.kind))));
     let key = batch.seats.get(at).map(|seat| seat.aggregator.node_key);
     if inputs.forks.iter().any(|(log, _)| Some(*log) == key) {
-        faults.push("signed two records for one place in its log".to_owned());
+        faults.push("signed two records for the same position in its log".to_owned());
     }
     if misadded(batch, at, sum) {
         faults.push("published an aggregate that is not the sum of the shares".to_owned());

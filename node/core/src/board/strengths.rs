@@ -45,8 +45,8 @@ fn strengths(fit: &Fit) -> Vec<Strength> {
 
 fn words(reason: NotEstimable) -> &'static str {
     match reason {
-        NotEstimable::TooFewComparisons { .. } => "too few comparisons of some model for this noise",
-        NotEstimable::NotConnected { .. } => "some models were never compared, not even by way of third ones",
-        _ => "the noise in the comparisons leaves no strengths",
+        NotEstimable::TooFewComparisons { .. } => "at least one model has too few comparisons for this noise level",
+        NotEstimable::NotConnected { .. } => "some models were never compared, directly or indirectly",
+        _ => "the comparisons are too noisy to estimate strengths",
     }
 }

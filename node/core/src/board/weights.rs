@@ -12,13 +12,13 @@ const TEXT_BYTES_MAX: usize = 4_096;
 #[non_exhaustive]
 pub enum WeightsTextError {
     /// Longer than any board's slices need.
-    #[error("the weights have {0} bytes, at most {TEXT_BYTES_MAX} are read")]
+    #[error("the weights are {0} bytes long; the limit is {TEXT_BYTES_MAX}")]
     TooLong(usize),
     /// A part is not `slice:weight`.
-    #[error("{0:?} is not a slice and its weight, like low-light:2")]
+    #[error("expected SLICE:WEIGHT, such as low-light:2, found {0:?}")]
     Part(String),
     /// No slice has this name.
-    #[error("this board has no slice {0:?}; its slices are {1}")]
+    #[error("this leaderboard has no slice {0:?}; its slices are {1}")]
     Slice(String, String),
     /// A slice is named twice.
     #[error("slice {0:?} is weighted twice")]

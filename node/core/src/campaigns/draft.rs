@@ -34,12 +34,12 @@ impl Spec for CampaignSpec {
     fn alone(&self) -> Vec<Mistake> {
         let mut checks = Checks::default();
         checks.name("name", None, "the name", &self.name);
-        let about = text::free("what the campaign is for", &self.about, SCENARIO_BYTES_MAX);
+        let about = text::free("the campaign description", &self.about, SCENARIO_BYTES_MAX);
         checks.text("about", None, about);
         checks.text("version", None, text::version("the version", &self.version));
         checks.list("slices", &self.slices, (1, SLICES_MAX), "slices");
         for (at, slice) in self.slices.iter().enumerate() {
-            checks.name("slices", Some(at), "the slice's name", slice);
+            checks.name("slices", Some(at), "the slice name", slice);
         }
         checks.committee(&self.committee);
         checks.epsilon("epsilon", self.epsilon);
@@ -73,7 +73,7 @@ pub fn draft(
     if let Some((before, stage)) = under_way(store, author, &spec.name)? {
         let (name, before, stage) = (&spec.name, before.short(), stage.name());
         let message =
-            format!("your campaign '{name}' ({before}) is {stage}; stop it, or give this one another name");
+            format!("your campaign '{name}' ({before}) is {stage}; stop it, or choose a different name");
         checks.say("name", None, message);
     }
     let model = match model(spec, store)? {
@@ -108,7 +108,7 @@ fn model(spec: &CampaignSpec, store: &dyn Read) -> Result<Result<(RecordId, Rele
         Err(mistake) => return Ok(Err(mistake)),
     };
     let Some(view) = catalogue::release(store, &id)? else {
-        let message = format!("no release '{}' is known here", spec.model);
+        let message = format!("release '{}' not found on this node", spec.model);
         return Ok(Err(Mistake {
             is_unknown: true,
             ..Mistake::new("model", message)
@@ -116,7 +116,7 @@ fn model(spec: &CampaignSpec, store: &dyn Read) -> Result<Result<(RecordId, Rele
     };
     if !view.release.runtime.has_gradients() {
         let message = format!(
-            "{} is a model of runtime '{}'; only TorchScript models can be trained",
+            "{} uses the runtime '{}'; only TorchScript models can be trained",
             view.label(),
             view.release.runtime
         );

@@ -87,7 +87,7 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
     let Some(view) = ledger::campaign(&ctx.view, &wish.campaign)? else {
         return refuse(
             "not-found",
-            format!("no campaign {} is known here", wish.campaign.short()),
+            format!("campaign {} not found on this node", wish.campaign.short()),
         );
     };
     let name = view.campaign.name().to_owned();
@@ -96,8 +96,8 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
             return Ok(Ok(Reply::Joined));
         }
         let message = format!(
-            "you take part in '{name}' already, with dataset '{}' and at most epsilon {}; `fieldmark campaign leave {name}` \
-             ends that",
+            "you already joined '{name}' with dataset '{}' and a limit of epsilon {}; to leave, run `fieldmark campaign \
+             leave {name}`",
             before.dataset, before.epsilon_max
         );
         return refuse("conflict", message);
@@ -106,7 +106,7 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
     if !matches!(stage, Stage::Gathering | Stage::Training) {
         return refuse(
             "refused",
-            format!("the campaign '{name}' is {} already", stage.name()),
+            format!("the campaign '{name}' is already {}", stage.name()),
         );
     }
     if let Err(error) = payable(ctx, &view, wish)? {
@@ -152,7 +152,7 @@ fn payable(
         Err(error) => {
             return no(
                 "refused",
-                format!("the campaign's parameters do not hold: {error}"),
+                format!("invalid campaign parameters: {error}"),
             );
         }
     };
@@ -161,8 +161,8 @@ fn payable(
         return no(
             "refused",
             format!(
-                "all {} rounds and the comparison cost a record epsilon {needed:.2}, you allow {}; join with \
-                 --epsilon-max {:.1} if that is not too much",
+                "all {} rounds and the comparison cost epsilon {needed:.2} per record, but your limit is {}; to accept this \
+                 cost, join with --epsilon-max {:.1}",
                 cost.rounds,
                 wish.epsilon_max,
                 (needed * 10.0).ceil() / 10.0
@@ -183,7 +183,7 @@ fn payable(
 /// Takes part no longer.
 pub(super) fn leave(ctx: &mut Context<'_>, campaign: &RecordId) -> CommandResult {
     if enrolment(&ctx.view, campaign)?.is_none() {
-        return refuse("not-found", "you take no part in this campaign");
+        return refuse("not-found", "you have not joined this campaign");
     }
     let mut writes = Batch::new();
     writes.delete(Column::Contributions, key(campaign));
@@ -223,7 +223,7 @@ pub(crate) fn pays(
         return Ok(Ok(()));
     };
     if view.stopped.is_some() {
-        return Ok(Err("its author stopped the campaign".to_owned()));
+        return Ok(Err("the campaign was stopped by its author".to_owned()));
     }
     let steps = ledger::steps(&ctx.view, &view)?;
     if course::is_compared(&ctx.view, &steps)? {
@@ -255,8 +255,8 @@ pub(crate) fn pays(
     );
     Ok(if needed > most {
         Err(format!(
-            "with this step the campaign would cost a record epsilon {needed:.2}, and you allow {most}: a round that had to \
-             be held again costs again"
+            "this step would raise the campaign's cost to epsilon {needed:.2} per record, but your limit is {most}: a \
+             repeated round is charged again"
         ))
     } else {
         Ok(())

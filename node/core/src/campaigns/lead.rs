@@ -32,12 +32,12 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
     let Some(base) = base else {
         return refuse(
             "not-found",
-            "the release that the campaign begins from is not known here",
+            "the campaign's base release was not found on this node",
         );
     };
     if !base.release.runtime.has_gradients() {
         let message = format!(
-            "{} is a model of runtime '{}'; gradients are taken of TorchScript models alone",
+            "{} uses the runtime '{}'; gradients can only be computed for TorchScript models",
             base.label(),
             base.release.runtime
         );
@@ -49,7 +49,7 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
     };
     if mine.iter().any(taken) {
         let message = format!(
-            "{}@{} is published already; give the result another version",
+            "{}@{} is already published; choose a different version for the result",
             base.release.name, campaign.version
         );
         return refuse("conflict", message);
@@ -66,20 +66,20 @@ pub(super) fn stop(ctx: &mut Context<'_>, campaign: &RecordId, reason: &str) -> 
     let Some(view) = ledger::campaign(&ctx.view, campaign)? else {
         return refuse(
             "not-found",
-            format!("no campaign {} is known here", campaign.short()),
+            format!("campaign {} not found on this node", campaign.short()),
         );
     };
     if view.author != ctx.identity() {
         return refuse(
             "refused",
-            "only its author can stop a campaign; `fieldmark campaign leave` ends your part",
+            "only its author can stop a campaign; to stop contributing, run `fieldmark campaign leave`",
         );
     }
     if view.stopped.is_some() {
-        return refuse("conflict", "the campaign is stopped already");
+        return refuse("conflict", "the campaign is already stopped");
     }
     if course(&ctx.view, &view)?.stage == Stage::Finished {
-        return refuse("conflict", "the campaign is finished already");
+        return refuse("conflict", "the campaign is already finished");
     }
     let word = Withdrawal {
         release: *campaign,

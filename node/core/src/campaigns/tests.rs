@@ -137,7 +137,7 @@ fn steps_that_were_joined_keep_to_what_was_allowed_after_the_company_left() {
     assert_eq!(of(steps[0]).state, State::Reserved);
     let second = of(steps[1]);
     assert_eq!(second.state, State::Failed, "{}", second.detail);
-    assert!(second.detail.contains("and you allow"), "{}", second.detail);
+    assert!(second.detail.contains("per record, but your limit is"), "{}", second.detail);
     assert_eq!(crate::spending::budgets(node.store()).unwrap()[0].charges, 1);
 }
 
@@ -191,7 +191,7 @@ fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone()
     };
     let (most, refused) = join(&before, 2);
     assert_eq!(most, 50);
-    assert!(refused.unwrap_err().message.contains("does not follow from it"));
+    assert!(refused.unwrap_err().message.contains("but does not match it"));
     // The dataset has 40 records, of which some never trained.
     let (most, joined) = join(&now, 3);
     assert_eq!(most, 37);

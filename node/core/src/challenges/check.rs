@@ -46,7 +46,7 @@ impl Spec for ChallengeSpec {
         let (least, found) = (skew + 1, self.window_seconds);
         checks.need((least..=longest).contains(&found), "window_seconds", || {
             format!(
-                "it is {found}, it must be {least} to {longest}: contributors stop {skew} s before the end"
+                "must be between {least} and {longest}, found {found}: contributors stop {skew} s before the window closes"
             )
         });
         checks.patience(self.patience_seconds);
@@ -78,19 +78,19 @@ impl Spec for ChallengeSpec {
 fn check_slices(slices: &[SliceSpec], checks: &mut Checks) {
     let found = slices.len();
     checks.need((1..=SLICES_MAX).contains(&found), "slice", || {
-        format!("there are {found} sections [[slice]], there must be 1 to {SLICES_MAX}")
+        format!("expected 1 to {SLICES_MAX} [[slice]] sections, found {found}")
     });
     let mut seen = BTreeSet::new();
     for (at, slice) in slices.iter().enumerate() {
-        checks.name("slice", Some(at), "the slice's name", &slice.name);
+        checks.name("slice", Some(at), "the slice name", &slice.name);
         let description = text::free(
-            "the slice's description",
+            "the slice description",
             &slice.description,
             DESCRIPTION_BYTES_MAX,
         );
         checks.text("slice", Some(at), description);
         if !seen.insert(slice.name.as_str()) {
-            let message = format!("'{}' is there twice; rename one of them", slice.name);
+            let message = format!("duplicate name '{}'; rename one of the slices", slice.name);
             checks.say("slice", Some(at), message);
         }
     }
@@ -120,9 +120,9 @@ impl Draft<'_> {
         let meant = names.iter().find(|name| name.to_lowercase() == clean);
         let advice = match meant {
             Some(name) => format!("write '{name}'"),
-            None => format!("name one of them: {}", names.join(", ")),
+            None => format!("expected one of {}", names.join(", ")),
         };
-        let message = format!("'{}' is none of the slices; {advice}", self.clean_slice);
+        let message = format!("'{}' is not one of the slices; {advice}", self.clean_slice);
         checks.say("clean_slice", None, message);
     }
 
@@ -130,7 +130,7 @@ impl Draft<'_> {
     fn check_reports(&self, checks: &mut Checks) {
         let exclusive = self.eligible.is_none() || self.endorsed_by.is_none();
         checks.need(exclusive, "endorsed_by", || {
-            "eligible and endorsed_by exclude each other; give one of them".to_owned()
+            "eligible and endorsed_by are mutually exclusive; set only one of them".to_owned()
         });
         let (expected, least) = (self.reports_expected, self.least());
         let of_groups = match self.replicate_groups {
@@ -140,16 +140,17 @@ impl Draft<'_> {
         if let Some(listed) = self.eligible.as_ref().map(Vec::len) {
             let is_enough = listed == 0 || listed as u64 >= u64::from(least);
             checks.need(is_enough, "eligible", || {
-                format!("{listed} contributors are named, but nothing is released with fewer than {least} reports{of_groups}")
+                format!("the number of listed contributors is {listed}, but a result needs at least {least} reports{of_groups}")
             });
         }
         checks.need(expected == 0 || expected >= least, "reports_expected", || {
-            format!("the window would end with {expected} reports, but nothing is released with fewer than {least}{of_groups}")
+            format!("the window would close at a report count of {expected}, but a result needs at least {least} \
+                reports{of_groups}")
         });
         checks.need(
             expected <= REPORTS_MAX && least <= REPORTS_MAX,
             "reports_expected",
-            || format!("at most {REPORTS_MAX} reports fit into a batch"),
+            || format!("a batch holds at most {REPORTS_MAX} reports"),
         );
     }
 
@@ -272,7 +273,7 @@ impl Draft<'_> {
             let stage = lifecycle::stage(&task.task, phase, now_ms);
             if stage.goes_on() {
                 let message = format!(
-                    "your challenge '{}' ({}) is {}; abort it, or give this one another name",
+                    "your challenge '{}' ({}) is {}; abort it, or choose a different name",
                     self.name,
                     known.id.short(),
                     stage.name()

@@ -23,10 +23,10 @@ pub enum NextError {
     #[error(transparent)]
     Resolve(#[from] ResolveError),
     /// The challenge is here without its task.
-    #[error("the task of challenge {} is not here yet", .0.short())]
+    #[error("the task of challenge {} has not reached this node yet", .0.short())]
     NoTask(RecordId),
     /// Somebody else posed the challenge.
-    #[error("'{challenge}' was posed by {}; only its operator opens its next window", .operator.short())]
+    #[error("'{challenge}' was created by {}; only its operator can open the next window", .operator.short())]
     Foreign {
         /// As it was named.
         challenge: String,
@@ -34,16 +34,16 @@ pub enum NextError {
         operator: PublicKey,
     },
     /// The next windows open by themselves.
-    #[error("'{0}' is a feedback window: its operator's node opens the next ones by itself")]
+    #[error("'{0}' is a feedback window: its operator's node opens the next windows automatically")]
     Recurs(String),
     /// A late model is in the previous window.
-    #[error("--add {0}: it is entered already")]
+    #[error("--add {0}: the model is already in the challenge")]
     Entered(String),
     /// A model that leaves was not in the previous window.
     #[error("--withdraw {0}: the previous window has no such model")]
     NotEntered(String),
     /// Every model leaves.
-    #[error("no model is left for the next window; enter one with --add")]
+    #[error("no models are left for the next window; add one with --add")]
     Empty,
     /// The models make no schema.
     #[error(transparent)]

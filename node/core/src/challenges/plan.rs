@@ -207,7 +207,7 @@ impl Draft<'_> {
         let (groups, least) = (self.replicate_groups, u64::from(self.least()));
         if !(1..=REPLICATE_GROUPS_MAX).contains(&groups) {
             return Some(format!(
-                "there can be 1 to {REPLICATE_GROUPS_MAX} groups, {groups} are asked for"
+                "expected 1 to {REPLICATE_GROUPS_MAX} groups, found {groups}"
             ));
         }
         let listed = self.eligible.as_ref().map(|list| list.len() as u64);
@@ -222,15 +222,15 @@ impl Draft<'_> {
             .find(|(_, most)| most.is_some_and(|most| most < least));
         if let Some((what, Some(most))) = short {
             return Some(format!(
-                "{groups} groups of at least {} reports need {least}, and only {most} {what}: the challenge could \
-                 not be signed; take fewer groups or a smaller min_batch",
+                "{groups} groups of at least {} reports need {least} in total, but only {most} {what}: the challenge could \
+                 not be signed; use fewer groups or a smaller min_batch",
                 self.min_batch
             ));
         }
         let room = ENTRIES_MAX / schema.len().max(1);
         (usize::try_from(groups).is_ok_and(|groups| groups > room)).then(|| {
             format!(
-                "{groups} groups of {} numbers do not fit into a share of {ENTRIES_MAX}; take at most {room}, or \
+                "{groups} groups of {} values exceed the share limit of {ENTRIES_MAX}; use at most {room} groups, or \
                  collect fewer statistics",
                 schema.len()
             )
@@ -273,19 +273,19 @@ impl Draft<'_> {
             return problem;
         }
         if self.models.len() < 2 {
-            return "one model: there is nothing to separate".to_owned();
+            return "only one model: there is nothing to compare".to_owned();
         }
         let percent = (expected.neighbours() * 100.0).floor();
         let (records, epsilon) = (records(rehearsed), self.epsilon);
         let apart = format!(
-            "with {records} records and ε = {epsilon}, each two models next in rank, {:.1} points apart, are told apart with",
+            "with {records} records and ε = {epsilon}, a gap of {:.1} points between adjacently ranked models is detected with",
             gap * 100.0
         );
         let dishonest = rehearsed.sites.iter().filter(|site| site.dishonest).count();
         let harm = match dishonest {
             0 => String::new(),
             count => format!(
-                "; {count} dishonest of {} sites can move every score",
+                "; {count} of {} sites are dishonest and can shift every score",
                 rehearsed.sites.len()
             ),
         };
@@ -294,18 +294,18 @@ impl Draft<'_> {
                 ..99.0 => format!("at least {percent}%"),
                 _ => "over 99%".to_owned(),
             };
-            return format!("separable: {apart} {chance} chance{harm}");
+            return format!("separable: {apart} {chance} probability{harm}");
         }
         let needed = match (verdict.records_needed, verdict.epsilon_needed) {
-            (Some(records), Some(epsilon)) => format!("{records} records, or ε = {epsilon}, would do"),
+            (Some(records), Some(epsilon)) => format!("{records} records or ε = {epsilon} needed"),
             (Some(records), None) => {
                 let most = EPSILON_MICRO.1 / 1_000_000;
-                format!("{records} records would do; no ε up to {most} would")
+                format!("{records} records needed; no ε up to {most} is enough")
             }
-            (None, Some(epsilon)) => format!("ε = {epsilon} would do"),
-            (None, None) => "neither more records nor a larger ε would do".to_owned(),
+            (None, Some(epsilon)) => format!("ε = {epsilon} needed"),
+            (None, None) => "neither more records nor a larger ε is enough".to_owned(),
         };
-        format!("not separable: {apart} only {percent}% chance; for 80%, {needed}{harm}")
+        format!("not separable: {apart} only {percent}% probability; for 80%, {needed}{harm}")
     }
 
     /// Why most windows will have too few reports.
@@ -313,19 +313,19 @@ impl Draft<'_> {
         let (sites, least) = (rehearsed.sites.len(), rehearsed.least_reports);
         if sites < least {
             return Some(format!(
-                "never released: {sites} sites are expected and {least} reports needed; lower min_batch, or find {} more",
+                "never released: {sites} sites are expected, but {least} reports are needed; lower min_batch, or find {} more",
                 least - sites
             ));
         }
         let late: f64 = rehearsed.sites.iter().map(|site| site.late).sum();
         (expected.released < 0.5).then(|| {
             let reason = if late * 2.0 > sites as f64 {
-                "the window is too short for them"
+                "the window is too short for these sites"
             } else {
                 "lower min_batch, or find more sites"
             };
             format!(
-                "hardly ever released: with {:.0}% chance at least {least} of {sites} sites report in time; {reason}",
+                "rarely released: there is a {:.0}% probability that at least {least} of {sites} sites report in time; {reason}",
                 expected.released * 100.0
             )
         })
@@ -606,7 +606,7 @@ name = "all"
 
         let problem = |lines: &str| with(lines).replicate_groups.unwrap().problem.unwrap();
         let few = problem("replicate_groups = 4\nreports_expected = 19");
-        assert!(few.contains("need 20, and only 19 reports are expected"), "{few}");
+        assert!(few.contains("need 20 in total, but only 19 reports are expected"), "{few}");
         let listed = problem("replicate_groups = 2\neligible = [\"a\", \"b\"]");
         assert!(listed.contains("only 2 contributors are eligible"), "{listed}");
         assert!(problem("replicate_groups = 17").contains("1 to 16 groups"));
@@ -659,11 +659,11 @@ name = "all"
                 .unwrap_err();
             error.to_string()
         };
-        assert!(refused("\"confusion\"", "\"confusions\"").contains("known are confusion"));
-        assert!(refused("positive = \"granted\"", "positive = \"yes\"").contains("none of the classes"));
+        assert!(refused("\"confusion\"", "\"confusions\"").contains("expected one of confusion"));
+        assert!(refused("positive = \"granted\"", "positive = \"yes\"").contains("not one of the classes"));
         assert!(refused("positive = \"granted\"", "").contains("a positive class"));
         assert!(refused("positive =", "metric = \"speed\"\npositive =").contains("brier-score"));
-        assert!(refused("positive =", "target_range = [2.0, 1.0]\npositive =").contains("the lower first"));
+        assert!(refused("positive =", "target_range = [2.0, 1.0]\npositive =").contains("lower bound first"));
         let unbounded = spec(|s| s.replace("positive =", "metric = \"closeness\"\npositive ="));
         let error = Draft(&unbounded).plan(&PlanOptions::default()).unwrap_err();
         assert_eq!(error.key(), "metric", "{error}");

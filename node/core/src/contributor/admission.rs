@@ -35,7 +35,7 @@ pub(super) fn admissible(
     if !campaigns::is_step(&ctx.view, view)? {
         return Ok(no(
             "refused",
-            "the task says that it belongs to a campaign, and does not follow from it",
+            "the task claims to belong to a campaign, but does not match it",
         ));
     }
     let clock = ctx.shared.clocks.remark("this machine");
@@ -53,7 +53,7 @@ pub(super) fn admissible(
     if phase != Phase::Open {
         return Ok(no(
             "refused",
-            format!("the batch is {} already", phase_name(&phase)),
+            format!("the batch is already {}", phase_name(&phase)),
         ));
     }
     Ok(affordable(ctx, view, &data)?.map(|()| data))
@@ -68,7 +68,7 @@ pub(crate) fn suited(
     let Some(data) = datasets::dataset(&ctx.view, dataset)? else {
         return Ok(no(
             "not-found",
-            format!("no dataset '{dataset}'; `fieldmark data add` makes one known"),
+            format!("dataset '{dataset}' not found; register it with `fieldmark data add`"),
         ));
     };
     let fits = allowed(ctx, &view.task).and_then(|()| takes_unlabelled(&view.task));
@@ -89,8 +89,8 @@ fn allowed(ctx: &Context<'_>, task: &Task) -> Verdict<()> {
     if !ctx.shared.policy.trust.protects(task) {
         return no(
             "refused",
-            "your trust policy names none of this committee's aggregators, so nothing would keep the report \
-             private; name one with `fieldmark trust add IDENTITY` if you trust it",
+            "your trust policy includes none of this committee's aggregators, so the report's privacy is not guaranteed; if \
+             you trust one of them, add it with `fieldmark trust add IDENTITY`",
         );
     }
     let policy = &ctx.shared.policy;
@@ -98,21 +98,21 @@ fn allowed(ctx: &Context<'_>, task: &Task) -> Verdict<()> {
     if epsilon > most {
         return no(
             "refused",
-            format!("the task asks for epsilon {epsilon}, your policy allows at most {most}"),
+            format!("the task requires epsilon {epsilon}, but your policy allows at most {most}"),
         );
     }
     let (delta, most) = (task.privacy.delta(), policy.delta_max);
     if most > 0.0 && delta > most {
         return no(
             "refused",
-            format!("the task asks for delta {delta:e}, your policy allows at most {most:e}"),
+            format!("the task requires delta {delta:e}, but your policy allows at most {most:e}"),
         );
     }
     let (records, most) = (task.statistics.records_max, policy.records_max);
     if most > 0 && records > most {
         return no(
             "refused",
-            format!("a report of the task counts up to {records} records, your policy allows at most {most}"),
+            format!("a report for this task covers up to {records} records, but your policy allows at most {most}"),
         );
     }
     Ok(())
@@ -127,7 +127,7 @@ pub(crate) fn takes_unlabelled(task: &Task) -> Verdict<()> {
     no(
         "refused",
         format!(
-            "the feedback windows of '{}' have no place for predictions without a truth; windows that its operator opens with \
+            "the feedback windows of '{}' do not support unlabelled predictions; windows that the operator creates with \
              `fieldmark challenge create` do",
             task.name
         ),
@@ -159,7 +159,7 @@ pub fn counts(release: &Release) -> Result<(), CommandError> {
     if runtime.is_private() {
         return Ok(());
     }
-    let message = format!("{title} has the runtime '{runtime}', whose answers do not count in private tasks");
+    let message = format!("{title} uses the runtime '{runtime}', which is not supported in private tasks");
     no("refused", message)
 }
 
@@ -173,8 +173,8 @@ fn alone(release: &Release, author: PublicKey, vouched: bool) -> Verdict<()> {
     let (title, runtime) = (title(release), &release.runtime);
     if runtime.is_code() && !vouched {
         let message = format!(
-            "{title} runs {}, which could remember one record and answer another by it, and nothing can check \
-             that; if you trust its author not to, name it with `fieldmark trust add --author {author}`",
+            "{title} runs {}, which could memorise one record and leak it through its prediction for another, and this \
+             cannot be checked; if you trust its author, run `fieldmark trust add --author {author}`",
             runtime.title()
         );
         return no("refused", message);
@@ -189,18 +189,18 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
         (_, Some(true)) => Ok(()),
         (Eligibility::EndorsedBy(_), found) => {
             let why = if found.is_none() {
-                "none of them has endorsed this one, as far as is known here"
+                "this node has seen no endorsement of this identity by any of them"
             } else {
-                "their endorsement of this one has expired, ends before the window does, or was taken back"
+                "this identity's endorsement has expired, expires before the window closes, or was revoked"
             };
             no(
                 "refused",
-                format!("the task takes reports of identities that its endorsers endorsed; {why}"),
+                format!("the task only accepts reports from identities that its endorsers have endorsed; {why}"),
             )
         }
         _ => no(
             "refused",
-            "the task lists its contributors and this identity is not on the list",
+            "this identity is not on the task's list of eligible contributors",
         ),
     })
 }
@@ -229,7 +229,7 @@ fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreErr
             return Ok(no(
                 "refused",
                 format!(
-                    "the task '{}' is not what it was when this node joined it as {}: {what}",
+                    "the task '{}' has changed since this node joined it as {}: {what}",
                     view.task.name,
                     before.id.short()
                 ),
@@ -244,7 +244,7 @@ fn difference(before: &Task, now: &Task) -> Option<String> {
     let (a, b) = (&before.privacy, &now.privacy);
     let promise = |privacy: &Privacy| (privacy.epsilon_micro, privacy.delta_pico);
     if a != b && promise(a) == promise(b) {
-        return Some("the same epsilon with other noise".to_owned());
+        return Some("the same epsilon with different noise".to_owned());
     }
     if a != b {
         return Some(format!(
@@ -269,15 +269,15 @@ fn difference(before: &Task, now: &Task) -> Option<String> {
         ..task.clone()
     };
     if before.committee != now.committee {
-        return Some("another committee".to_owned());
+        return Some("different committee".to_owned());
     }
     if before.statistics != now.statistics {
-        return Some("other statistics".to_owned());
+        return Some("different statistics".to_owned());
     }
     if rest(before) != rest(now) {
-        return Some("other rules for who contributes and when".to_owned());
+        return Some("different rules for who contributes and when".to_owned());
     }
-    (before.window == now.window).then(|| "the same window was posed twice".to_owned())
+    (before.window == now.window).then(|| "the same window was created twice".to_owned())
 }
 
 /// Whether the data has what the task measures, and no more records than it counts.
@@ -287,7 +287,7 @@ fn fitting(task: &Task, data: &Dataset) -> Verdict<()> {
         return no(
             "refused",
             format!(
-                "the dataset has {} source records, a report of this task counts at most {most}",
+                "the dataset has {} source records, but a report for this task covers at most {most}",
                 data.records
             ),
         );
@@ -309,7 +309,7 @@ pub fn measurable((slices, extra): (&[String], &Extra), data: &Dataset) -> Resul
         return no(
             "refused",
             format!(
-                "the task needs every record in each of its slices, and only {records} of the dataset's {} have a view \
+                "the task requires every record in every slice, but only {records} of the dataset's {} records have a view \
                  in '{slice}'",
                 data.records
             ),
@@ -320,7 +320,7 @@ pub fn measurable((slices, extra): (&[String], &Extra), data: &Dataset) -> Resul
         return no(
             "refused",
             format!(
-                "the dataset lacks the task's slices {missing:?}; it has {:?}",
+                "the dataset is missing the task's slices {missing:?}; it has {:?}",
                 data.slices
             ),
         );
@@ -346,7 +346,7 @@ fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
         return no(
             "refused",
             format!(
-                "the task's score '{}' needs labels that are a {needed}, those of dataset '{}' are a {}; add the \
+                "the task's metric '{}' requires labels of type {needed}, but dataset '{}' has labels of type {}; add the \
                  data again with `fieldmark data add --target {needed}`",
                 extra.score.name(),
                 data.name,
@@ -364,8 +364,8 @@ fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
         return no(
             "refused",
             format!(
-                "the task compares pairs of models, and dataset '{}' has no attribute '{missing}' that names one of \
-                 the two; name both columns with `fieldmark data add --attributes a,b`",
+                "the task compares pairs of models, but dataset '{}' has no attribute '{missing}' to identify one model of \
+                 each pair; specify both columns with `fieldmark data add --attributes a,b`",
                 data.name
             ),
         );
@@ -384,7 +384,7 @@ pub(crate) fn affordable(
         Err(error) => {
             return Ok(no(
                 "refused",
-                format!("the task's parameters do not hold: {error}"),
+                format!("invalid task parameters: {error}"),
             ));
         }
     };
@@ -413,7 +413,7 @@ mod tests {
         assert!(
             of("mlx", true)
                 .unwrap_err()
-                .contains("'mlx', whose answers do not count")
+                .contains("'mlx', which is not supported in private tasks")
         );
     }
 
@@ -463,9 +463,9 @@ mod tests {
             difference(&before, &now).unwrap()
         };
         assert!(changed(&|t| t.privacy.epsilon_micro *= 2).starts_with("epsilon 2 at delta 1e-6 before, 4"));
-        assert_eq!(changed(&|t| t.committee.reverse()), "another committee");
-        assert_eq!(changed(&|t| t.statistics.records_max += 1), "other statistics");
-        assert!(changed(&|t| t.min_batch += 1).starts_with("other rules"));
-        assert_eq!(changed(&|t| t.window = 0), "the same window was posed twice");
+        assert_eq!(changed(&|t| t.committee.reverse()), "different committee");
+        assert_eq!(changed(&|t| t.statistics.records_max += 1), "different statistics");
+        assert!(changed(&|t| t.min_batch += 1).starts_with("different rules"));
+        assert_eq!(changed(&|t| t.window = 0), "the same window was created twice");
     }
 }

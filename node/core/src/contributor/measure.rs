@@ -139,7 +139,7 @@ impl Contributor {
                     Some(round) => usize::try_from(round.length).unwrap_or(0),
                     None => Schema::new(&params::schema_params(&view.task)).map_or(0, |schema| schema.len()),
                 };
-                (vec![0; entries], format!("its report counts no records: {cause}"))
+                (vec![0; entries], format!("the report contains no records: {cause}"))
             }
         };
         let charged = Contribution {
@@ -189,7 +189,7 @@ impl Contributor {
         let ended = Contribution {
             state: State::Failed,
             detail: because(
-                "the window closed before the report left, so its charge was given back",
+                "the window closed before the report was sent, so the charge was refunded",
                 &obstacle,
             ),
             ..contribution.clone()

@@ -40,7 +40,7 @@ fn price_of(source: &str, filter: &Filter, cost: Rho) -> Price {
 /// What joining a task with a dataset would cost, and why it would be refused.
 pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str) -> CommandResult {
     let Some(view) = tasks::task(&ctx.view, &task)? else {
-        let message = format!("no task {} is known here", task.short());
+        let message = format!("task {} not found on this node", task.short());
         return Ok(Err(CommandError::new("not-found", message)));
     };
     let (price, organisation) = prices(ctx, &view, dataset)?.unzip();

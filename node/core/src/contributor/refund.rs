@@ -97,8 +97,8 @@ pub(super) fn waiting(
         .first()
         .map_or("CHALLENGE".to_owned(), |challenge| challenge.id.short());
     let text = format!(
-        "the batch was aborted, but not yet by {silent}; the charge stays reserved until then, or until you state \
-         that one that aborted is honest: `fieldmark budget refund {challenge} {FLAG}`"
+        "the batch was aborted, but not yet by {silent}; the charge stays reserved until then, or until you confirm that at \
+         least one aggregator that aborted is honest: `fieldmark budget refund {challenge} {FLAG}`"
     );
     Ok(match contribution.state {
         State::Refused => format!("{}{SINCE}{text}", before(&contribution.detail)),
@@ -195,7 +195,7 @@ impl Contributor {
         let again = Contribution {
             // From here on it goes as for every report whose batch is released.
             state: State::Outbox,
-            detail: format!("charged again, because {published} published after the charge was given back"),
+            detail: format!("charged again, because {published} published after the charge was refunded"),
             ..contribution
         };
         self.save(ctx, again, writes);
@@ -211,11 +211,11 @@ impl Contributor {
     ) -> CommandResult {
         let no = |code, message: String| Ok(Err(CommandError::new(code, message)));
         let Some(view) = tasks::task(&ctx.view, &task)? else {
-            return no("not-found", format!("no task {} is known here", task.short()));
+            return no("not-found", format!("task {} not found on this node", task.short()));
         };
         let name = &view.task.name;
         let Some(contribution) = kept(&ctx.view, view.batch())? else {
-            return no("not-found", format!("this node took no part in '{name}'"));
+            return no("not-found", format!("this node did not take part in '{name}'"));
         };
         let charge = match charged(ctx, &contribution)? {
             Ok(charge) => charge.map(|(_, state)| state),
@@ -224,12 +224,12 @@ impl Contributor {
         let batch = ledger_batch::batch(&ctx.view, view.batch())?;
         let guardians = guardians(ctx, &contribution)?;
         if charge == Some(ChargeState::Committed) || is_public(&batch, &guardians) {
-            let message = format!("a share of '{name}' is public, so its charge is spent for good");
+            let message = format!("a share of '{name}' is public, so the charge cannot be refunded");
             return no("conflict", message);
         }
         if contribution.state.ended() || charge != Some(ChargeState::Reserved) {
             let message = format!(
-                "'{name}' has no charge that waits for an abort: {}",
+                "'{name}' has no charge awaiting an abort: {}",
                 contribution.describe(name)
             );
             return no("conflict", message);
@@ -237,19 +237,19 @@ impl Contributor {
         let aborted = names(&ctx.view, &guardians, |one| one.abort(&batch).is_some())?;
         if aborted.is_empty() {
             let message = format!(
-                "no aggregator that you trust has aborted '{name}', so its result may still come out; the charge \
-                 stays reserved"
+                "no aggregator that you trust has aborted '{name}', so its result may still be released; the charge stays \
+                 reserved"
             );
             return no("refused", message);
         }
         if !one_that_aborted_is_honest {
             let message = format!(
-                "'{name}' was aborted by {aborted}: if none of them is honest, its result can still come out, and \
-                 the budget would not show it; add {FLAG} to state that one is"
+                "'{name}' was aborted by {aborted}: if none of them is honest, its result can still be released without \
+                 being counted in the budget; add {FLAG} to confirm that at least one is honest"
             );
             return no("refused", message);
         }
-        let detail = format!("given back because you stated that one that aborted is honest: {aborted}");
+        let detail = format!("refunded because you confirmed that at least one aggregator that aborted is honest: {aborted}");
         self.give_back(ctx, &contribution, detail)?;
         Ok(Ok(Reply::Refunded))
     }

@@ -27,9 +27,8 @@ impl Schedule {
         let leaves_at_ms = now.saturating_add(work_ms);
         if leaves_at_ms > latest(task) {
             return Err(format!(
-                "a report of this task can take {} to make, whatever the data is, and the window closes in {}; nothing \
-                 was read or charged. A longer window or a smaller `records_max` would leave room, and so would \
-                 quicker models",
+                "a report for this task can take up to {} to prepare, regardless of the data, but the window closes in {}; \
+                 nothing was read or charged. The task needs a longer window, a smaller `records_max` or faster models",
                 span(work_ms),
                 span(task.closes_at_ms.saturating_sub(now))
             ));

@@ -82,8 +82,7 @@ impl Contributor {
         };
         if let Ok(Some((_, ChargeState::ChargedAgain))) = refund::charged(ctx, contribution)? {
             detail.push_str(
-                "; every aggregator that you trust had aborted it, so its charge was given back, and then \
-                 charged again",
+                "; every aggregator that you trust had aborted it, so the charge was refunded and then charged again",
             );
         }
         self.end(ctx, contribution, state, detail, Batch::new());

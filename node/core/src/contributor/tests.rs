@@ -170,7 +170,7 @@ fn whoever_is_too_late_by_a_wrong_clock_is_told_so() {
     };
     let refused = node.command(join).unwrap_err().message;
     let cause =
-        "the window is closed; the clock of this machine is 61 minutes ahead of that of its only peer";
+        "the window is closed; the clock of this machine is 61 minutes ahead of its only peer";
     assert_eq!(refused, cause);
 }
 
@@ -214,7 +214,7 @@ fn a_report_says_why_it_waits_until_it_leaves() {
     assert_eq!(taking.sends(CLOSES_AT_MS), None, "it is too late for good");
     let refused = taking.contribution();
     assert_eq!(refused.state, State::Outbox);
-    let why = "the leader did not take the report (your clock is behind)";
+    let why = "the leader did not accept the report (your clock is behind)";
     assert_eq!(refused.explained(), why);
 }
 
@@ -226,7 +226,7 @@ fn a_contribution_whose_leader_was_never_reached_says_so_at_its_end() {
     assert_eq!(ended.state, State::Failed);
     let why = ended.explained();
     assert!(
-        why.contains("given back: the leader '") && why.ends_with("' could not be reached"),
+        why.contains("refunded: the leader '") && why.ends_with("' could not be reached"),
         "{why}"
     );
 }
@@ -266,7 +266,7 @@ fn a_report_that_never_left_costs_nothing() {
     assert_eq!(reserved(&node), 0.0);
     let ended = &contributions(node.store()).unwrap()[0];
     assert_eq!(ended.state, State::Failed);
-    assert!(ended.detail.contains("given back"), "{}", ended.detail);
+    assert!(ended.detail.contains("refunded"), "{}", ended.detail);
 }
 
 #[test]

@@ -153,7 +153,7 @@ impl Contributor {
                 let refused = Contribution {
                     state: State::Refused,
                     detail: format!(
-                        "the leader refused the report: {detail}; it holds the report, so the charge stays \
+                        "the leader rejected the report: {detail}; the leader still has the report, so the charge stays \
                          unless every aggregator that you trust aborts the batch"
                     ),
                     ..contribution
@@ -167,7 +167,7 @@ impl Contributor {
                     self.upload_at.insert(batch, u64::MAX);
                 }
                 let why = shown(&refusal.detail);
-                let obstacle = format!("the leader did not take the report ({why})");
+                let obstacle = format!("the leader did not accept the report ({why})");
                 self.hindered(ctx, batch, obstacle);
             }
             _ => {}

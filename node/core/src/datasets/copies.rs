@@ -52,7 +52,7 @@ impl Common {
         if self.has_rows() {
             format!("{:.0}% with '{}'", self.rows * 100.0, self.source)
         } else {
-            format!("ids and their values with '{}'", self.source)
+            format!("matching ids and values with '{}'", self.source)
         }
     }
 }
@@ -99,13 +99,13 @@ pub(super) fn owner(
 fn shared(asked: &str, is_known: bool, with: &[&Common]) -> CommandError {
     let list: Vec<String> = with.iter().map(|other| other.words()).collect();
     let own = if is_known {
-        format!(" and is to be added to '{asked}'")
+        format!(" and would be added to '{asked}'")
     } else {
         String::new()
     };
     let message = format!(
-        "the data shares records with other sources ({}){own}: its records would be counted in more than one budget; \
-         add it under the source it shares with, without the records of the others",
+        "the data shares records with other sources ({}){own}: its records would be counted in more than one budget; add it \
+         under the source that it overlaps with, and remove the records of the other sources",
         list.join(", ")
     );
     CommandError::new("conflict", message)
@@ -113,16 +113,16 @@ fn shared(asked: &str, is_known: bool, with: &[&Common]) -> CommandError {
 
 fn twice(whole: &Common, other: &Common) -> String {
     format!(
-        "sources '{}' and '{}' seem to be about the same records, which lose the sum of both budgets; use one of them from \
-         now on",
+        "sources '{}' and '{}' appear to contain the same records, whose privacy loss is the sum of both budgets; use only \
+         one of them from now on",
         whole.source, other.source
     )
 }
 
 fn by_values(source: &str) -> String {
     format!(
-        "its ids are those of source '{source}', and values agree there, so it counts as the same people or things; if they \
-         are others, give them ids of their own and add the data under another name"
+        "its ids and their values match source '{source}', so it is treated as data about the same people or entities; if \
+         they are different, give them distinct ids and add the data under another name"
     )
 }
 
@@ -144,8 +144,8 @@ fn only_ids(asked: &str, all: &[Common]) -> Option<String> {
         list.push(format!("{more} more"));
     }
     Some(format!(
-        "its ids are also those of {} {}, but no values agree: if these are the same people or things, add it again with \
-         `--source {first}`, so that they share one budget; else ignore this",
+        "its ids also occur in {} {}, but no values match: if these are the same people or entities, add the data again \
+         with `--source {first}` so that they share one budget; otherwise ignore this warning",
         if named.len() == 1 { "source" } else { "sources" },
         list.join(", ")
     ))
@@ -235,8 +235,8 @@ pub(crate) fn unreadable(store: &dyn Read) -> Result<Vec<(Damage, String)>, Stor
         if let Err(StoreError::Damaged(damage)) = result {
             let source = source_of(key);
             let meaning = format!(
-                "nobody can tell which data shares records with source '{source}', so no dataset is added; restore the \
-                 data folder from a backup"
+                "overlap with source '{source}' can no longer be checked, so no dataset can be added; restore the data \
+                 directory from a backup"
             );
             found.push((damage, meaning));
         }

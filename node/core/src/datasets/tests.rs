@@ -191,7 +191,7 @@ fn orders_that_keep_no_promise_are_refused() {
         (1.0, "must be above 1"),
         (f64::NAN, "must be above 1"),
         (1e7, "at most 1000000"),
-        (2.0, "order 2 leaves nothing of epsilon 4 at delta 1e-6"),
+        (2.0, "order 2 leaves no usable budget for epsilon 4 at delta 1e-6"),
     ] {
         let error = add_at_order(&mut store, "july", "ward", 0..10, Some(order)).unwrap_err();
         assert!(
@@ -270,7 +270,7 @@ fn changed_rows_go_on_with_the_budget_of_the_same_patients() {
     assert_eq!((source.as_str(), warnings.len()), ("ward", 0));
     let (source, warnings) = add_patients(&mut store, "more", "more", &patients(1, 0..200, 1.0)).unwrap();
     assert_eq!(source, "ward");
-    assert!(warnings[0].contains("values agree there"), "{warnings:?}");
+    assert!(warnings[0].contains("their values match source"), "{warnings:?}");
     // The same file again, and later a part of it.
     for part in [0..200, 150..200] {
         let (source, _) = add_patients(&mut store, "more", "more", &patients(1, part, 1.0)).unwrap();
@@ -376,7 +376,7 @@ fn the_same_columns_in_another_order_are_told() {
     };
     let known = of("july", &["age", "income"]);
     let told = reordered(&known, &of("august", &["income", "age"])).unwrap();
-    assert!(told.contains("'july' in another order"), "{told}");
+    assert!(told.contains("'july' in a different order"), "{told}");
     for columns in [&["age", "income"][..], &["age", "rent"], &["income"], &[]] {
         assert_eq!(reordered(&known, &of("august", columns)), None, "{columns:?}");
     }

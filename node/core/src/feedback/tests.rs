@@ -205,7 +205,7 @@ fn windows_without_a_place_for_unlabelled_predictions_are_neither_opened_nor_joi
     };
     let error = node.command(command).unwrap_err();
     assert!(
-        error.code == "invalid" && error.message.contains("may stay without a truth"),
+        error.code == "invalid" && error.message.contains("may never get a label"),
         "{error:?}"
     );
     // Another program signed it.
@@ -214,7 +214,7 @@ fn windows_without_a_place_for_unlabelled_predictions_are_neither_opened_nor_joi
     let budget = SourceBudget::default();
     let error = node.command(Command::Enrol { task: id, budget }).unwrap_err();
     assert!(
-        error.code == "refused" && error.message.contains("predictions without a truth"),
+        error.code == "refused" && error.message.contains("unlabelled predictions"),
         "{error:?}"
     );
 }

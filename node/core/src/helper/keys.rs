@@ -47,7 +47,7 @@ pub(super) fn key_share(
     let (tag, value) = match (message.commitment.len(), message.commitments.len()) {
         (32, 0) => (seat::LEADER_COMMITMENT, message.commitment.clone()),
         (0, listed) if listed == seats => (seat::COMMITMENTS, message.commitments.concat()),
-        _ => return refused(RefusalCode::Rejected, "neither a commitment nor all of them"),
+        _ => return refused(RefusalCode::Rejected, "expected either one commitment or the commitments of all seats"),
     };
     if tag == seat::COMMITMENTS {
         let leaders = seat::get(&ctx.view, batch, seat::LEADER_COMMITMENT, &[])?;
@@ -56,7 +56,7 @@ pub(super) fn key_share(
         {
             return refused(
                 RefusalCode::Rejected,
-                "these are not the commitments that were made",
+                "the commitments do not match those made earlier",
             );
         }
         answer.share = share.to_vec();
@@ -65,7 +65,7 @@ pub(super) fn key_share(
     }
     match seat::get(&ctx.view, batch, tag, &[])? {
         Some(held) if held != value => {
-            return refused(RefusalCode::Rejected, "another commitment was shown before");
+            return refused(RefusalCode::Rejected, "a different commitment was sent earlier");
         }
         Some(_) => {}
         None => {
@@ -85,11 +85,11 @@ pub(super) fn wrong_key(
     shares: &[Vec<u8>],
 ) -> Result<Option<&'static str>, StoreError> {
     if seat::get_key(&ctx.view, batch, seat::VERIFY_KEY)?.is_some_and(|held| held != *key) {
-        return Ok(Some("another verification key was used for this batch before"));
+        return Ok(Some("a different verification key was already used for this batch"));
     }
     let read = |share: &Vec<u8>| <[u8; 32]>::try_from(share.as_slice()).ok();
     let Some(shares) = shares.iter().map(read).collect::<Option<Vec<_>>>() else {
-        return Ok(Some("a share of the verification key has not 32 bytes"));
+        return Ok(Some("a share of the verification key is not 32 bytes long"));
     };
     let opened = seat::key_commitments(batch, &shares);
     if seat::get(&ctx.view, batch, seat::COMMITMENTS, &[])? != Some(opened) {
@@ -98,7 +98,7 @@ pub(super) fn wrong_key(
         ));
     }
     let derived = seat::joint_key(batch, &shares);
-    Ok((derived != *key).then_some("the verification key is not made of its shares"))
+    Ok((derived != *key).then_some("the verification key does not match its shares"))
 }
 
 /// The group nonces of all: they must open what was committed to, and come after the conclusion, which fixes
@@ -112,15 +112,15 @@ fn group_nonces(
     if !task.has_groups() || shown.len() != task.committee.len() {
         return refused(
             RefusalCode::Rejected,
-            "the task has no replicate groups, or these are not the nonces of all seats",
+            "the task has no replicate groups, or the request does not have one nonce per seat",
         );
     }
     if seat::get(&ctx.view, batch, seat::CONCLUDED, &[])?.is_none() {
-        return refused(RefusalCode::Rejected, "the batch is not concluded here");
+        return refused(RefusalCode::Rejected, "the batch is not concluded on this node");
     }
     let read = |nonce: &Vec<u8>| <[u8; 32]>::try_from(nonce.as_slice()).ok();
     let Some(nonces) = shown.iter().map(read).collect::<Option<Vec<_>>>() else {
-        return refused(RefusalCode::Rejected, "a group nonce has not 32 bytes");
+        return refused(RefusalCode::Rejected, "a group nonce is not 32 bytes long");
     };
     if seat::false_nonce(&ctx.view, batch, &nonces)?.is_some() {
         return refused(

@@ -148,7 +148,7 @@ impl Led {
             // Should some of the expected reports be rejected, the window opens again.
             return no(
                 RefusalCode::Retry,
-                "as many reports as are expected are being verified",
+                "the expected number of reports has arrived and is being verified",
             );
         }
         if ctx.now < self.task.opens_at_ms {
@@ -160,28 +160,28 @@ impl Led {
         if self.reports >= u64::from(REPORTS_MAX) {
             return no(
                 RefusalCode::Closed,
-                &format!("the window holds {REPORTS_MAX} reports, the most that a batch can have"),
+                &format!("the window already has {REPORTS_MAX} reports, the maximum for a batch"),
             );
         }
         if !self.sizes.fit(report) {
             return no(
                 RefusalCode::Rejected,
-                "the report's shares are not one for each aggregator, of the length that the task's statistics have",
+                "expected one share per aggregator, each with the length of the task's statistics",
             );
         }
         if seat::id_is_used(&ctx.view, &report.metadata)? {
-            return no(RefusalCode::Rejected, "this report id was used before");
+            return no(RefusalCode::Rejected, "this report id was already used");
         }
         if another {
             return no(
                 RefusalCode::Rejected,
-                "this identity has another report in this window",
+                "this identity already has a report in this window",
             );
         }
         match seat::admits(&ctx.view, &self.task, &report.metadata)? {
             None => no(
                 RefusalCode::Retry,
-                "the contributor's node certificate or endorsement has not arrived here yet",
+                "the contributor's node certificate or endorsement has not reached this node yet",
             ),
             Some(Err(reason)) => no(RefusalCode::Rejected, reason.name()),
             Some(Ok(())) => Ok(None),

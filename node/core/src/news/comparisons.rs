@@ -73,7 +73,7 @@ fn on_one_board(release: &ReleaseView, before: &ReleaseView, board: &Measured) -
     let found = mean
         .into_iter()
         .chain(slices.iter().map(|found| told(board, found)));
-    Some((found.collect(), "simultaneous intervals on one board".to_owned()))
+    Some((found.collect(), "simultaneous confidence intervals on one leaderboard".to_owned()))
 }
 
 /// The comparison of field scores that the board's rank sets rest on, if it is significant.
@@ -101,9 +101,9 @@ fn across_boards(
     let differences = regression::across_boards(newer, older, &slices);
     let who = contributor_change(&older.participation(), &newer.participation()).map_or_else(
         || "whose contributors may differ".to_owned(),
-        |change| format!("larger than other contributors explain: {change}"),
+        |change| format!("a larger difference than the change in contributors explains: {change}"),
     );
-    let how = format!("disjoint intervals on slices of equal name of different boards, {who}");
+    let how = format!("non-overlapping confidence intervals on same-named slices of different leaderboards, {who}");
     Some((differences.iter().map(|found| told(ours, found)).collect(), how))
 }
 
@@ -147,7 +147,7 @@ impl Comparison<'_> {
         );
         let place = match self.boards.len() {
             1 => first.name().to_owned(),
-            _ => format!("{}, against {}", first.name(), last.name()),
+            _ => format!("{}, compared with {}", first.name(), last.name()),
         };
         let way = match (is_worse, others.is_empty()) {
             (true, _) => "worse",
@@ -161,7 +161,7 @@ impl Comparison<'_> {
             kind,
             at_ms: at_ms.max(release.created_at_ms),
             title: format!("{label} is significantly {way} than {other} in {place}"),
-            detail: format!("{} ({}, together 95%)", lines.join("; "), self.how),
+            detail: format!("{} ({}; 95% confidence overall)", lines.join("; "), self.how),
             path: format!("/challenges/{}", first.inputs.challenge.id),
             records: self.boards.iter().flat_map(|board| board.shares()).collect(),
             ..published(self.model, release)

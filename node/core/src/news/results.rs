@@ -237,7 +237,7 @@ fn aggregate(model: &Model, release: &ReleaseView, board: &Measured, previous: O
         ),
         kind: NewsKind::Aggregate,
         at_ms: board.at_ms,
-        title: format!("{} was measured in {}{scores}", release.label(), board.name()),
+        title: format!("{} was evaluated in {}{scores}", release.label(), board.name()),
         detail: format!("{contributors}{doubt}"),
         path: format!("/challenges/{challenge}"),
         records: board.shares(),
@@ -287,7 +287,7 @@ fn drift(model: &Model, release: &ReleaseView, board: &Measured) -> Vec<News> {
                 board.name()
             ),
             detail: format!(
-                "population stability index {} (95% each by itself, above {DRIFT_PSI})",
+                "population stability index {} (individual 95% confidence intervals, above {DRIFT_PSI})",
                 parts.join("; ")
             ),
             path: format!("/challenges/{challenge}"),
@@ -295,6 +295,6 @@ fn drift(model: &Model, release: &ReleaseView, board: &Measured) -> Vec<News> {
             ..published(model, release)
         })
     };
-    let all = [(Metric::Psi, "answers"), (Metric::InputPsi, "inputs")];
+    let all = [(Metric::Psi, "predictions"), (Metric::InputPsi, "inputs")];
     all.into_iter().filter_map(news).collect()
 }

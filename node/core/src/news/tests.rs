@@ -94,7 +94,7 @@ fn a_result_is_told_once_for_each_release_that_stands_in_it() {
     assert!(
         results
             .iter()
-            .any(|item| item.title == "digits@2.0.0 was measured in tills: 90.0%")
+            .any(|item| item.title == "digits@2.0.0 was evaluated in tills: 90.0%")
     );
     assert_eq!(results[0].detail, "5 contributors");
     assert_eq!(results[0].records.len(), 2, "it cites the shares");
@@ -123,7 +123,7 @@ fn a_release_that_fell_on_a_slice_of_the_same_board_is_a_regression() {
     );
     assert!(item.detail.contains("low-light -0.300"), "{}", item.detail);
     assert!(!item.detail.contains("clean"), "{}", item.detail);
-    assert!(item.detail.contains("on one board"), "{}", item.detail);
+    assert!(item.detail.contains("on one leaderboard"), "{}", item.detail);
     assert_eq!((item.release, item.version.as_str()), (second, "2.0.0"));
 }
 
@@ -142,8 +142,8 @@ fn a_result_names_score_and_worst_slice_and_who_is_missing_since_the_window_befo
     assert_eq!(
         titles,
         [
-            "digits@1.0.0 was measured in ward-eleven: 85.0%, low-light 75.0%",
-            "digits@1.0.0 was measured in ward-twelve: 81.0%, low-light 71.0%"
+            "digits@1.0.0 was evaluated in ward-eleven: 85.0%, low-light 75.0%",
+            "digits@1.0.0 was evaluated in ward-twelve: 81.0%, low-light 71.0%"
         ]
     );
     assert_eq!(
@@ -211,7 +211,7 @@ fn releases_on_different_boards_are_compared_on_slices_of_equal_name_and_it_is_s
     let [item] = regressions.as_slice() else {
         panic!("{news:#?}")
     };
-    assert!(item.title.ends_with("in wards, against tills"), "{}", item.title);
+    assert!(item.title.ends_with("in wards, compared with tills"), "{}", item.title);
     assert!(item.detail.starts_with("blur -0.300"), "{}", item.detail);
     assert!(
         item.detail.contains("whose contributors may differ"),
@@ -268,7 +268,7 @@ fn a_variant_is_told_as_one_and_stands_beside_its_parent() {
     assert_eq!(originals, [None, Some(first), None]);
     assert_eq!(
         published[1].title,
-        "digits@1.0.0+int8 was published, a variant of digits@1.0.0"
+        "digits@1.0.0+int8 was published as a variant of digits@1.0.0"
     );
     // The next version is compared with the original, though the variant came between them.
     let worse = of_kind(&news, NewsKind::Regression);
@@ -311,7 +311,7 @@ fn a_committee_that_the_reader_does_not_accept_raises_no_alarm() {
         results[0].detail
     );
     assert!(
-        results[0].title.ends_with(" was measured in sham"),
+        results[0].title.ends_with(" was evaluated in sham"),
         "no score of theirs"
     );
     let trusted = told(&field);
@@ -365,7 +365,7 @@ fn answers_that_moved_away_from_the_declared_reference_are_drift_and_others_are_
     let [item] = drifts.as_slice() else {
         panic!("{news:#?}")
     };
-    assert_eq!(item.title, "the answers of digits@2.0.0 have drifted in tills");
+    assert_eq!(item.title, "the predictions of digits@2.0.0 have drifted in tills");
     assert!(
         item.detail.contains("population stability index all slices +0."),
         "{}",

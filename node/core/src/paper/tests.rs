@@ -164,13 +164,13 @@ fn what_makes_no_board_is_told() {
         aggregate: vec![0; 3],
         contributors: 6,
     };
-    assert!(told(&sound, &[]).contains("0 windows"));
-    assert!(told(&sound, &[window.clone(), short]).contains("window 2 has 3 numbers"));
+    assert!(told(&sound, &[]).contains("windows, found 0"));
+    assert!(told(&sound, &[window.clone(), short]).contains("window 2 has 3 values"));
     let unknown = ChallengeSpec {
         clean_slice: "day".to_owned(),
         ..sound
     };
-    assert!(told(&unknown, &[window]).contains("'day' is none of the slices"));
+    assert!(told(&unknown, &[window]).contains("'day' is not one of the slices"));
 }
 
 #[test]

@@ -13,7 +13,7 @@ pub struct Rate(u32);
 
 /// A rate above 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a rate is 0 to 1000000 millionths, not {0}")]
+#[error("the rate must be between 0 and 1000000 millionths, found {0}")]
 pub struct RateError(u32);
 
 impl Rate {

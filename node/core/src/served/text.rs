@@ -12,8 +12,8 @@ pub const TEXT_BYTES_MAX: usize = 64 * 1024;
 /// What a task asks for, and answers in free text do not have.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "it answers with free text, which is right or wrong and has no classes, probabilities or numbers for {0}; leave that out of \
-     the challenge, or take a release with labels in [model]"
+    "the model responds with free text, which is only scored as correct or incorrect and has no classes, probabilities or \
+     numeric values for {0}; remove that from the challenge, or use a release with labels in [model]"
 )]
 pub struct Unmeasurable(String);
 

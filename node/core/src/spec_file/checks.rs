@@ -75,7 +75,7 @@ impl Checks {
 
     pub(crate) fn range<T: PartialOrd + fmt::Display>(&mut self, key: &str, found: T, (least, most): (T, T)) {
         self.need((&least..=&most).contains(&&found), key, || {
-            format!("it is {found}, it must be {least} to {most}")
+            format!("must be between {least} and {most}, found {found}")
         });
     }
 
@@ -83,7 +83,7 @@ impl Checks {
     fn real(&mut self, key: &str, found: f64, (least, most): (u64, u64), parts: f64) {
         let (least, most) = (least as f64 / parts, most as f64 / parts);
         self.need((least..=most).contains(&found), key, || {
-            format!("it is {found}, it must be {least:?} to {most:?}")
+            format!("must be between {least:?} and {most:?}, found {found}")
         });
     }
 
@@ -107,7 +107,7 @@ impl Checks {
     pub(crate) fn list(&mut self, key: &str, items: &[String], (least, most): (usize, usize), what: &str) {
         self.need((least..=most).contains(&items.len()), key, || {
             format!(
-                "{} {what} are named, there must be {least} to {most}",
+                "expected {least} to {most} {what}, found {}",
                 items.len()
             )
         });
@@ -117,7 +117,7 @@ impl Checks {
                 self.say(
                     key,
                     Some(at),
-                    format!("'{item}' is there twice; leave one of them"),
+                    format!("duplicate entry '{item}'; remove one of them"),
                 );
             }
         }
@@ -127,8 +127,7 @@ impl Checks {
         let found = committee.len();
         self.need((COMMITTEE_MIN..=COMMITTEE_MAX).contains(&found), "committee", || {
             format!(
-                "{COMMITTEE_MIN} to {COMMITTEE_MAX} aggregators are needed, {found} are named; with a single one nothing \
-                 would be private"
+                "expected {COMMITTEE_MIN} to {COMMITTEE_MAX} aggregators, found {found}; a single aggregator provides no privacy"
             )
         });
         self.list("committee", committee, (0, usize::MAX), "aggregators");
@@ -172,7 +171,7 @@ impl Checks {
                     seen.extend(means);
                     // What is written twice is told without a node.
                     if !is_new && names.iter().take(at).all(|other| other != name) {
-                        let message = format!("'{name}' is listed twice under two names; leave one of them");
+                        let message = format!("'{name}' is already listed under another name; remove one of them");
                         self.say(key, Some(at), message);
                     }
                 }

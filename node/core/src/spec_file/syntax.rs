@@ -24,13 +24,13 @@ pub(super) fn decoded(bytes: &[u8]) -> Result<String, String> {
         let text = char::decode_utf16(units.iter().map(|two| unit(*two))).collect::<Result<String, _>>();
         text.ok()
             .filter(|_| odd.is_empty())
-            .ok_or("the file is damaged UTF-16; save it as UTF-8")?
+            .ok_or("the file is not valid UTF-16; save it as UTF-8")?
     } else {
         let text = bytes.strip_prefix(&[0xef, 0xbb, 0xbf]).unwrap_or(bytes);
         let text = std::str::from_utf8(text).map_err(|error| {
             let valid = text.get(..error.valid_up_to()).unwrap_or_default();
             let line = valid.iter().filter(|byte| **byte == b'\n').count() + 1;
-            format!("line {line}: there is a character that is not UTF-8; save the file as UTF-8")
+            format!("line {line}: invalid UTF-8; save the file as UTF-8")
         })?;
         text.to_owned()
     };
@@ -106,7 +106,7 @@ fn open_list(text: &str, number: usize) -> Option<String> {
     is_open.then(|| {
         let line = lines.get(start).copied().unwrap_or_default();
         format!(
-            "line {}: the list does not end; write ] behind its last text: `{line}]`",
+            "line {}: unclosed list; add ] after the last item: `{line}]`",
             start + 1
         )
     })
@@ -114,11 +114,11 @@ fn open_list(text: &str, number: usize) -> Option<String> {
 
 fn in_line(line: &str, message: &str) -> String {
     if line.starts_with("```") {
-        return "this line is of a Markdown page; remove it".to_owned();
+        return "this line is a Markdown code fence; remove it".to_owned();
     }
     if line.contains(CURLY) {
         let straight = line.replace(CURLY, "\"");
-        return format!("texts stand between straight quotation marks: `{straight}`");
+        return format!("strings need straight quotation marks: `{straight}`");
     }
     if let Some(c) = line
         .chars()
@@ -126,24 +126,24 @@ fn in_line(line: &str, message: &str) -> String {
     {
         let code = u32::from(c);
         return format!(
-            "there is an invisible character (U+{code:04X}) in `{line}`; write a plain space or nothing there"
+            "invisible character (U+{code:04X}) in `{line}`; remove it or replace it with a plain space"
         );
     }
     if let Some((key, value)) = line.split_once('=') {
         let (key, value) = (key.trim(), value.trim());
         let point = value.replace(',', ".");
         if value.contains(',') && point.parse::<f64>().is_ok() {
-            return format!("numbers have a decimal point: `{key} = {point}`");
+            return format!("use a decimal point, not a comma: `{key} = {point}`");
         }
         let is_word = value.starts_with(|c: char| c.is_alphabetic()) && !value.contains(['"', '\'']);
         if is_word && !key.is_empty() {
             return format!(
-                "`{value}` is not a value; a text stands between quotation marks: `{key} = \"{value}\"`"
+                "`{value}` is not a valid value; strings need quotation marks: `{key} = \"{value}\"`"
             );
         }
     } else if let Some((key, value)) = line.split_once(':') {
         return format!(
-            "a key and its value have = between them: `{} = {}`",
+            "expected = between the key and its value: `{} = {}`",
             key.trim(),
             value.trim()
         );
@@ -161,10 +161,10 @@ fn other_format<S: Spec>(text: &str) -> Option<String> {
     let (first, number) =
         lines.find(|(line, _)| !line.is_empty() && !line.starts_with('#') && *line != "---")?;
     let example = S::KEYS.iter().find_map(Key::lines).unwrap_or_default();
-    let mut toml = format!("a {} file is TOML: `{example}`", S::WHAT);
+    let mut toml = format!("a {} file must be TOML: `{example}`", S::WHAT);
     if let Some(section) = S::KEYS.iter().rfind(|key| key.is_section()) {
         toml += &format!(
-            ", and a line {} above the keys of each {}",
+            ", with a {} line above the keys of each {}",
             section.header(),
             section.name
         );

@@ -34,7 +34,7 @@ fn a_file_that_is_not_utf_8_is_told_the_line() {
         .collect();
     assert_eq!(
         SpecFile::<ChallengeSpec>::read(&latin).unwrap_err(),
-        ["line 2: there is a character that is not UTF-8; save the file as UTF-8"]
+        ["line 2: invalid UTF-8; save the file as UTF-8"]
     );
 }
 
@@ -52,7 +52,7 @@ fn what_the_records_refuse_is_a_mistake_too() {
     let file = SpecFile::<ChallengeSpec>::read(text.as_bytes()).unwrap();
     let mistakes = file.spec.mistakes();
     assert!(
-        mistakes.len() == 1 && mistakes[0].message.contains("numbers"),
+        mistakes.len() == 1 && mistakes[0].message.contains("a share is limited to"),
         "{mistakes:?}"
     );
 }

@@ -30,13 +30,13 @@ pub(super) fn misfit(key: &Key, value: &DeValue<'_>) -> String {
     let text = value.as_str().map(str::trim);
     let number = text.filter(|text| text.replace(',', ".").parse::<f64>().is_ok());
     let (belongs, instead) = match key.kind {
-        Kind::Text => ("a text in quotes", None),
-        Kind::Texts => ("a list of texts", text.map(|text| format!("[{text:?}]"))),
+        Kind::Text => ("a quoted string", None),
+        Kind::Texts => ("a list of strings", text.map(|text| format!("[{text:?}]"))),
         Kind::Number => ("a number", number.map(|number| number.replace(',', "."))),
         Kind::Numbers => ("a list of two numbers", Some("[0.0, 1.0]".to_owned())),
         Kind::Whole => {
             let whole = number.filter(|number| number.parse::<u64>().is_ok());
-            ("a whole number that is not negative", whole.map(str::to_owned))
+            ("a non-negative integer", whole.map(str::to_owned))
         }
         Kind::Switch => (
             "true or false without quotes",
@@ -45,11 +45,11 @@ pub(super) fn misfit(key: &Key, value: &DeValue<'_>) -> String {
         ),
         Kind::Section(_) => return format!("`{name}` is a section: write [{name}] and its keys below it"),
         Kind::Sections(_) => {
-            return format!("write [[{name}]] with two brackets on either side, once for each");
+            return format!("expected [[{name}]] in double brackets, once per entry");
         }
     };
     let found = match value {
-        DeValue::String(text) => format!("the text {text:?}"),
+        DeValue::String(text) => format!("the string {text:?}"),
         DeValue::Integer(number) => format!("the number {}", number.as_str()),
         DeValue::Float(number) => format!("the number {}", number.as_str()),
         DeValue::Boolean(switch) => switch.to_string(),
@@ -60,5 +60,5 @@ pub(super) fn misfit(key: &Key, value: &DeValue<'_>) -> String {
     let instead = instead
         .map(|value| format!(": `{name} = {value}`"))
         .unwrap_or_default();
-    format!("`{name}` is {found}, where {belongs} belongs{instead}")
+    format!("`{name}`: expected {belongs}, found {found}{instead}")
 }

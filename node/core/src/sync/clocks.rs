@@ -69,8 +69,8 @@ impl Clocks {
         };
         let side = if ahead > 0 { "ahead of" } else { "behind" };
         let peers = match self.ahead.len() {
-            1 => "that of its only peer".to_owned(),
-            count => format!("most of those of its {count} peers"),
+            1 => "its only peer".to_owned(),
+            count => format!("most of its {count} peers"),
         };
         format!(
             "; the clock of {whose} is {} {side} {peers}",
@@ -124,11 +124,11 @@ mod tests {
         assert_eq!(remark(&[2_000, 1_000, 0]), "");
         assert_eq!(
             remark(&[7_200_000; 5]),
-            "; the clock of this machine is 2 hours ahead of most of those of its 5 peers"
+            "; the clock of this machine is 2 hours ahead of most of its 5 peers"
         );
         assert_eq!(
             remark(&[-100_000]),
-            "; the clock of this machine is 100 seconds behind that of its only peer"
+            "; the clock of this machine is 100 seconds behind its only peer"
         );
     }
 }

@@ -149,7 +149,7 @@ impl Sync {
         theirs: wire::Part,
     ) -> Result<(), StoreError> {
         let Some(span) = Span::of(&theirs) else {
-            ctx.refuse(inbound, RefusalCode::Rejected, "the buckets or places are none");
+            ctx.refuse(inbound, RefusalCode::Rejected, "invalid buckets or positions");
             return Ok(());
         };
         let ours = serve::part(ctx, &span)?;

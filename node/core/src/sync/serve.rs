@@ -125,7 +125,7 @@ pub(super) fn range(
     range: &wire::FetchRange,
 ) -> Result<(), StoreError> {
     let Ok(log) = PublicKey::from_slice(&range.log) else {
-        ctx.refuse(inbound, RefusalCode::Rejected, "the log is not a key");
+        ctx.refuse(inbound, RefusalCode::Rejected, "invalid log key");
         return Ok(());
     };
     let limit = usize::try_from(range.limit.min(RECORDS_MAX)).unwrap_or(0);

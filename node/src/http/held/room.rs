@@ -43,8 +43,7 @@ const fn is_full(error: &BlobError) -> bool {
 
 fn full(error: &dyn std::fmt::Display) -> Failure {
     let message = format!(
-        "{error}; `fieldmark list` shows what takes the room, `fieldmark rm` frees it, and blob_bytes_max in config.toml \
-         allows more"
+        "{error}; check disk usage with `fieldmark list`, free space with `fieldmark rm`, or raise blob_bytes_max in config.toml"
     );
     Failure::new(StatusCode::INSUFFICIENT_STORAGE, FULL, message)
 }
@@ -150,7 +149,7 @@ fn tell<T>(done: Result<T, Failure>) {
     if let Err(failure) = done {
         tracing::warn!(
             cause = failure.message,
-            "models that nothing needs stay on the disk"
+            "could not remove unused models from disk"
         );
     }
 }

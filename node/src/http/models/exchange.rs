@@ -25,7 +25,7 @@ use crate::http::held::room;
 use crate::http::{blocking, read};
 use crate::runners::ask;
 
-/// Publishes a package folder as a release.
+/// Publishes a package directory as a release.
 #[utoipa::path(post, path = "/releases", responses((status = OK, body = Published), Failure))]
 pub(in crate::http) async fn publish(
     State(handle): State<NodeHandle>,
@@ -71,9 +71,9 @@ async fn import(handle: &NodeHandle, folder: &FilePath) -> Result<(RecordId, Pac
     Ok((recorded(reply?)?, packed))
 }
 
-/// Fetches a release. The answer comes when every artifact is here.
+/// Downloads a release. Responds once every artifact has been downloaded.
 ///
-/// A name means its newest release, and that one from then on.
+/// A model name resolves to its newest release, and refers to that release from then on.
 #[utoipa::path(post, path = "/pulls", responses((status = OK, body = Pulled), Failure))]
 pub(in crate::http) async fn pull(
     State(handle): State<NodeHandle>,
@@ -114,7 +114,7 @@ async fn fetch(handle: &NodeHandle, release: RecordId) -> Result<Reply, Failure>
     Ok(reply?)
 }
 
-/// Runs a release on its own sample. That is no real use, so it is not kept.
+/// Runs a release on its sample input. The result is not stored as a served prediction.
 #[utoipa::path(
     post, path = "/releases/{reference}/sample", responses((status = OK, body = Inferred), Failure)
 )]
@@ -131,7 +131,7 @@ pub(in crate::http) async fn sample(
     let unfit = |error: CommandError| {
         CommandError::new(
             error.code,
-            format!("{}; give an input with --input", error.message),
+            format!("{}; provide an input with --input", error.message),
         )
     };
     let inputs = blocking(move || Ok(runners.sample(&release).map_err(unfit)?)).await?;

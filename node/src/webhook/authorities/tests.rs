@@ -92,15 +92,15 @@ async fn certificates_that_are_not_right_end_the_connection_before_anything_is_s
             other.trusted(),
             "127.0.0.1",
             4000,
-            "no authority that this node trusts",
+            "not signed by a trusted certificate authority",
         ),
-        (company.trusted(), "elsewhere.example.org", 4000, "another name"),
+        (company.trusted(), "elsewhere.example.org", 4000, "host name"),
         (company.trusted(), "127.0.0.1", 2001, "has expired"),
     ] {
         let (url, served) = company.receiver(name, year);
         let error = post(message(url, true), authorities).await.unwrap_err();
         assert!(
-            error.detail.contains("certificate is refused") && error.detail.contains(words),
+            error.detail.contains("certificate was rejected") && error.detail.contains(words),
             "{error:?}"
         );
         assert_eq!(served.join().unwrap(), None, "{name} {year}");
@@ -114,8 +114,8 @@ fn a_file_that_holds_no_authority_is_refused_by_name() {
     let refused = || Authorities::with_file(&path).unwrap_err().to_string();
     assert!(refused().contains("ca.pem: cannot read"));
     for (content, words) in [
-        ("", "holds no certificate"),
-        ("hello", "holds no certificate"),
+        ("", "contains no certificate"),
+        ("hello", "contains no certificate"),
         (
             "-----BEGIN CERTIFICATE-----\naGFsbG8=\n-----END CERTIFICATE-----\n",
             "certificate 1 cannot be used",

@@ -115,7 +115,7 @@ fn a_pull_in_vain_says_why_no_other_node_helps_and_asks_two() {
     node.helped_for(60_000, &refusal);
     let told = node.describe();
     assert_eq!(
-        told.matches("asked to fetch it first: it hasno room").count(),
+        told.matches("asked to fetch it for this node: it hasno room").count(),
         2,
         "{told}"
     );
@@ -138,7 +138,7 @@ fn released_nodes_do_not_know_the_question_and_others_are_asked() {
     node.fail_for(60_000);
     assert!(
         node.describe()
-            .ends_with("says that it holds it; the node goes on trying")
+            .ends_with("reports having it; the node keeps retrying")
     );
 }
 
@@ -158,7 +158,7 @@ fn where_the_helping_node_is_gone_the_next_one_is_asked() {
     assert_ne!(asked.first(), asked.last());
     node.fail_for(120_000);
     assert!(
-        node.describe().contains("does not answer any more"),
+        node.describe().contains("stopped responding"),
         "{}",
         node.describe()
     );
@@ -181,7 +181,7 @@ fn a_release_that_others_want_is_fetched_and_lent() {
     assert!(!fieldmark_ledger::names::is_held(store, &view).unwrap());
     // The day's bytes are used up, also after a restart.
     node.command(3, Command::Lost { release });
-    assert!(node.wanted().unwrap_err().contains("a day for others"));
+    assert!(node.wanted().unwrap_err().contains("per day for other nodes"));
     node.now += 24 * HOUR_MS;
     assert!(node.wanted().unwrap().wanted);
 }
@@ -200,7 +200,7 @@ fn what_is_fetched_for_others_ends_when_nobody_asks_for_it_or_nobody_has_it() {
         node.fail_for(5_000);
         node.wanted().err()
     });
-    assert!(refused.unwrap().contains("nobody who has it"));
+    assert!(refused.unwrap().contains("cannot reach any node that has"));
     assert!(node.helpers.is_empty(), "two nodes must not wait for each other");
     assert!(node.jobs.is_empty());
 }

@@ -330,7 +330,7 @@ fn the_owner_has_a_charge_back_by_saying_what_that_rests_on() {
         (field.charge(), field.contribution().state),
         (Refunded, State::Refunded)
     );
-    assert!(field.contribution().detail.contains("you stated"));
+    assert!(field.contribution().detail.contains("you confirmed"));
     assert_eq!(field.refund(true).unwrap_err().code, "conflict");
 }
 
