@@ -38,8 +38,7 @@ pub enum HomeError {
     },
     /// Written by a version before the first release.
     #[error("{}: the data directory has format {found}, which is older than the oldest that can be migrated \
-        ({known}); create a new \
-        one with `fieldmark init`", path.display())]
+        ({known}); create a new one with `fieldmark init`", path.display())]
     Older {
         /// The configuration file.
         path: PathBuf,
