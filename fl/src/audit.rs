@@ -45,7 +45,7 @@ pub struct AuditOptions {
 #[non_exhaustive]
 pub enum AuditError {
     /// Too few runs.
-    #[error("{found} runs, at least 100 are needed")]
+    #[error("expected at least 100 runs, found {found}")]
     Runs {
         /// The number given.
         found: usize,

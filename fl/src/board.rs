@@ -54,7 +54,7 @@ pub enum BoardError {
     #[error("the aggregate cannot be read")]
     Release(#[from] ReleaseError),
     /// The number of names is not the layout's.
-    #[error("{found} names of {axis}, the layout has {expected}")]
+    #[error("expected {expected} names of {axis} for this layout, found {found}")]
     Names {
         /// `models` or `slices`.
         axis: &'static str,

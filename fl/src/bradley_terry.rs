@@ -81,7 +81,7 @@ pub enum FitError {
     #[error("{found} models, must be between 1 and {MODELS_MAX}")]
     Models { found: usize },
     /// A pair of a model with itself, of one that does not exist, or a second count of a pair.
-    #[error("pair {index}: models {first} and {second} make no pair of their own among {models}")]
+    #[error("pair {index}: models {first} and {second} are not a valid, unique pair among {models} models")]
     Pair {
         /// Index of the pair.
         index: usize,
@@ -93,7 +93,7 @@ pub enum FitError {
         models: usize,
     },
     /// A count or a variance is not finite, or the variance is negative.
-    #[error("pair {index}: a count is not a finite number with a variance of at least zero")]
+    #[error("pair {index}: counts must be finite and have a non-negative variance")]
     Count {
         /// Index of the pair.
         index: usize,

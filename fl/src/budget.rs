@@ -83,7 +83,7 @@ pub enum BudgetError {
         limit: Rho,
     },
     /// The id was charged with another ρ before.
-    #[error("the id was charged with ρ = {:.6} before, now {:.6} is asked", expected.value(), found.value())]
+    #[error("this id was already charged ρ = {:.6}, but the new charge is {:.6}", expected.value(), found.value())]
     Mismatch {
         /// ρ of the earlier charge.
         expected: Rho,
@@ -97,7 +97,7 @@ pub enum BudgetError {
     #[error("the charge was refunded")]
     Refunded,
     /// A loss known at one Rényi order only cannot be charged in another accounting.
-    #[error("the loss is known at order {found} only, the budget is kept {kept}")]
+    #[error("the privacy loss is only known at Rényi order {found}, but the budget is tracked {kept}")]
     Order {
         /// How the filter adds losses up.
         kept: Accounting,
@@ -105,7 +105,7 @@ pub enum BudgetError {
         found: Order,
     },
     /// The task's neighbour relation bounds nothing under the filter's.
-    #[error("a loss under '{task}' bounds nothing under '{filter}', which this budget is kept for")]
+    #[error("a privacy loss under '{task}' gives no guarantee under this budget's neighbouring relation, '{filter}'")]
     Relation {
         /// The filter's relation.
         filter: Relation,
@@ -114,7 +114,7 @@ pub enum BudgetError {
     },
     /// A new promise is below what is spent already.
     #[error(
-        "ρ = {:.6} is spent already, the new limit would allow {:.6}",
+        "ρ = {:.6} is already spent, but the new limit would allow only {:.6}",
         spent.value(), limit.value()
     )]
     Spent {
@@ -124,7 +124,7 @@ pub enum BudgetError {
         limit: Rho,
     },
     /// The filter remembers as many charges as it can.
-    #[error("the filter holds {CHARGES_MAX} charges, the most it can")]
+    #[error("the privacy budget has reached its limit of {CHARGES_MAX} charges")]
     Full,
 }
 

@@ -71,7 +71,7 @@ impl Corruption {
 #[non_exhaustive]
 pub enum CorruptError {
     /// No operator has this name.
-    #[error("no corruption is called {found:?}: there are {}",
+    #[error("unknown corruption {found:?}; supported corruptions: {}",
         Corruption::all().map(Corruption::name).collect::<Vec<_>>().join(", "))]
     Unknown {
         /// The name given.
@@ -85,7 +85,7 @@ pub enum CorruptError {
     },
     /// Width, height and channels do not fit the pixels.
     #[error(
-        "{width} × {height} in {channels} channels does not describe {pixels} pixels (sides 1 to {SIDE_MAX})"
+        "invalid image shape {width} × {height} with {channels} channels for {pixels} pixel values (sides must be 1 to {SIDE_MAX})"
     )]
     Shape {
         width: usize,
@@ -94,7 +94,7 @@ pub enum CorruptError {
         pixels: usize,
     },
     /// The top of the range is not a positive number.
-    #[error("the range's top is {found}, must be positive")]
+    #[error("the upper bound of the range is {found}, must be positive")]
     Range {
         /// The value given.
         found: f32,
@@ -102,7 +102,7 @@ pub enum CorruptError {
     /// A pixel or a value is not a finite number.
     #[error("value {at} is not finite")]
     NotFinite { at: usize },
-    #[error("the text has {found} bytes, at most {limit} are taken")]
+    #[error("the text has {found} bytes, the limit is {limit}")]
     TextTooLong {
         found: usize,
         /// Most bytes taken.

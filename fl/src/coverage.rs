@@ -56,7 +56,7 @@ pub enum StudyError {
     #[error("the privacy parameters are out of range")]
     Privacy(#[from] PrivacyError),
     /// The noise cannot be drawn.
-    #[error("the noise cannot be drawn")]
+    #[error("the noise cannot be sampled")]
     Noise(#[from] NoiseError),
     /// The vector cannot be read.
     #[error("the vector cannot be read")]

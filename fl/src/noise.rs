@@ -43,7 +43,7 @@ pub enum NoiseError {
     },
     /// A denominator of zero or beyond [`Ratio::DENOMINATOR_MAX`].
     #[error(
-        "the denominator of a scale is {found}, must be between 1 and {}",
+        "the scale's denominator is {found}, must be between 1 and {}",
         Ratio::DENOMINATOR_MAX
     )]
     Denominator {

@@ -38,7 +38,7 @@ pub enum PrivacyError {
     #[error("σ² is zero")]
     NoNoise,
     /// The noise needed is more than the sampler can draw.
-    #[error("ε is too small for this task: σ² would be {needed}, the most is {SIGMA_SQUARED_MAX}")]
+    #[error("ε is too small for this task: σ² would be {needed}, the maximum is {SIGMA_SQUARED_MAX}")]
     TooMuchNoise {
         /// σ² needed, capped at the largest integer.
         needed: u128,

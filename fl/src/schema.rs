@@ -171,13 +171,13 @@ pub enum SchemaError {
     },
     /// A statistic that needs every view of every record.
     #[error(
-        "{what} need every record to have a view in every slice; leave them out, or the slices that records lack"
+        "{what} need every record to have a view in every slice; disable them, or remove the slices with missing views"
     )]
     NeedsEveryView { what: &'static str },
     /// The statistics together do not fit a share.
     #[error(
-        "models, slices and statistics make {entries} numbers of {bits} bits in all, a share has room for {ENTRIES_MAX} \
-         numbers and {BITS_MAX} bits; collect fewer statistics, classes, bins or slices"
+        "models, slices and statistics need {entries} values and {bits} bits in total, but a share is limited to {ENTRIES_MAX} \
+         values and {BITS_MAX} bits; collect fewer statistics, classes, bins or slices"
     )]
     TooLarge {
         /// Entries of the vector.

@@ -33,13 +33,13 @@ pub enum SealError {
     #[error("the secret key is invalid")]
     SecretKey(#[source] HpkeError),
     /// `info` is too long.
-    #[error("info has {found} bytes, the most is {INFO_BYTES_MAX}")]
+    #[error("info has {found} bytes, the limit is {INFO_BYTES_MAX}")]
     Info { found: usize },
     /// Too short to be a sealed share.
-    #[error("a sealed share has at least {OVERHEAD_BYTES} bytes, found {found}")]
+    #[error("a sealed share must have at least {OVERHEAD_BYTES} bytes, found {found}")]
     TooShort { found: usize },
     /// Sealed to another key, under other info or associated data, or altered.
-    #[error("the sealed share does not open: wrong key, wrong context or altered bytes")]
+    #[error("cannot decrypt the sealed share: wrong key, wrong context or altered bytes")]
     Open(#[source] HpkeError),
     #[error("sealing failed")]
     Seal(#[source] HpkeError),

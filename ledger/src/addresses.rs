@@ -71,7 +71,7 @@ fn stored(key: &[u8], value: &[u8]) -> Result<wire::NodeAddress, StoreError> {
     let address: wire::NodeAddress =
         decode::bounded("a node address", value, ADDRESS_BYTES_MAX).map_err(|e| damaged(e.to_string()))?;
     if address.node_key != key {
-        return Err(damaged("it is the address of another node".to_owned()));
+        return Err(damaged("the address belongs to another node".to_owned()));
     }
     Ok(address)
 }

@@ -38,7 +38,7 @@ pub enum PayloadError {
     #[error(transparent)]
     Text(#[from] TextError),
     /// A key or id has the wrong length.
-    #[error("{field} is not an id")]
+    #[error("{field} is not a valid id")]
     Id {
         field: &'static str,
         /// What is wrong.

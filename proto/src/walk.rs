@@ -14,7 +14,7 @@ pub struct Malformed;
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "it is no protobuf message, or one that is nested too deeply")
+        write!(f, "not a valid protobuf message, or nested too deeply")
     }
 }
 

@@ -30,7 +30,7 @@ pub enum AddressError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// A key has the wrong length.
-    #[error("{field} is not a key")]
+    #[error("{field} is not a valid key")]
     Key {
         field: &'static str,
         /// What is wrong.
@@ -38,7 +38,7 @@ pub enum AddressError {
         source: IdError,
     },
     /// More addresses than [`MULTIADDRS_MAX`], or one that is too long or not text.
-    #[error("a node address lists something that is not a short address")]
+    #[error("a node address record has an invalid or overlong address")]
     Multiaddrs,
     /// The signature does not verify.
     #[error(transparent)]

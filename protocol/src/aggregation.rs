@@ -29,7 +29,7 @@ pub enum AggregationError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// An id or hash has the wrong length.
-    #[error("{field} is not an id")]
+    #[error("{field} is not a valid id")]
     Id {
         field: &'static str,
         /// What is wrong.
@@ -37,19 +37,19 @@ pub enum AggregationError {
         source: IdError,
     },
     /// Rejections unsorted, repeated, or with reasons this version does not know.
-    #[error("the rejections are not counted by ascending known reasons")]
+    #[error("rejection counts must use known reasons, in ascending order")]
     Rejections,
     /// A share that is not a whole number of field elements.
     #[error("a share of {0} bytes is not a vector of {FIELD_BYTES}-byte field elements")]
     Share(usize),
     /// More shares than a committee has members.
-    #[error("an aggregate cites {0} shares")]
+    #[error("an aggregate references an invalid number of shares: {0}")]
     Shares(usize),
     /// A detail that cannot be shown.
     #[error(transparent)]
     Text(#[from] TextError),
     /// An abort reason this version does not know.
-    #[error("abort reason {0} is not known")]
+    #[error("unknown abort reason {0}")]
     Reason(u32),
 }
 

@@ -33,7 +33,7 @@ pub enum CampaignError {
     #[error(transparent)]
     Text(#[from] TextError),
     /// The campaign is not an id.
-    #[error("the campaign is not an id")]
+    #[error("invalid campaign id")]
     Id(#[source] IdError),
     /// Its rounds could not be held, or its comparison.
     #[error(transparent)]
@@ -42,7 +42,7 @@ pub enum CampaignError {
     #[error("the campaign has no {0}")]
     Missing(&'static str),
     /// A number outside its bounds.
-    #[error("{what} is {found}, it must be {min} to {max}")]
+    #[error("{what} is {found}, must be {min} to {max}")]
     Range {
         what: &'static str,
         min: u64,
@@ -176,7 +176,7 @@ impl Campaign {
         let loss = match wire.loss() {
             wire::Loss::CrossEntropy => Loss::CrossEntropy,
             wire::Loss::SquaredError => Loss::SquaredError,
-            wire::Loss::Unspecified => return Err(CampaignError::Missing("loss that is known here")),
+            wire::Loss::Unspecified => return Err(CampaignError::Missing("supported loss function")),
         };
         let comparison = wire.comparison.ok_or(CampaignError::Missing("comparison"))?;
         let campaign = Self {
@@ -206,8 +206,8 @@ impl Campaign {
     /// # Errors
     /// [`CampaignError`] naming the field.
     pub fn check(&self) -> Result<(), CampaignError> {
-        text::free("what the campaign is for", &self.about, SCENARIO_BYTES_MAX)?;
-        text::version("the version of its result", &self.version)?;
+        text::free("the campaign's description", &self.about, SCENARIO_BYTES_MAX)?;
+        text::version("the version of the trained model", &self.version)?;
         let range = |what, (min, max): (u64, u64), found: u64| {
             let error = CampaignError::Range {
                 what,
@@ -234,7 +234,7 @@ impl Campaign {
         }
         if (self.loss == Loss::SquaredError) != self.round.statistics.extra.target_range.is_some() {
             return Err(CampaignError::Missing(
-                "loss for its records: a squared error goes with a target range, cross-entropy with classes",
+                "loss that matches its targets: use squared error with a target range, and cross-entropy with classes",
             ));
         }
         let releases = self.round.statistics.releases.len() as u64;
@@ -247,7 +247,7 @@ impl Campaign {
             })
             || self.round.round().is_none()
         {
-            return Err(CampaignError::Missing("first round from which the others follow"));
+            return Err(CampaignError::Missing("valid first round to derive the other rounds from"));
         }
         self.compared(&first, RecordId::new([0xff; 32])).check()?;
         Ok(self.round.check()?)

@@ -21,7 +21,7 @@ pub const TRAINING: &str = "On which data, by whom, until when.";
 #[non_exhaustive]
 pub enum CardError {
     /// Larger than [`CARD_BYTES_MAX`].
-    #[error("the model card has {0} bytes, at most {CARD_BYTES_MAX} are taken")]
+    #[error("the model card has {0} bytes, the limit is {CARD_BYTES_MAX}")]
     TooLong(usize),
     /// No YAML block between two `---` lines at the top.
     #[error(
@@ -34,16 +34,16 @@ pub enum CardError {
     Syntax(String),
     /// A value given a name: aliases of aliases unfold to any size.
     #[error(
-        "the model card's header: anchors and aliases are not read; write the value out where '{0}' stands"
+        "the model card's header: YAML anchors and aliases are not supported; replace '{0}' with the value itself"
     )]
     Anchor(String),
     /// No licence, so users could not know whether they may run the model.
-    #[error("the model card's header names no licence; add a line such as 'license: apache-2.0'")]
+    #[error("the model card's header has no licence; add a line such as 'license: apache-2.0'")]
     NoLicense,
     /// `license: other` says nothing by itself.
     #[error(
-        "the model card's header says 'license: other' without a name; add 'license_name: …' and, if the text is \
-         somewhere, 'license_link: …'"
+        "the model card's header has 'license: other' without a name; add 'license_name: …' and, if the licence text is \
+         available, 'license_link: …'"
     )]
     UnnamedLicense,
     /// A value that cannot be what its key stands for.
@@ -186,7 +186,7 @@ impl Card {
                 .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-')
         };
         if !word(&self.task) {
-            let problem = "is no task; write one of Hugging Face's, such as image-classification";
+            let problem = "is not a valid task; use a Hugging Face task such as image-classification";
             return Err(wrong("pipeline_tag", &self.task, problem));
         }
         let named = |text: &&String| text.split('/').count() > 2 || text.contains(char::is_whitespace);
@@ -194,20 +194,20 @@ impl Card {
             return Err(wrong(
                 "base_model",
                 base,
-                "is no model's name; write NAME or AUTHOR/NAME",
+                "is not a valid model name; use NAME or AUTHOR/NAME",
             ));
         }
         if let Some(language) = self.languages.iter().find(|text| !word(&text.to_lowercase())) {
             return Err(wrong(
                 "language",
                 language,
-                "is no language code; write one such as en",
+                "is not a valid language code; use a code such as en",
             ));
         }
         let link = &self.license_link;
         let reaches = link.is_empty() || link.starts_with("https://") || !link.contains(':');
         if !reaches {
-            let problem = "is no https address and no file of the package";
+            let problem = "must be an https URL or a file in the package";
             return Err(wrong("license_link", link, problem));
         }
         Ok(())
@@ -242,12 +242,12 @@ pub fn placeholders(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     if Card::parse(text).is_ok_and(|card| card.license == UNSTATED) {
         found.push(format!(
-            "its licence is '{UNSTATED}': nobody knows under which terms it may be used"
+            "its licence is '{UNSTATED}': users cannot know its terms of use"
         ));
     }
     for line in body(text).lines().map(str::trim) {
         if line == PURPOSE || line == TRAINING || line == "What it is not for." || line.ends_with(": …") {
-            found.push(format!("'{line}' is still to be filled in"));
+            found.push(format!("'{line}' is a placeholder that still needs to be filled in"));
         }
     }
     found

@@ -25,16 +25,16 @@ pub enum ChallengeError {
     #[error(transparent)]
     Text(#[from] TextError),
     /// The task is not an id.
-    #[error("the challenge's task is not an id")]
+    #[error("the challenge's task is not a valid id")]
     Task(#[source] IdError),
     /// The previous challenge is not an id.
-    #[error("the challenge's previous window is not an id")]
+    #[error("the challenge's previous window is not a valid id")]
     Previous(#[source] IdError),
     /// No slice, or too many.
-    #[error("a challenge describes 1 to {SLICES_MAX} slices")]
+    #[error("a challenge must have 1 to {SLICES_MAX} slices")]
     Slices,
     /// The clean slice is none of the slices.
-    #[error("the clean slice {clean:?} is none of the challenge's slices, which are {}; name one of them", found.join(", "))]
+    #[error("the clean slice {clean:?} is not a slice of this challenge; use one of: {}", found.join(", "))]
     CleanSlice {
         /// The clean slice.
         clean: String,
@@ -42,7 +42,7 @@ pub enum ChallengeError {
         found: Vec<String>,
     },
     /// A metric this version does not know.
-    #[error("metric '{0}' is not known; known are {known}", known = ScoreKind::ALL.map(ScoreKind::name).join(", "))]
+    #[error("unknown metric '{0}'; supported metrics: {known}", known = ScoreKind::ALL.map(ScoreKind::name).join(", "))]
     Metric(String),
 }
 

@@ -7,7 +7,7 @@ use prost::Message;
 #[non_exhaustive]
 pub enum DecodeError {
     /// Longer than this kind of message may be.
-    #[error("{what} has {found} bytes, at most {limit} are taken")]
+    #[error("{what} has {found} bytes, the limit is {limit}")]
     TooLong {
         /// The kind of message.
         what: &'static str,
@@ -15,7 +15,7 @@ pub enum DecodeError {
         found: usize,
     },
     /// Not protobuf of this schema.
-    #[error("{what} does not decode")]
+    #[error("{what} cannot be decoded")]
     Malformed {
         /// The kind of message.
         what: &'static str,

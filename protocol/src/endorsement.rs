@@ -22,7 +22,7 @@ pub enum EndorsementError {
     #[error(transparent)]
     Text(#[from] TextError),
     /// The subject is not a key.
-    #[error("the endorsed identity is not a key")]
+    #[error("the endorsed identity is not a valid key")]
     Subject(#[source] IdError),
 }
 

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[non_exhaustive]
 pub enum IdError {
     /// The number of bytes differs.
-    #[error("an id of {expected} bytes was expected, {found} bytes were found")]
+    #[error("expected an id of {expected} bytes, found {found} bytes")]
     Length {
         /// Bytes the id has.
         expected: usize,

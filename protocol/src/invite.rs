@@ -44,22 +44,22 @@ const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 #[non_exhaustive]
 pub enum InviteError {
     /// There is no invite in it.
-    #[error("this is no invite: one begins with {PREFIX}")]
+    #[error("not a valid invite: invites start with {PREFIX}")]
     Missing,
     /// Letters are missing or others than were written.
-    #[error("the invite is cut off or mistyped; copy it whole, from {PREFIX} to its last letter")]
+    #[error("the invite is truncated or mistyped; copy all of it, from {PREFIX} to the last character")]
     Damaged,
     /// Written by a later version of this program.
-    #[error("the invite has version {0}, which this program does not know; update fieldmark")]
+    #[error("the invite has version {0}, which this binary does not support; update fieldmark")]
     Newer(u8),
     /// The message does not decode.
     #[error("the invite cannot be read")]
     Decode(#[from] DecodeError),
     /// Something in it is not what it should be.
-    #[error("the invite's {0} cannot be used")]
+    #[error("the invite's {0} is invalid")]
     Field(&'static str),
     /// A name in it cannot be shown.
-    #[error("the invite has a name that cannot be shown")]
+    #[error("the invite contains an invalid name")]
     Name(#[from] TextError),
     /// The inviter did not sign this.
     #[error("the invite was changed after it was signed; ask for a new one")]

@@ -30,7 +30,7 @@ pub enum IssueError {
     #[error(transparent)]
     Text(#[from] TextError),
     /// An id has the wrong length.
-    #[error("{field} is not an id")]
+    #[error("{field} is not a valid id")]
     Id {
         field: &'static str,
         /// What is wrong.
@@ -39,14 +39,14 @@ pub enum IssueError {
     },
     /// A value of the environment with a character that a path, an address or a second line would need.
     #[error(
-        "the environment's {field} '{found}' may hold only letters, digits, spaces and '.', '-', '_', '+', ':'"
+        "the environment's {field} '{found}' may contain only letters, digits, spaces and '.', '-', '_', '+', ':'"
     )]
     Environment { field: &'static str, found: String },
     /// An action this version does not know.
-    #[error("action {0} of a comment is not known; known are 0 to 2")]
+    #[error("unknown comment action {0}; expected 0 to 2")]
     Action(u32),
     /// Words only, and yet it says which change of state it follows.
-    #[error("a comment that changes no state names a change of state that it follows")]
+    #[error("a comment that does not change the issue's state must not reference a previous state change")]
     After,
 }
 
@@ -87,7 +87,7 @@ impl Environment {
     /// [`IssueError`] naming the value.
     pub fn check(&self) -> Result<(), IssueError> {
         for (field, value) in self.values() {
-            text::free("a value of the environment", value, ENVIRONMENT_BYTES_MAX)?;
+            text::free("an environment value", value, ENVIRONMENT_BYTES_MAX)?;
             let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, ' ' | '.' | '-' | '_' | '+' | ':');
             if !value.chars().all(fits) {
                 return Err(IssueError::Environment {
@@ -246,7 +246,7 @@ impl Comment {
         let wire: wire::Comment = decode::bounded("a comment", payload, PAYLOAD_BYTES_MAX)?;
         let after = match wire.after.as_slice() {
             [] => None,
-            bytes => Some(id("the change of state before", bytes)?),
+            bytes => Some(id("the previous state change", bytes)?),
         };
         let action = match (wire.action, after) {
             (0, None) => Action::Note,

@@ -48,7 +48,7 @@ impl Domain {
 
 /// A signature that does not verify.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the signature does not verify under key {key}")]
+#[error("the signature is not valid for key {key}")]
 pub struct BadSignature {
     /// The key it was checked against.
     pub key: PublicKey,

@@ -94,7 +94,7 @@ pub enum StoreError {
     },
     /// A stored value has a format of the future. Nothing was changed.
     #[error(
-        "the store's {column} holds a value of a newer program under key {key}: {detail}; run the version that wrote it"
+        "the store's {column} has a value written by a newer version under key {key}: {detail}; run the version that wrote it"
     )]
     Newer {
         /// Column of the value.
@@ -111,7 +111,7 @@ pub enum StoreError {
 
 /// A stored value that does not decode. The node sets it aside and goes on.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the store's {} holds a value that cannot be read under key {}: {detail}", column.name(), hex::encode(key))]
+#[error("the store's {} has an unreadable value under key {}: {detail}", column.name(), hex::encode(key))]
 pub struct Damage {
     /// Column of the value.
     pub column: Column,

@@ -27,7 +27,7 @@ pub const MANIFEST_BYTES_MAX: usize = 256 * 1024;
 #[non_exhaustive]
 pub enum ManifestError {
     /// Larger than [`MANIFEST_BYTES_MAX`].
-    #[error("{MANIFEST_FILE} has {0} bytes, at most {MANIFEST_BYTES_MAX} are taken")]
+    #[error("{MANIFEST_FILE} has {0} bytes, the limit is {MANIFEST_BYTES_MAX}")]
     TooLong(usize),
     /// Not TOML of this shape; the text names line and key.
     #[error("{MANIFEST_FILE} cannot be read: {0}")]
@@ -207,8 +207,8 @@ impl Manifest {
         }
         Err(DescriptionError {
             of: "[tokenizer]".to_owned(),
-            problem: "a model with a tokenizer has one [[input]], a BYTES of shape [-1]: its texts; [1] if it takes one at a time. \
-                      One that compares two texts has two"
+            problem: "a model with a tokenizer must have one [[input]] for its texts: BYTES of shape [-1], or [1] if it takes one \
+                      text at a time. A model that compares two texts must have two"
                 .to_owned(),
         })
     }
@@ -226,12 +226,12 @@ impl Model {
             })
         };
         if self.runtime != Runtime::Python {
-            return wrong("is for the runtime 'python' only; remove it");
+            return wrong("applies only to the 'python' runtime; remove it");
         }
         let parts: Vec<&str> = found.split('.').collect();
         let number = |part: &&str| (1..=3).contains(&part.len()) && part.bytes().all(|b| b.is_ascii_digit());
         if !(2..=3).contains(&parts.len()) || !parts.iter().all(number) || parts.first() != Some(&"3") {
-            return wrong("is no version of Python 3; write it as \"3.11\" or \"3.11.7\"");
+            return wrong("is not a valid Python 3 version; use a form such as \"3.11\" or \"3.11.7\"");
         }
         Ok(())
     }

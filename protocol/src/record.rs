@@ -124,7 +124,7 @@ pub enum RecordError {
     #[error(transparent)]
     Decode(#[from] DecodeError),
     /// A key or id in the header has the wrong length.
-    #[error("the header's {field} is not an id")]
+    #[error("the header's {field} is not a valid id")]
     Field {
         field: &'static str,
         /// What is wrong with it.
@@ -132,7 +132,7 @@ pub enum RecordError {
         source: IdError,
     },
     /// Seq 0 with a predecessor, or a later seq without one.
-    #[error("the header at seq {seq} {}", if *seq == 0 { "names a record before it" } else { "names no record before it" })]
+    #[error("the header at seq {seq} {} reference a previous record", if *seq == 0 { "must not" } else { "must" })]
     Chain {
         /// The header's position.
         seq: u64,

@@ -47,7 +47,7 @@ pub enum ReleaseError {
     #[error(transparent)]
     Text(#[from] TextError),
     /// A hash or id has the wrong length.
-    #[error("{field} is not a hash")]
+    #[error("{field} is not a valid hash")]
     Hash {
         field: &'static str,
         /// What is wrong.
@@ -55,13 +55,13 @@ pub enum ReleaseError {
         source: IdError,
     },
     /// A runtime this version does not know.
-    #[error("runtime '{found}' is not known; known are {}", runtimes())]
+    #[error("unknown runtime '{found}'; supported runtimes: {}", runtimes())]
     Runtime {
         /// The runtime named.
         found: String,
     },
     /// A count outside its bounds.
-    #[error("a release has {min} to {max} {what}, this one {found}")]
+    #[error("a release must have {min} to {max} {what}, found {found}")]
     Count {
         /// What is counted.
         what: &'static str,
@@ -76,7 +76,7 @@ pub enum ReleaseError {
     #[error("artifact '{0}' is listed twice or out of order")]
     Order(String),
     /// An artifact larger than [`ARTIFACT_BYTES_MAX`].
-    #[error("artifact '{path}' says it has {found} bytes, at most {ARTIFACT_BYTES_MAX} are taken")]
+    #[error("artifact '{path}' declares {found} bytes, the limit is {ARTIFACT_BYTES_MAX}")]
     Size {
         path: String,
         /// The size it names.
@@ -84,7 +84,7 @@ pub enum ReleaseError {
     },
     /// Every part is within its bounds, and all together are longer than a record's payload.
     #[error(
-        "the release takes {found} bytes in its record, at most {PAYLOAD_BYTES_MAX} fit; shorten its labels ({labels} \
+        "the release record has {found} bytes, the limit is {PAYLOAD_BYTES_MAX}; shorten its labels ({labels} \
          bytes), its tags or the paths of its files ({paths} bytes)"
     )]
     TooLong {
@@ -347,18 +347,18 @@ fn check_tensors(what: &'static str, tensors: &[TensorSpec]) -> Result<(), Relea
             })
         };
         if tensor.name.is_empty() || !names.insert(&tensor.name) {
-            return fail("names are unique and not empty".into());
+            return fail("names must be unique and not empty".into());
         }
         if !DATATYPES.contains(&tensor.datatype.as_str()) {
             return fail(format!(
-                "datatype '{}' is none of {}",
+                "unsupported datatype '{}'; expected one of {}",
                 tensor.datatype,
                 DATATYPES.join(", ")
             ));
         }
         if tensor.shape.len() > DIMENSIONS_MAX || tensor.shape.iter().any(|&d| d == 0 || d < -1) {
             return fail(format!(
-                "shape {:?} has a size that is neither -1 nor positive, or over {DIMENSIONS_MAX} sizes",
+                "shape {:?} is invalid: expected at most {DIMENSIONS_MAX} dimensions, each -1 or positive",
                 tensor.shape
             ));
         }

@@ -19,7 +19,7 @@ pub const PUBLIC_SHARE_BYTES_MAX: usize = 1024;
 #[non_exhaustive]
 pub enum ReportError {
     /// A field is missing or of the wrong length.
-    #[error("the report's {0} is missing or of the wrong length")]
+    #[error("the report's {0} is missing or has the wrong length")]
     Field(&'static str),
     /// The signature does not verify.
     #[error(transparent)]

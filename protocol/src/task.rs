@@ -74,7 +74,7 @@ pub enum TaskError {
     #[error(transparent)]
     Text(#[from] TextError),
     /// A key or id has the wrong length.
-    #[error("{field} is not an id")]
+    #[error("{field} is not a valid id")]
     Id {
         field: &'static str,
         /// What is wrong.
@@ -83,7 +83,7 @@ pub enum TaskError {
     },
     /// A protocol version this program does not speak.
     #[error(
-        "the task uses protocol version {found}, this program speaks up to {TASK_VERSION_MAX}; update it"
+        "the task uses protocol version {found}, but this binary supports up to {TASK_VERSION_MAX}; update fieldmark"
     )]
     Version {
         /// The version found.
@@ -91,18 +91,18 @@ pub enum TaskError {
     },
     /// Too few or many aggregators; one alone would see every report.
     #[error(
-        "a committee has {COMMITTEE_MIN} to {COMMITTEE_MAX} aggregators, this one {found}; \
-         with a single aggregator nothing would be private"
+        "a committee must have {COMMITTEE_MIN} to {COMMITTEE_MAX} aggregators, found {found}; \
+         a single aggregator could read every report"
     )]
     Committee { found: usize },
     /// Two seats of the committee are one party's.
-    #[error("aggregators need distinct identities, node keys and HPKE keys; {key} sits twice")]
+    #[error("aggregators need distinct identities, node keys and HPKE keys; {key} appears twice")]
     SameAggregator {
         /// The repeated key.
         key: PublicKey,
     },
     /// A number outside its bounds.
-    #[error("{what} is {found}, it must be {min} to {max}")]
+    #[error("{what} is {found}, must be {min} to {max}")]
     Range {
         what: &'static str,
         min: u64,
@@ -113,12 +113,12 @@ pub enum TaskError {
     #[error("{what} are listed twice or out of order")]
     Order { what: &'static str },
     /// A unit, relation or eligibility this version does not know.
-    #[error("{what} {found} is not known")]
+    #[error("unknown {what} {found}")]
     Unknown { what: &'static str, found: u64 },
     /// More groups than reports can fill.
     #[error(
-        "{groups} replicate groups with at least {min_batch} reports each need {needed} reports, only {most} \
-         {what}; take fewer groups or a smaller minimum batch"
+        "{groups} replicate groups with at least {min_batch} reports each need {needed} reports, but only {most} \
+         {what}; use fewer groups or a smaller minimum batch"
     )]
     Groups {
         groups: u32,
@@ -368,7 +368,7 @@ impl Task {
         if self.patience_ms != 0 {
             let (least, most) = PATIENCE_MS_RANGE;
             range(
-                "the committee's patience in milliseconds",
+                "the committee's timeout (patience) in milliseconds",
                 least,
                 most,
                 self.patience_ms,

@@ -11,7 +11,7 @@ pub enum TextError {
         what: &'static str,
     },
     /// Longer than allowed.
-    #[error("{what} has {found} bytes, at most {limit} are taken")]
+    #[error("{what} has {found} bytes, the limit is {limit}")]
     TooLong {
         /// What the text is.
         what: &'static str,
@@ -19,14 +19,14 @@ pub enum TextError {
         found: usize,
     },
     /// A character outside the allowed set.
-    #[error("{what} '{text}' may hold only a-z, 0-9, '-', '_' and '.', and starts with a letter or digit")]
+    #[error("{what} '{text}' may contain only a-z, 0-9, '-', '_' and '.', and must start with a letter or digit")]
     Name {
         /// What the text is.
         what: &'static str,
         text: String,
     },
     /// A control character, which a terminal would obey.
-    #[error("{what} holds a control character")]
+    #[error("{what} contains a control character")]
     Control {
         /// What the text is.
         what: &'static str,

@@ -28,10 +28,10 @@ pub enum WebhookError {
     #[error("the signature is not {SIGNATURE_BYTES} bytes in hex")]
     Malformed,
     /// The signature does not verify for this key, timestamp and body.
-    #[error("the signature does not verify: another key, another body or another timestamp was signed")]
+    #[error("invalid signature: the key, body or timestamp does not match")]
     Signature,
     /// The timestamp is too far from the receiver's clock.
-    #[error("the message was signed {away_ms} ms away from now, at most {allowed_ms} ms are allowed")]
+    #[error("the message's timestamp is {away_ms} ms from the current time, the limit is {allowed_ms} ms")]
     Stale {
         /// Milliseconds between the timestamp and now.
         away_ms: u64,

@@ -168,7 +168,7 @@ fn ended_as_expected(evidence: &Evidence) -> Result<Violations, StoreError> {
     let Some((_, view)) = evidence.outcomes()?.pop() else {
         // A campaign can be stopped before its first round, which its own checker looks at.
         let is_campaign = evidence.posed.is_some_and(|posed| posed.task.is_none());
-        let missing = (!is_campaign).then(|| "no challenge was posed".to_owned());
+        let missing = (!is_campaign).then(|| "no challenge was created".to_owned());
         return Ok(missing.into_iter().collect());
     };
     let fits = match evidence.expect {

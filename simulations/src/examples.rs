@@ -22,7 +22,7 @@ macro_rules! file {
 pub const EXAMPLES: [Example; 5] = [
     Example {
         name: "hospitals",
-        about: "a challenge among twelve unequal hospitals, to plan and rehearse",
+        about: "a challenge among twelve different hospitals, to plan and simulate",
         files: &[
             file!("hospitals/", "wards.toml"),
             file!("hospitals/", "sites.csv"),
@@ -31,25 +31,25 @@ pub const EXAMPLES: [Example; 5] = [
     },
     Example {
         name: "field",
-        about: "a challenge with a hundred thousand clients, four replicate groups and models that change",
+        about: "a challenge with a hundred thousand clients, four replicate groups and drifting models",
         files: &[file!("", "field.toml")],
         run: "simulate field.toml --out report",
     },
     Example {
         name: "network",
-        about: "a network with faults, every field explained",
+        about: "a network with fault injection, with every field explained",
         files: &[file!("", "network.toml")],
         run: "simulate network.toml --seed 7",
     },
     Example {
         name: "smoke",
-        about: "fifty nodes, a lossy network, a partition and crashes of the committee",
+        about: "fifty nodes, a lossy network, a partition and committee crashes",
         files: &[file!("", "smoke.toml")],
         run: "simulate smoke.toml --seed 1",
     },
     Example {
         name: "committee",
-        about: "small committees with everything drawn per seed, adversaries too",
+        about: "small committees with sizes, faults and adversaries sampled per seed",
         files: &[file!("", "committee.toml")],
         run: "simulate committee.toml --seeds 100",
     },

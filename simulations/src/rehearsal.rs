@@ -53,13 +53,13 @@ pub enum RehearsalError {
     #[error(transparent)]
     Release(#[from] ReleaseError),
     /// Parts of different rehearsals.
-    #[error("the parts are of different rehearsals: challenge, sites, options and program must be the same")]
+    #[error("the parts come from different simulations: the challenge, sites, options and fieldmark version must match")]
     Different,
     /// A seed that two parts have.
-    #[error("seed {0} is in two parts, and would count twice")]
+    #[error("seed {0} appears in two parts and would be counted twice")]
     Twice(u64),
     /// No parts at all.
-    #[error("there is no part to merge")]
+    #[error("no parts to merge")]
     Nothing,
 }
 

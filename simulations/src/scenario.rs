@@ -43,7 +43,7 @@ pub enum ScenarioError {
         message: String,
     },
     /// A number outside its bounds.
-    #[error("{}:{line}: {field} is {found}, it must be {min} to {max}", path.display())]
+    #[error("{}:{line}: {field} is {found}, must be {min} to {max}", path.display())]
     Range {
         path: PathBuf,
         /// The line, from 1; 1 where the field is not in the file.
@@ -502,13 +502,13 @@ mod tests {
         let type_of = error("name = \"a\"\nnodes = \"many\"\n");
         assert!(type_of.starts_with("x.toml:2: invalid type"), "{type_of}");
         let range = error("name = \"a\"\n[network]\nloss_percent = 95\n");
-        assert_eq!(range, "x.toml:3: loss_percent is 95, it must be 0 to 90");
+        assert_eq!(range, "x.toml:3: loss_percent is 95, must be 0 to 90");
         assert_eq!(
             error("name = \"a\"\nnodes = 10\n"),
-            "x.toml:2: nodes is 10, it must be 15 to 2000"
+            "x.toml:2: nodes is 10, must be 15 to 2000"
         );
         let reversed = error("name = \"a\"\n[network]\nlatency_ms = [50, 20]\n");
-        assert_eq!(reversed, "x.toml:3: latency_ms is 20, it must be 50 to 10000");
+        assert_eq!(reversed, "x.toml:3: latency_ms is 20, must be 50 to 10000");
     }
 
     #[test]

@@ -21,11 +21,11 @@ pub enum MechanismError {
         range: &'static str,
     },
     /// The mechanism is known on all records only.
-    #[error("{what} is not known on a sample of the records")]
+    #[error("subsampling is not supported for {what}")]
     Sample { what: &'static str },
     /// The clip count alone costs more than the whole may.
     #[error(
-        "the noise of the clip count is {found}, must be above {least}: alone it costs more than the whole"
+        "the clip count noise is {found}, must be above {least}: the count alone would exceed the total privacy cost"
     )]
     CountNoise { found: f64, least: f64 },
     /// More records are drawn than there are.
@@ -169,10 +169,10 @@ impl<N: Neighbours> Mechanism<N> {
                 sampling: Sampling::Whole,
             } => Ok(Self::of(Kind::Noise { base, sampling })),
             Kind::Noise { .. } => Err(MechanismError::Sample {
-                what: "a mechanism on a sample",
+                what: "a mechanism that is already subsampled",
             }),
             _ => Err(MechanismError::Sample {
-                what: "a mechanism known only by its ε or ρ",
+                what: "a mechanism specified only by its ε or ρ",
             }),
         }
     }
@@ -212,7 +212,7 @@ impl Mechanism<ReplaceOne> {
     /// The probability is not above 0 and at most 1, or there are fewer than 2 answers.
     pub fn randomized_response(noise: f64, buckets: u32) -> Result<Self, MechanismError> {
         in_range("noise probability", noise, 1e-9, 1.0, "between 1e-9 and 1")?;
-        in_range("number of answers", f64::from(buckets), 2.0, 1e9, "at least 2")?;
+        in_range("number of buckets", f64::from(buckets), 2.0, 1e9, "at least 2")?;
         if noise >= 1.0 {
             return Self::pure(1e-9);
         }

@@ -50,7 +50,7 @@ pub enum ReferenceError {
     #[error("not a CSV file")]
     Csv(#[from] csv::Error),
     /// A column is missing.
-    #[error("there is no column {name:?}")]
+    #[error("column {name:?} not found")]
     Column { name: &'static str },
     /// A cell cannot be read.
     #[error("line {line}: {column} is {found:?}, must be {wanted}")]
@@ -73,7 +73,7 @@ pub enum ReferenceError {
 #[non_exhaustive]
 pub enum FigureError {
     /// An ε is asked without δ.
-    #[error("ε is asked, but there is no delta")]
+    #[error("computing ε requires a delta")]
     NoDelta,
     /// ε or δ out of range.
     #[error(transparent)]
@@ -241,6 +241,6 @@ mod tests {
         let text = "id,mechanism,params,delta,accept_lo,accept_hi\na,gaussian,{},1e-5,,1\nb,pure,\"{\"\"eps0\"\": 1}\",,,1\n";
         let rows = read(text.as_bytes()).unwrap();
         assert_eq!(rows[0].figure().unwrap_err().to_string(), "gaussian needs sigma");
-        assert!(rows[1].figure().unwrap_err().to_string().contains("no delta"));
+        assert!(rows[1].figure().unwrap_err().to_string().contains("requires a delta"));
     }
 }

@@ -44,7 +44,7 @@ pub enum SpecError {
     #[error("parameters must be a JSON object")]
     NotAnObject,
     /// No such mechanism.
-    #[error("there is no mechanism {found:?}; there are {}", names())]
+    #[error("unknown mechanism {found:?}; supported mechanisms: {}", names())]
     Unknown {
         /// The name given.
         found: String,
@@ -76,10 +76,10 @@ pub enum SpecError {
         found: String,
     },
     /// A mechanism under a relation it is not analysed for.
-    #[error("{mechanism} is not analysed for neighbours with {relation}")]
+    #[error("{mechanism} does not support the neighbouring relation '{relation}'")]
     WrongRelation { mechanism: String, relation: Relation },
     /// Parts under different relations.
-    #[error("mechanisms under different neighbour relations do not compose: {first}, and {second}")]
+    #[error("cannot compose mechanisms with different neighbouring relations: '{first}' and '{second}'")]
     MixedRelations { first: Relation, second: Relation },
     /// A mixture without parts, or with too many.
     #[error("a mixture has {found} parts, must have between 1 and {PARTS_MAX}")]
@@ -88,7 +88,7 @@ pub enum SpecError {
     #[error(transparent)]
     Range(#[from] MechanismError),
     /// No noise in range keeps the promise.
-    #[error("no {parameter} up to {most} keeps ε = {epsilon} at δ = {delta}")]
+    #[error("no {parameter} up to {most} achieves ε = {epsilon} at δ = {delta}")]
     Unreachable {
         /// The parameter looked for.
         parameter: &'static str,
@@ -98,7 +98,7 @@ pub enum SpecError {
         delta: f64,
     },
     /// The mechanism has no noise to look for.
-    #[error("{mechanism} has no noise scale to look for")]
+    #[error("{mechanism} has no noise scale to calibrate")]
     NoScale { mechanism: String },
 }
 

@@ -25,29 +25,29 @@ const VERSION_WITHOUT_ORDER: u8 = 1;
 pub enum DecodeError {
     /// Written by a newer program.
     #[error(
-        "the budget has format version {found}, this program reads up to {VERSION_CHARGED_AGAIN}: update it"
+        "the budget has format version {found}, but this binary supports up to {VERSION_CHARGED_AGAIN}; update fieldmark"
     )]
     FutureVersion {
         /// The version found.
         found: u8,
     },
     /// Not a version that ever existed.
-    #[error("the budget has format version {found}, which never existed")]
+    #[error("the budget has an invalid format version, {found}")]
     UnknownVersion {
         /// The version found.
         found: u8,
     },
     /// The bytes end early.
-    #[error("the budget's bytes end before its {field}")]
+    #[error("the stored budget is truncated before its {field}")]
     Truncated {
         /// What was to be read.
         field: &'static str,
     },
     /// Bytes are left over.
-    #[error("the budget has {count} bytes too many")]
+    #[error("the stored budget has {count} trailing bytes")]
     LeftOver { count: usize },
     /// A field holds a value it cannot have.
-    #[error("the budget's {field} has the impossible value {found}")]
+    #[error("the budget's {field} has the invalid value {found}")]
     Impossible {
         field: &'static str,
         /// The value found.
@@ -60,7 +60,7 @@ pub enum DecodeError {
     #[error("the budget's charges exceed its limit")]
     Overspent,
     /// ε or δ is out of range.
-    #[error("the budget's promise is out of range")]
+    #[error("the budget's ε or δ is out of range")]
     Promise(#[source] PrivacyError),
 }
 

@@ -63,12 +63,12 @@ impl Structure {
     pub fn text(self) -> &'static str {
         match self {
             Self::Field => "five sites of different severity; models and views moderately correlated",
-            Self::Independent => "models and views of a record independent of each other",
-            Self::Together => "a model is right on nearly all views of a record or on nearly none",
+            Self::Independent => "independent models and views within each record",
+            Self::Together => "a model is correct on nearly all views of a record or on nearly none",
             Self::Ceiling => "nearly perfect models",
-            Self::Floor => "nearly hopeless models",
-            Self::Equal => "three models with exactly equal rates",
-            Self::Balanced => "every model right on exactly three of five views of every record",
+            Self::Floor => "models with near-zero accuracy",
+            Self::Equal => "three models with exactly equal accuracy",
+            Self::Balanced => "every model is correct on exactly three of five views of every record",
         }
     }
 

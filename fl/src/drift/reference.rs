@@ -28,7 +28,7 @@ pub enum ReferenceError {
         detail: String,
     },
     /// Too many or no features.
-    #[error("a reference has 1 to {FEATURES_MAX} features, this one {0}")]
+    #[error("a reference must have 1 to {FEATURES_MAX} features, found {0}")]
     Count(usize),
     /// Calibration bins that do not match.
     #[error("calibration: {0}")]
@@ -67,27 +67,27 @@ impl Distribution {
             })
         };
         if self.name.is_empty() || self.name.len() > 128 || self.name.chars().any(char::is_control) {
-            return fail("a name has 1 to 128 bytes and no control characters");
+            return fail("the name must have 1 to 128 bytes and no control characters");
         }
         if self.counts.len() != self.edges.len() + 1 || !(2..=BINS_MAX).contains(&self.counts.len()) {
-            return fail("it needs 2 to 64 counts, one more than edges");
+            return fail("expected 2 to 64 counts, one more than the number of edges");
         }
         let ascending = self
             .edges
             .windows(2)
             .all(|pair| matches!(pair, [low, high] if low < high));
         if !ascending || self.edges.iter().any(|edge| !edge.is_finite()) {
-            return fail("edges are finite and strictly ascending");
+            return fail("edges must be finite and strictly ascending");
         }
         let total = self
             .counts
             .iter()
             .try_fold(0u64, |sum, count| sum.checked_add(*count));
         if !total.is_some_and(|total| (1..1 << 53).contains(&total)) {
-            return fail("counts add up to between 1 and 2^53");
+            return fail("counts must sum to between 1 and 2^53");
         }
         if self.not_finite >= 1 << 53 {
-            return fail("not_finite is below 2^53");
+            return fail("not_finite must be below 2^53");
         }
         Ok(())
     }
@@ -126,7 +126,7 @@ impl Reference {
             if !names.insert(&feature.name) {
                 return Err(ReferenceError::Feature {
                     name: feature.name.clone(),
-                    detail: "it is listed twice".to_owned(),
+                    detail: "listed twice".to_owned(),
                 });
             }
         }
@@ -135,7 +135,7 @@ impl Reference {
             if outlyingness.counts.len() > INPUT_BINS_MAX {
                 return Err(ReferenceError::Feature {
                     name: outlyingness.name.clone(),
-                    detail: format!("it has at most {INPUT_BINS_MAX} bins"),
+                    detail: format!("expected at most {INPUT_BINS_MAX} bins"),
                 });
             }
         }
@@ -283,11 +283,11 @@ mod tests {
             ),
             (
                 r#"{"features": [{"name": "x", "edges": [1], "counts": [0, 0]}]}"#,
-                "add up",
+                "must sum to",
             ),
             (
                 r#"{"features": [{"name": "x", "edges": [1], "counts": [1, 18446744073709551615]}]}"#,
-                "add up",
+                "must sum to",
             ),
             (r#"{"features": 1}"#, "cannot be read"),
             (

@@ -29,7 +29,7 @@ pub enum ReleaseError {
     },
     /// A value that no sum of reports with this noise has: shares are missing or do not belong
     /// together.
-    #[error("entry {entry} is {found}, which no complete sum of shares can be")]
+    #[error("entry {entry} is {found}, which is out of range for a complete sum of shares")]
     Value {
         /// Index of the entry.
         entry: usize,

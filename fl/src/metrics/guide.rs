@@ -113,7 +113,7 @@ impl Metric {
         match self {
             Self::Accuracy => ("Σ c[k][k] / N", "0 to 1", Higher),
             Self::NoInformationRate => (
-                "max_k Σ_a c[k][a] / N: the accuracy of always naming the most frequent class",
+                "max_k Σ_a c[k][a] / N: the accuracy of always predicting the most frequent class",
                 "0 to 1",
                 Lower,
             ),
@@ -144,27 +144,27 @@ impl Metric {
             ),
             Self::Brier => ("Σ Σ_k (p_k − y_k)² / n", "0 to 2", Lower),
             Self::LogLoss => ("Σ min(−ln p_truth, 6) / n", "0 to 6 nats", Lower),
-            Self::Rmse => ("R·√(Σe²/n), e as a part of the target's range R", "0 to R", Lower),
+            Self::Rmse => ("R·√(Σe²/n), e as a fraction of the target's range R", "0 to R", Lower),
             Self::Mae => ("R·Σ|e|/n", "0 to R", Lower),
             Self::Bias => ("R·Σe/n", "−R to R", NearZero),
             Self::R2 => ("1 − (Σe²/n) / (Σy²/n − (Σy/n)²)", "up to 1", Higher),
             Self::Auroc => ("Σ_b pos_b·(Σ_{a<b} neg_a + ½·neg_b) / (P·N)", "0 to 1", Higher),
-            Self::Psi | Self::InputPsi => ("Σ (p − r)·ln(p/r)", "0 up", Lower),
+            Self::Psi | Self::InputPsi => ("Σ (p − r)·ln(p/r)", "0 to ∞", Lower),
             Self::Ks | Self::InputKs => ("max_j |Σ_{i≤j} (p_i − r_i)|", "0 to 1", Lower),
             Self::Js | Self::InputJs => ("½KL(p‖m) + ½KL(r‖m), m = (p + r)/2, in bits", "0 to 1", Lower),
             Self::ParityGap => ("max over groups g, h of |P(+ ∣ g) − P(+ ∣ h)|", "0 to 1", Lower),
             Self::OddsGap => (
-                "max over truths t and groups g, h of |P(+ ∣ t, g) − P(+ ∣ t, h)|",
+                "max over labels t and groups g, h of |P(+ ∣ t, g) − P(+ ∣ t, h)|",
                 "0 to 1",
                 Lower,
             ),
             Self::CorruptionError => (
                 "mean over corrupted slices of E(m, s) / E(first model, s)",
-                "0 up; 1 is the first model",
+                "0 to ∞; the first model is 1",
                 Lower,
             ),
             Self::CorruptionDrop => (
-                "mean of E(m, s) over corrupted slices less E(m, clean)",
+                "mean of E(m, s) over corrupted slices, minus E(m, clean)",
                 "−1 to 1",
                 Lower,
             ),
@@ -192,7 +192,7 @@ fn words(statistic: Statistic) -> (&'static str, &'static str, &'static str) {
             "M·(w·S)²",
             "classes, or a target range and bins",
         ),
-        Statistic::InputDrift => ("10·M", "M·(w·S)²", "models that run"),
+        Statistic::InputDrift => ("10·M", "M·(w·S)²", "running the models"),
     }
 }
 
@@ -278,7 +278,7 @@ pub fn markdown() -> Result<String, SchemaError> {
     text.push_str(METRICS);
     for metric in Metric::ALL {
         let words = metric.describe();
-        let statistic = words.statistic.map_or("scores alone", Statistic::name);
+        let statistic = words.statistic.map_or("scores only", Statistic::name);
         let better = match words.better {
             Better::Higher => "higher",
             Better::Lower => "lower",
@@ -322,7 +322,7 @@ fn statistics_table(text: &mut String) -> Result<(), SchemaError> {
     };
     let _ = writeln!(
         text,
-        "\nSums are in steps of 1/{SUM_STEPS}; a record adds at most {} to a sum and, with 5 slices, at most {} to a \
+        "\nSums are quantised in steps of 1/{SUM_STEPS}; a record adds at most {} to a sum and, with 5 slices, at most {} to a \
          table.",
         bound(ExtraTable::Brier)?,
         bound(ExtraTable::Confusion)?,
@@ -332,76 +332,88 @@ fn statistics_table(text: &mut String) -> Result<(), SchemaError> {
 
 const INTRODUCTION: &str = "# Metrics
 
-What a challenge can measure, what each statistic costs, and how each metric is computed. This page is \
-made from the program's own list (`fl/src/metrics/guide.rs`); a test fails when they differ.
+This page lists what a challenge can measure, what each statistic costs, and how each metric is computed. It \
+is generated from `fl/src/metrics/guide.rs`; a test fails if the two differ.
 
 ## Scores
 
-Every view of a record gets a score between 0 and 1; a slice's score is the mean over records, the field \
-score the mean over slices. `metric` in the challenge says what a score is:
+Every view of a record gets a score between 0 and 1. A slice's score is the mean over records, and the field \
+score is the mean over slices. The challenge's `metric` selects the score:
 
 | metric | score of a view |
 | --- | --- |
-| `accuracy` | 1 if the answer is right, else 0 |
+| `accuracy` | 1 if the prediction is correct, otherwise 0 |
 | `brier-score` | 1 − ½·Σ_k (p_k − y_k)² |
-| `closeness` | 1 − min(∣e∣/R, 1) with the target's declared range R |
-| `win-rate` | part of the other models that gave the truth less probability, or were further from it; a tie counts half |
-| `preference` | 1 for the model a person preferred, ½ each for a tie, ½ where it was not compared |
+| `closeness` | 1 − min(∣e∣/R, 1), where R is the target's declared range |
+| `win-rate` | fraction of the other models that gave the true label a lower probability, or had a larger error; a tie counts half |
+| `preference` | 1 for the model a person preferred, ½ each for a tie, ½ if the model was not compared |
 
-Records may lack views in some slices where the task says so (`missing_views`): then every slice has a count \
-of its own and its score divides by that. Paired squares and mean confidences need every view and are then \
-left out.
+If the task sets `missing_views`, records may lack views in some slices. Each slice then has its own record \
+count, which is the denominator of its score. Paired squares and mean confidences need every view, so they are \
+omitted.
 
 ## Statistics beyond scores
 
-A task collects what its specification lists in `statistics`. Every statistic raises the squared sensitivity \
-Δ² and with it everyone's noise; `fieldmark challenge plan` shows by how much before anything is signed. \
-`M` models, `S` slices, `C` classes, `B` bins, `G` groups, `w` the weight of the statistic's entries. A table \
-into which each view of a record falls once adds (w·S)² per model, whatever its size, because at worst all \
-views fall into one cell. With `by_slice = true` the tables are kept apart by slice: `S` times the entries, and \
-M·S·w² instead of M·(w·S)². The last column is for 3 models, 5 slices, 400 records a report, 10 classes, 10 \
-bins and 3 groups, with paired squares.
+A task collects the statistics listed under `statistics` in its specification. Each one increases the squared \
+sensitivity Δ², and therefore the noise on all results. `fieldmark challenge plan` shows the increase before \
+anything is signed.
 
-| statistic | needs | entries | part of Δ² | example |
+In the table, `M` is the number of models, `S` of slices, `C` of classes, `B` of bins and `G` of groups; `w` \
+is the weight of the statistic's entries. A table that counts each view of a record once adds (w·S)² per model \
+regardless of its size, because in the worst case all views fall into one cell. With `by_slice = true`, each \
+slice has its own tables: `S` times as many entries, and M·S·w² instead of M·(w·S)². The example column \
+assumes 3 models, 5 slices, 400 records per report, 10 classes, 10 bins and 3 groups, with paired squares.
+
+| statistic | requires | entries | contribution to Δ² | example |
 | --- | --- | --- | --- | --- |
 ";
 
 const METRICS: &str = "
 ## Metrics
 
-`c[t][a]` are views of truth t answered a, `N` their number; `e` errors as parts of the range R; `p` the \
-distribution of answers, or of inputs over ten bins of outlyingness, and `r` the reference that the release declares; `E` one less the score; `+` the \
-positive answer.
+`c[t][a]` is the number of views with label t and prediction a, and `N` is the total. `e` is the error as a \
+fraction of the range R. `p` is the distribution of predictions, or of inputs over ten outlyingness bins, and \
+`r` is the reference distribution that the release declares. `E` is one minus the score, and `+` is a positive \
+prediction.
 
 | metric | from | formula | range | better |
 | --- | --- | --- | --- | --- |
 ";
 
 const INTERVALS: &str = "
-The outlyingness of an input is the mean of ∣2F − 1∣ over its features. F is the share of the author's records below the \
-feature's value, by the release's reference file (`fieldmark reference`): all records of lower bins, and half of those in its \
-own. It is 0 in the middle of the author's data and near 1 where every feature lies at an end of it; one minus it is the \
-integrated depth of Cuevas and Fraiman (2009). Its bins hold about equally many of the author's own records.
+The outlyingness of an input is the mean of ∣2F − 1∣ over its features. F is the fraction of the author's \
+records below the feature's value, according to the release's reference file (`fieldmark reference`): all \
+records in lower bins, plus half of those in the same bin. Outlyingness is 0 at the centre of the author's \
+data and near 1 when every feature is at an extreme. One minus outlyingness is the integrated depth of Cuevas \
+and Fraiman (2009). Each outlyingness bin contains about the same number of the author's records.
 
-Wins have no metric here: they are the input of the Bradley–Terry strengths.
+The `wins` statistic has no metric in this table: it is the input to the Bradley–Terry strengths.
 
 ## Intervals
 
-Each value has two intervals of 95%: for what these records would show without noise, and for the population, \
-from sampling and noise together. Ratios of a sum and the record count use Fieller's interval; smooth \
-functions of a table the delta method; calibration error and drift the triangle inequality with the distance \
-that errors alone cause; gaps between groups simultaneous intervals of all pairs. A value is marked \
-conservative where something was not measured and the worst case is assumed: that all views of a record agree, \
-or that a bounded number varies as much as its mean allows. A value whose denominator lies within a few \
-standard deviations of its noise is not shown.
+Each value has two 95% confidence intervals. One covers only the noise, and estimates the noise-free value on \
+these records. The other covers both sampling error and noise, and estimates the population value.
 
-A cell is shown only where the lower end of its own count's interval is at least 20 records, whatever its \
-score. Hidden cells are marked (`hidden` in JSON), never count as a worst slice or a regression, and hide the \
-metrics of their slice. If all records together are so few, field scores and strengths are hidden and every \
-rank is possible. With replicate groups the board repeats each field score and rank set without each group in \
-turn. That shows whether one part of the contributors decides the result. It is not another interval, and with \
-fewer records rank sets are often wider.
+| value | method |
+| --- | --- |
+| ratio of a sum to the record count | Fieller's interval |
+| smooth function of a table | delta method |
+| calibration error, drift | triangle inequality, with the distance caused by errors alone |
+| gap between groups | simultaneous intervals over all pairs |
 
-Log-loss is clipped at 6 nats and errors at the declared range, because a sensitivity has to be finite. \
-Histograms lose what happens inside a bin.
+A value is marked conservative if its interval assumes the worst case for a quantity that was not measured: \
+that all views of a record agree, or that a bounded variable has the largest variance its mean allows. A value \
+is not shown if its denominator is within a few standard deviations of its noise.
+
+A cell is shown only if the lower confidence bound of its record count is at least 20, regardless of its \
+score. Hidden cells are marked (`hidden` in JSON), never count as a worst slice or a regression, and also hide \
+the metrics of their slice. If the total record count is below this threshold, field scores and strengths are \
+hidden and every rank is possible.
+
+With replicate groups, the leaderboard recomputes each field score and rank set leaving out one group at a \
+time. This shows whether a subset of the contributors determines the result. It is not another confidence \
+interval, and rank sets are often wider because they use fewer records.
+
+Log-loss is clipped at 6 nats and errors are clipped to the declared range, because sensitivity must be \
+finite. Histograms lose all detail within a bin.
 ";

@@ -72,7 +72,7 @@ pub enum MeasureError {
         record: usize,
     },
     /// A class, group or model outside the task's.
-    #[error("record {record}: {what} {found} is outside the task's {most}")]
+    #[error("record {record}: {what} {found} is out of range (the task has {most})")]
     Outside {
         /// Index of the record.
         record: usize,

@@ -17,7 +17,7 @@ pub enum VdafError {
         found: u8,
     },
     /// An aggregator's index is not below k.
-    #[error("aggregator index {found}, there are {aggregators}")]
+    #[error("aggregator index {found} is out of range for {aggregators} aggregators")]
     Index {
         /// The index given.
         found: u8,
@@ -25,13 +25,13 @@ pub enum VdafError {
         aggregators: u8,
     },
     /// The context string is too long.
-    #[error("context has {found} bytes, the most is {CTX_BYTES_MAX}")]
+    #[error("context has {found} bytes, the limit is {CTX_BYTES_MAX}")]
     Context { found: usize },
     /// The measurement does not belong to the schema.
     #[error("the measurement does not fit the schema")]
     Measurement(#[source] FlpError),
     /// The proof could not be made.
-    #[error("the proof could not be made")]
+    #[error("the proof could not be generated")]
     Proof(#[source] FlpError),
     /// A message has the wrong length.
     #[error("{what} has {found} bytes, expected {expected}")]
@@ -60,7 +60,7 @@ pub enum VdafError {
         source: prio::vdaf::VdafError,
     },
     /// The number of shares is not k.
-    #[error("{found} {what}, all {expected} are needed")]
+    #[error("expected {expected} {what}, found {found}")]
     Incomplete {
         /// Kind of share.
         what: &'static str,
@@ -71,6 +71,6 @@ pub enum VdafError {
     #[error("share has {found} entries, expected {expected}")]
     Entries { expected: usize, found: usize },
     /// Noise could not be drawn.
-    #[error("noise could not be drawn")]
+    #[error("noise could not be sampled")]
     Noise(#[from] NoiseError),
 }

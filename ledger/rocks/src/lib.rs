@@ -261,7 +261,7 @@ fn engine(step: &'static str, dir: &Path, error: rocksdb::Error) -> StoreError {
 fn explained(dir: &Path, said: String) -> String {
     if said.contains("No space left on device") || said.contains("Disk quota exceeded") {
         return format!(
-            "the disk under {} is full; free some space and start the node again ({said})",
+            "the disk under {} is full; free some space and restart the node ({said})",
             dir.display()
         );
     }

@@ -16,11 +16,11 @@ use crate::{RocksReader, RocksStore, owner, tuning};
 #[non_exhaustive]
 pub enum OpenError {
     /// Another process, or another store in this one, has it open.
-    #[error("another node is running on {}; stop it, or give this one another data folder", dir.display())]
+    #[error("another node is running on {}; stop it, or use a different data directory", dir.display())]
     Locked { dir: PathBuf },
     /// A later program wrote it.
     #[error(
-        "{} was written by a newer version of fieldmark (format {found}, this program knows up to {known}); \
+        "{} was written by a newer version of fieldmark (format {found}, this binary supports up to {known}); \
          update fieldmark", dir.display()
     )]
     Newer {
@@ -32,15 +32,15 @@ pub enum OpenError {
     },
     /// A file of another user, as a start with `sudo` leaves them.
     #[error(
-        "the store in {} has files of {owner} that you cannot open; take them over with `sudo chown -R \"$USER\" {}`, or \
+        "the store in {} has files owned by {owner} that you cannot open; take ownership with `sudo chown -R \"$USER\" {}`, or \
          run this as {owner}", dir.display(), dir.display()
     )]
     Foreign { dir: PathBuf, owner: String },
     /// Files are missing or changed.
     #[error(
-        "the store in {} is damaged: {detail}; restore the folder from a backup, or move it away and start \
-         with a fresh one: the ledger syncs again, but budgets, datasets and open batches of this node are \
-         only in the backup", dir.display()
+        "the store in {} is damaged: {detail}; restore the directory from a backup, or move it away and start \
+         with an empty one: the ledger will sync again, but this node's budgets, datasets and open batches can \
+         only be restored from a backup", dir.display()
     )]
     Damaged {
         dir: PathBuf,
@@ -85,9 +85,9 @@ pub(crate) fn open(dir: &Path, format: &Format) -> Result<DB, OpenError> {
         }
     };
     std::fs::create_dir_all(dir).map_err(folder("create"))?;
-    let exists = dir.join("CURRENT").try_exists().map_err(folder("look into"))?;
-    if !exists && let Some(file) = remains(dir).map_err(folder("look into"))? {
-        let detail = format!("it holds {file} but no CURRENT file");
+    let exists = dir.join("CURRENT").try_exists().map_err(folder("inspect"))?;
+    if !exists && let Some(file) = remains(dir).map_err(folder("inspect"))? {
+        let detail = format!("it contains {file} but no CURRENT file");
         return Err(OpenError::Damaged {
             dir: dir.into(),
             detail,
@@ -158,13 +158,13 @@ fn settle(dir: &Path, db: DB, format: &Format) -> Result<DB, OpenError> {
     let known = format.version();
     let mut version = match store
         .get(Column::Meta, VERSION_KEY)
-        .map_err(failed("read the format of"))?
+        .map_err(failed("read the format version of"))?
     {
         Some(bytes) => parse(dir, &bytes)?,
         None => {
-            if let Some(column) = used(&store).map_err(failed("look into"))? {
+            if let Some(column) = used(&store).map_err(failed("inspect"))? {
                 let detail = format!(
-                    "its {} column is in use but no format version is written",
+                    "its {} column is in use but the format version is missing",
                     column.name()
                 );
                 return Err(OpenError::Damaged {
@@ -173,7 +173,7 @@ fn settle(dir: &Path, db: DB, format: &Format) -> Result<DB, OpenError> {
                 });
             }
             let batch = stamped(Batch::new(), known);
-            store.commit(&batch).map_err(failed("write the format of"))?;
+            store.commit(&batch).map_err(failed("write the format version of"))?;
             known
         }
     };
@@ -208,7 +208,7 @@ fn parse(dir: &Path, bytes: &[u8]) -> Result<u32, OpenError> {
         Ok(version) if version > 0 => Ok(version),
         _ => Err(OpenError::Damaged {
             dir: dir.into(),
-            detail: "its format version is no version".into(),
+            detail: "its format version is invalid".into(),
         }),
     }
 }

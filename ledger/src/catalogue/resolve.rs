@@ -37,16 +37,16 @@ impl fmt::Display for Candidate {
 /// What to do about words that mean nothing. No release has a name with a colon, and language models behind servers do.
 fn advice(text: &str, nearest: &[String], withdrawn: Option<&str>) -> String {
     if text.contains(':') {
-        return "it reads like a language model behind a server, which `fieldmark evaluate` alone asks: boards have only what Fieldmark \
-                runs itself"
+        return "this looks like a language model on a server, which only `fieldmark evaluate` can query: leaderboards include only \
+                models that Fieldmark runs itself"
             .to_owned();
     }
     if let Some(withdrawn) = withdrawn {
-        return format!("{withdrawn}; name the version to have it all the same");
+        return format!("{withdrawn}; specify the version to use it anyway");
     }
     match nearest {
         [] => format!(
-            "give a name, the first {PREFIX_DIGITS_MIN} or more digits of an id, or wait until this node has heard of it"
+            "use a name or at least the first {PREFIX_DIGITS_MIN} digits of an id, or wait until this node has synced it"
         ),
         near => format!("did you mean '{}'?", near.join("' or '")),
     }
@@ -56,7 +56,7 @@ fn advice(text: &str, nearest: &[String], withdrawn: Option<&str>) -> String {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ResolveError {
-    #[error("no {what} '{text}' is known here; {}", advice(text, nearest, withdrawn.as_deref()))]
+    #[error("{what} '{text}' not found on this node; {}", advice(text, nearest, withdrawn.as_deref()))]
     NotFound {
         /// `release` or `challenge`.
         what: &'static str,
@@ -68,7 +68,7 @@ pub enum ResolveError {
     },
     /// Releases of several authors fit, and none of them is held here.
     #[error(
-        "'{text}' is a name that several authors use; name a release exactly, as AUTHOR/NAME@VERSION: {}",
+        "several authors use the name '{text}'; specify the release as AUTHOR/NAME@VERSION: {}",
         exactly(candidates)
     )]
     SeveralAuthors {
@@ -78,7 +78,7 @@ pub enum ResolveError {
     },
     /// Several fit.
     #[error(
-        "'{text}' could mean several {what}s; give one of these ids: {}",
+        "'{text}' matches several {what}s; use one of these ids: {}",
         list(candidates)
     )]
     Ambiguous {

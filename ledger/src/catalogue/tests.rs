@@ -267,7 +267,7 @@ fn a_typo_is_told_what_it_may_have_been_meant_to_be() {
     assert!(error("faces@9").ends_with("did you mean 'faces@1.0'?"));
     let by_others = format!("did you mean '{}/faces@1.0'?", shelf.ada.author.short());
     assert!(error("bob/faces").ends_with(&by_others));
-    assert!(error("kittens").contains("wait until this node has heard of it"));
+    assert!(error("kittens").contains("wait until this node has synced it"));
 }
 
 #[test]

@@ -127,8 +127,8 @@ fn a_task_says_which_round_it_is_or_is_refused() {
         }
         Task::decode(&round.encode()).unwrap_err().to_string()
     };
-    assert!(refused(&|r| r.number = 30).contains("number of the round"));
-    assert!(refused(&|r| r.number = 1).contains("round before"));
+    assert!(refused(&|r| r.number = 30).contains("the round number"));
+    assert!(refused(&|r| r.number = 1).contains("previous round"));
     assert!(refused(&|r| r.rounds = 0).contains("number of rounds"));
 }
 

@@ -38,7 +38,7 @@ impl Manifest {
     pub(super) fn check_language(&self) -> Result<(), DescriptionError> {
         if self.model.runtime != Runtime::Gguf {
             return match self.language {
-                Some(_) => Err(wrong("it is for the runtime 'gguf' only; remove it")),
+                Some(_) => Err(wrong("this section applies only to the 'gguf' runtime; remove it")),
                 None => Ok(()),
             };
         }
@@ -51,14 +51,14 @@ impl Manifest {
         };
         if !takes_texts || !answers || self.tokenizer.is_some() {
             return Err(wrong(
-                "a GGUF model has no [tokenizer], one [[input]], a BYTES of shape [-1], and one [[output]]: the same, or an FP32 \
-                 of shape [-1, N] with role = \"embedding\"",
+                "a GGUF model must have no [tokenizer], one [[input]] (BYTES of shape [-1]) and one [[output]] (BYTES of shape \
+                 [-1], or FP32 of shape [-1, N] with role = \"embedding\")",
             ));
         }
         let counts = self.language.iter();
         let mut counts = counts.flat_map(|language| [language.context, language.answer_tokens_max]);
         match counts.find_map(|count| count.filter(|count| !(1..=TOKENS_MAX).contains(count))) {
-            Some(count) => Err(wrong(&format!("{count} tokens are not 1 to {TOKENS_MAX}"))),
+            Some(count) => Err(wrong(&format!("expected 1 to {TOKENS_MAX} tokens, found {count}"))),
             None => Ok(()),
         }
     }
@@ -66,7 +66,7 @@ impl Manifest {
     pub(super) fn check_adapters(&self, release: &Release) -> Result<(), DescriptionError> {
         let mut adapters = self.language.iter().flat_map(|language| &language.adapters);
         match adapters.find(|path| !release.artifacts.iter().any(|file| file.path == **path)) {
-            Some(path) => Err(wrong(&format!("the adapter '{path}' is no file of the package"))),
+            Some(path) => Err(wrong(&format!("the adapter '{path}' is not a file in the package"))),
             None => Ok(()),
         }
     }
@@ -109,8 +109,8 @@ mod tests {
     #[test]
     fn its_table_is_refused_elsewhere_and_beyond_its_bounds() {
         let error = parsed("onnx", TEXTS, "[language]").unwrap_err();
-        assert!(error.contains("for the runtime 'gguf' only"), "{error}");
+        assert!(error.contains("only to the 'gguf' runtime"), "{error}");
         let error = parsed("gguf", TEXTS, "[language]\ncontext = 0").unwrap_err();
-        assert!(error.contains("0 tokens"), "{error}");
+        assert!(error.contains("tokens, found 0"), "{error}");
     }
 }

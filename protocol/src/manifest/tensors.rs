@@ -235,14 +235,14 @@ impl Input {
             })
         };
         if !self.columns.is_empty() && self.picture.is_some() {
-            return wrong("it is a picture or columns of a table; say one of the two".to_owned());
+            return wrong("an input is either an image or table columns; set only one of `picture` and `columns`".to_owned());
         }
         let taken = self.shape.get(1..).unwrap_or_default();
         let taken = taken.iter().try_fold(1_i64, |all, size| all.checked_mul(*size));
         let named = i64::try_from(self.columns.len()).ok();
         if !self.columns.is_empty() && taken.is_some_and(|taken| taken > 0) && taken != named {
             return wrong(format!(
-                "columns names {} columns, a record of shape {:?} takes {}",
+                "`columns` lists {} columns, but a record of shape {:?} needs {}",
                 self.columns.len(),
                 self.shape,
                 taken.unwrap_or_default()
@@ -254,7 +254,7 @@ impl Input {
             .find(|name| !self.columns.contains(name) && **name != self.name)
         {
             return wrong(format!(
-                "categories names '{other}', which is not among its columns"
+                "`categories` lists '{other}', which is not one of the input's columns"
             ));
         }
         match self.picture.as_ref().and_then(Picture::problem) {
@@ -291,12 +291,12 @@ impl Picture {
         let mut sides = sides.into_iter().chain(self.crop.into_iter().flatten());
         if let Some(side) = sides.find(|side| !(1..=SIDE_MAX).contains(side)) {
             return Some(format!(
-                "a side of a picture has 1 to {SIDE_MAX} pixels, not {side}"
+                "an image side must be 1 to {SIDE_MAX} pixels, found {side}"
             ));
         }
         let channels = |values: &[f64]| [0, 1, 3].contains(&values.len());
         if !channels(&self.mean) || !channels(&self.deviation) {
-            return Some("mean and deviation have one number, or one for each of three channels".to_owned());
+            return Some("mean and deviation must have one value, or three (one per channel)".to_owned());
         }
         let finite = self.mean.iter().chain(&self.scale).all(|value| value.is_finite());
         let positive = self
@@ -304,6 +304,6 @@ impl Picture {
             .iter()
             .all(|value| value.is_finite() && *value > 0.0);
         (!finite || !positive)
-            .then(|| "scale and mean are finite numbers, and a deviation is more than 0".to_owned())
+            .then(|| "scale and mean must be finite, and deviation must be greater than 0".to_owned())
     }
 }

@@ -51,7 +51,7 @@ impl Recurrence {
         )?;
         range("the window's number", 0, u64::from(self.windows) - 1, window)?;
         range(
-            "the rate of the draw (in millionths)",
+            "the sampling rate (in millionths)",
             1,
             1_000_000,
             u64::from(self.rate_ppm),

@@ -85,7 +85,7 @@ impl Statistics {
         range("the number of models", 1, RELEASES_MAX as u64, releases)?;
         range("the number of slices", 1, SLICES_MAX as u64, slices)?;
         range(
-            "the most records of a report",
+            "the maximum number of records per report",
             1,
             u64::from(RECORDS_MAX),
             u64::from(self.records_max),
@@ -197,11 +197,11 @@ impl Extra {
         need(
             !(classes && target),
             "a target range",
-            "no classes: a target is a class or a number",
+            "an empty class list: a target is either a class or a number",
         )?;
         match self.score {
             ScoreKind::Closeness => need(target, "closeness", "a target range")?,
-            ScoreKind::Correct => need(!target, "right answers", "classes, not a target range")?,
+            ScoreKind::Correct => need(!target, "classification accuracy", "classes, not a target range")?,
             ScoreKind::BrierScore => need(!target, "a Brier score", "classes, not a target range")?,
             _ => {}
         }
@@ -237,8 +237,8 @@ impl Extra {
                 )?,
                 Statistic::InputDrift => need(
                     self.score != ScoreKind::Preference,
-                    "drift of inputs",
-                    "models that run: a preference tells nothing of what was asked",
+                    "input drift",
+                    "models to be run: preferences contain no information about the inputs",
                 )?,
                 Statistic::Wins => {}
             }

@@ -270,7 +270,7 @@ fn more_groups_than_reports_can_fill_are_refused() {
     };
     let expected = refused(|t| (t.reports_expected, t.replicate_groups) = (7, 2));
     assert!(
-        expected.contains("need 8 reports, only 7 reports are expected"),
+        expected.contains("need 8 reports, but only 7 reports are expected"),
         "{expected}"
     );
     let listed = refused(|t| {
@@ -278,7 +278,7 @@ fn more_groups_than_reports_can_fill_are_refused() {
         t.replicate_groups = 3;
     });
     assert!(
-        listed.contains("need 12 reports, only 11 contributors are eligible"),
+        listed.contains("need 12 reports, but only 11 contributors are eligible"),
         "{listed}"
     );
     let most = refused(|t| (t.min_batch, t.replicate_groups) = (60_000, 2));

@@ -77,9 +77,9 @@ impl Training {
         };
         range("the number of rounds", 1, ROUNDS_MAX.into(), round.rounds.into())?;
         let last = u64::from(round.rounds) - 1;
-        range("the number of the round", 0, last, round.number.into())?;
+        range("the round number", 0, last, round.number.into())?;
         if round.previous.is_some() != (round.number > 0) {
-            return Err(TaskError::Missing("round before it, as all but the first have"));
+            return Err(TaskError::Missing("valid previous round: every round except the first must reference one"));
         }
         Ok(())
     }
@@ -94,7 +94,7 @@ impl Training {
                 rounds: wire.rounds,
                 previous: match wire.previous.as_slice() {
                     [] => None,
-                    previous => Some(id("the round before", previous)?),
+                    previous => Some(id("the previous round", previous)?),
                 },
                 length: wire.length,
                 norm_max: wire.norm_max,

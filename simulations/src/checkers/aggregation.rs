@@ -128,7 +128,7 @@ pub(super) fn adds_up(evidence: &Evidence, task: &Task, view: &BatchView) -> Res
         return Ok(Violations::new());
     }
     let Ok(vdaf) = shape(task).vdaf() else {
-        return Ok(vec!["no report can hold what the task asks for".to_owned()]);
+        return Ok(vec!["the task's statistics do not fit in a report".to_owned()]);
     };
     let mut violations = Violations::new();
     let mut expected = measured(evidence, task, view, &vdaf, &mut violations)?;
@@ -203,7 +203,7 @@ fn measured(
             let values = sent.or_else(|| evidence.truth.measured.get(&(view.batch, *contributor)));
             match values.and_then(|values| plain(vdaf, values)) {
                 Some(values) => add(sum, &values),
-                None => violations.push(format!("{} counts and measured nothing", contributor.short())),
+                None => violations.push(format!("{} was counted but has no measurement", contributor.short())),
             }
         }
     }
@@ -254,10 +254,10 @@ pub(super) fn groups_are_equal(
         let transcript = seat.and_then(|seat| view.seats.get(seat)?.transcript.as_ref());
         let signed = transcript.and_then(|held| held.value.group_seed);
         if signed.is_some_and(|signed| *signed.as_bytes() != *seed.as_slice()) {
-            violations.push(format!("{name} signed other groups than it drew"));
+            violations.push(format!("{name} signed groups that differ from those it drew"));
         }
         if *first.get_or_insert_with(|| seed.clone()) != seed {
-            violations.push(format!("{name} drew other groups than another honest aggregator"));
+            violations.push(format!("{name} and another honest aggregator drew different groups"));
         }
     }
     Ok(violations)
@@ -298,7 +298,7 @@ fn noise<'e>(
     Ok(match draws.iter().find(|draw| draw.share == *share) {
         None => Err(format!("{name} published a share it never drew")),
         Some(draw) if draw.sigma_squared != task.privacy.sigma_squared => {
-            Err(format!("{name} drew noise of another scale than the task's"))
+            Err(format!("{name} sampled noise with a different scale from the task's"))
         }
         Some(draw) => Ok(draw.values.as_slice()),
     })

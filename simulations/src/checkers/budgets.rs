@@ -15,7 +15,7 @@ use crate::participant::Role;
 pub(super) fn are_kept(evidence: &Evidence, task: &Task, view: &BatchView) -> Result<Violations, StoreError> {
     let mut violations = Violations::new();
     let Ok(cost) = params::check(task) else {
-        return Ok(vec!["the task's parameters do not hold".to_owned()]);
+        return Ok(vec!["the task's parameters are invalid".to_owned()]);
     };
     let batches = evidence.outcomes()?.len();
     let spent = is_spent(evidence, view)?;
@@ -92,20 +92,20 @@ fn charge_violation(
     (reported, spent): (bool, bool),
 ) -> Option<String> {
     if charge.is_some_and(|charge| charge.rho != cost) {
-        return Some("it was charged another amount than the task costs".to_owned());
+        return Some("its charge differs from the task's cost".to_owned());
     }
     let state = charge.map(|charge| charge.state);
     if reported && state.is_none() {
         return Some("it reported and was not charged".to_owned());
     }
     if reported && spent && state == Some(ChargeState::Refunded) {
-        return Some("it was given back what was spent".to_owned());
+        return Some("it was refunded budget that was already spent".to_owned());
     }
     if phase == Phase::Shares && matches!(state, Some(ChargeState::Reserved)) {
         return Some(format!("a share is public and its charge is {state:?}"));
     }
     let Some(contribution) = contribution else {
-        return state.map(|_| "it was charged and took no part".to_owned());
+        return state.map(|_| "it was charged but did not participate".to_owned());
     };
     let charged = matches!(state, Some(ChargeState::Committed | ChargeState::ChargedAgain));
     match &contribution.state {

@@ -33,7 +33,7 @@ pub(super) fn culprits_are_named(
             .iter()
             .any(|spoiler| detail.contains(&spoiler.to_string()));
         if !named || !detail.contains("report") || !detail.contains("seat") {
-            violations.push(format!("an abort blames somebody else, or nobody: {detail}"));
+            violations.push(format!("an abort blames the wrong aggregator, or none: {detail}"));
         }
     }
     Ok(violations)
@@ -58,7 +58,7 @@ pub(super) fn silence_has_a_reason(
             .iter()
             .any(|abort| abort.author == aggregator.identity);
         if !aborted && !evidence.is_adversary(&aggregator.identity) {
-            violations.push(format!("the honest aggregator in seat {seat} is silent for ever"));
+            violations.push(format!("the honest aggregator in seat {seat} never responded"));
         }
     }
     Ok(violations)

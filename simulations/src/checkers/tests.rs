@@ -162,7 +162,7 @@ fn another_end_than_the_scenario_wants_is_seen() {
     planted("outcome: the batch ended Released", |evidence, _| {
         evidence.expect = Expect::Aborted
     });
-    planted("outcome: no challenge was posed", |evidence, _| {
+    planted("outcome: no challenge was created", |evidence, _| {
         evidence.posed = None
     });
 }
@@ -226,7 +226,7 @@ fn groups_that_differ_or_do_not_add_up_are_seen() {
         let draw = &mut evidence.truth.noise.values_mut().next().unwrap()[0];
         draw.values.swap(0, 1);
     });
-    planted_in(&two, "drew other groups than another", |evidence, batch| {
+    planted_in(&two, "aggregator drew different groups", |evidence, batch| {
         let witness = witness(evidence, Role::Aggregator(1));
         put(
             witness,
@@ -235,7 +235,7 @@ fn groups_that_differ_or_do_not_add_up_are_seen() {
             [9; 32],
         );
     });
-    planted_in(&two, "signed other groups than it drew", |evidence, batch| {
+    planted_in(&two, "signed groups that differ from those it drew", |evidence, batch| {
         for seat in 0..3 {
             let witness = witness(evidence, Role::Aggregator(seat));
             put(
@@ -279,7 +279,7 @@ fn noise_that_was_not_drawn_or_not_persisted_is_seen() {
 
 #[test]
 fn noise_of_another_scale_is_seen() {
-    planted("noise of another scale", |evidence, _| {
+    planted("noise with a different scale", |evidence, _| {
         let draws = evidence.truth.noise.values_mut().next().unwrap();
         draws.iter_mut().for_each(|draw| draw.sigma_squared += 1);
     });
@@ -302,7 +302,7 @@ fn a_charge_that_is_missing_or_wrong_is_seen() {
     planted("it reported and was not charged", |evidence, _| {
         set_filter(witness(evidence, Role::Company(0)), &filter().encode());
     });
-    planted("another amount than the task costs", |evidence, batch| {
+    planted("differs from the task's cost", |evidence, batch| {
         let mut filter = filter();
         filter
             .reserve(charge_id(batch), fieldmark_fl::privacy::Rho::from_units(1))
@@ -313,7 +313,7 @@ fn a_charge_that_is_missing_or_wrong_is_seen() {
 
 #[test]
 fn a_charge_given_back_after_a_release_is_seen() {
-    planted("given back what was spent", |evidence, batch| {
+    planted("refunded budget that was already spent", |evidence, batch| {
         let company = witness(evidence, Role::Company(0));
         let (_, bytes) = company.store.scan_all(Column::Budgets, &[]).unwrap().remove(0);
         let mut filter = Filter::decode(&bytes).unwrap();
@@ -337,7 +337,7 @@ fn sign(store: &MemoryStore, participant: &Participant, kind: Kind, payload: Vec
 
 #[test]
 fn an_abort_that_names_nobody_is_seen() {
-    planted("an abort blames somebody else, or nobody", |evidence, batch| {
+    planted("an abort blames the wrong aggregator, or none", |evidence, batch| {
         let participant = witness(evidence, Role::Aggregator(1)).participant.clone();
         let operator = witness(evidence, Role::Operator);
         let abort = fieldmark_protocol::aggregation::Abort {
@@ -401,7 +401,7 @@ fn a_measurement_in_another_store_is_seen() {
 
 #[test]
 fn a_charge_given_back_after_a_share_is_seen() {
-    planted("given back what was spent", |evidence, batch| {
+    planted("refunded budget that was already spent", |evidence, batch| {
         let operator = witness(evidence, Role::Operator);
         let records = operator.store.scan_all(Column::Records, &[]).unwrap();
         let share = records

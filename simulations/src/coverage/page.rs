@@ -8,34 +8,40 @@ use super::{Coverage, CoverageRow, Range};
 const INTRODUCTION: &str = "\
 # Coverage of intervals and rank sets
 
-How often the intervals of a board contain the true value, over simulated challenges without cryptography.
-Records are drawn from populations with known rates, measured and summed by the code of contributors, noised
-by the exact sampler, and read by the code of boards. Three models, five slices, δ = 10⁻⁶, paired statistics.
+This page measures how often a leaderboard's 95% confidence intervals contain the true value, in simulated
+challenges without cryptography. Records are sampled from populations with known accuracy. The contributor code
+measures and sums them, the exact sampler adds noise, and the leaderboard code reads the result. Every challenge
+has three models, five slices, δ = 10⁻⁶ and paired statistics.
 
-The populations have seven structures: sites of different severity (*field*), models and views that are
-independent (*independent*) or where a model is right on nearly all views of a record or on nearly none
-(*together*), nearly perfect (*ceiling*) and nearly hopeless models (*floor*), equal models (*equal*), and
-models that are right on exactly three of five views (*balanced*). The command below prints a table for all
-of them together, and then one for each.
+There are seven population structures. The command below prints a combined table, then one for each structure.
 
-- *noise-only*: the interval for the score of these very records without noise.
-- *full*: the interval for the true rate of the population.
-- *marked*: scores with a mark on the board: an interval ends at 0 or 1 (`bound`), or is wider than 95%
-  coverage needs (`conservative`).
-- Coverage is of single cells (one score of one structure, over all challenges in which it could be
-  estimated): the least and the greatest. Cells with at least one marked interval in a hundred are in the
-  column of marked cells, which shows the least coverage. Cells that could be estimated in less than a
-  quarter of the challenges are taken together.
-- *ranks*: how often all rank sets of a challenge hold all true ranks, stated: 95%. *differences*: how
-  often all simultaneous intervals of differences hold. The least over structures.
-- *separated*: how often any two models could be told apart, which is what the noise costs.
+- *field*: sites differ in severity.
+- *independent*: models and views are independent.
+- *together*: a model is correct on nearly all views of a record or on nearly none.
+- *ceiling*: models are nearly perfect.
+- *floor*: models have near-zero accuracy.
+- *equal*: models have equal accuracy.
+- *balanced*: models are correct on exactly three of five views.
 
-Promised: 95 ± 1.5% for cells without marks, at least 93.5% for cells with marks, at least 95% for ranks
-(less two standard errors of the simulation).
+Coverage is computed per cell: one score of one structure, over all challenges in which it was estimable. Cells
+that were estimable in less than a quarter of the challenges are pooled. The columns are:
 
-The records of a challenge are independent draws, so the share of each site in them is random. If every
-site sends a fixed number of records and sites differ much, the full interval covers more than 95%, because
-differences between sites are then not sampling error, and no aggregate shows how large they are.
+- *noise-only*: minimum and maximum coverage of the interval for the noise-free score on the same records.
+- *full*: minimum and maximum coverage of the interval for the true population score.
+- *marked*: scores that are marked on the leaderboard, because an interval ends at 0 or 1 (`bound`) or is wider
+  than 95% coverage requires (`conservative`).
+- *marked cells*: minimum coverage among cells in which at least 1% of the intervals are marked. These cells are
+  counted only in this column.
+- *ranks*: how often all rank sets of a challenge contain the true ranks (nominal: 95%); minimum over structures.
+- *differences*: how often all simultaneous intervals contain the true differences; minimum over structures.
+- *separated*: how often any two models differed significantly, which shows the cost of the noise.
+
+The targets are 95 ± 1.5% for unmarked cells, at least 93.5% for marked cells, and at least 95% for ranks
+(minus two standard errors of the simulation).
+
+The records of a challenge are independent samples, so each site's fraction of them is random. If every site
+sends a fixed number of records and sites differ widely, the full interval covers more than 95%. Differences
+between sites are then not sampling error, and no aggregate reveals their size.
 ";
 
 impl Coverage {
@@ -44,16 +50,16 @@ impl Coverage {
     pub fn markdown(&self) -> String {
         let mut page = String::from(INTRODUCTION);
         page.push_str(&format!(
-            "\nMade by `fieldmark simulate --coverage --challenges {}` (the same on any number of threads).\n",
+            "\nGenerated by `fieldmark simulate --coverage --challenges {}` (identical for any number of threads).\n",
             self.challenges
         ));
         page.push_str(&format!(
-            "\n## All structures\n\n{} challenges of each structure in each setting. {}\n\n",
+            "\n## All structures\n\n{} challenges per structure and setting. {}\n\n",
             thousands(self.challenges),
             if self.passed {
-                "Every figure is within what is promised."
+                "All figures meet the targets."
             } else {
-                "Rows marked ✗ are outside what is promised."
+                "Rows marked ✗ miss the targets."
             }
         ));
         page.push_str(&table(self.settings.iter()));

@@ -18,7 +18,7 @@ impl Study {
         };
         let windows: Vec<PaperWindow> = self.example.iter().map(window).collect();
         let boards = paper::boards(&self.rehearsal.challenge, &windows);
-        let together = format!("{} windows together", report.windows);
+        let together = format!("{} windows pooled", report.windows);
         let one = ("one window", &report.planned, &report.window);
         let all = (together.as_str(), &report.planned_together, &report.together);
         let settings = if report.windows > 1 {
@@ -63,7 +63,7 @@ impl Study {
         let points = |part: f64| format!("{:.1} points", part * 100.0);
         let scores = match report.source.as_str() {
             ASSUMED => format!(
-                "assumed: {} around {}, models next in rank {} apart",
+                "assumed: {} models around {}, adjacent ranks {} apart",
                 spec.models.len(),
                 points(assumed.score),
                 points(assumed.gap)
@@ -73,7 +73,7 @@ impl Study {
         let length = match hours {
             ..48.0 => format!("{hours:.1} hours each"),
             _ => format!(
-                "{:.0} days each, {:.0} in all",
+                "{:.0} days each, {:.0} in total",
                 hours / 24.0,
                 hours / 24.0 * f64::from(report.windows)
             ),
@@ -81,15 +81,15 @@ impl Study {
         vec![
             ("Simulations", report.seeds.to_string()),
             ("Sites", report.sites.to_string()),
-            ("New records in each window", records.to_string()),
+            ("New records per window", records.to_string()),
             ("Windows", format!("{}, {length}", report.windows)),
             (
-                "Privacy of a record in each window",
+                "Privacy loss per record and window",
                 format!("ε = {} at δ = {:e}", report.epsilon, spec.delta),
             ),
             ("Scores", scores),
             (
-                "Reports of a window",
+                "Reports per window",
                 format!(
                     "{:.1} counted, {:.1} late, {:.1} missing",
                     report.reports, report.late, report.missing
@@ -118,7 +118,7 @@ fn comparison((setting, planned, came): (&str, &ShownReport, &ShownReport)) -> V
         row("Field score".to_owned(), half(planned.field), half(came.field)),
         row("One slice".to_owned(), half(planned.slice), half(came.slice)),
         row(
-            "Difference of two models".to_owned(),
+            "Difference between two models".to_owned(),
             half(planned.difference),
             half(came.difference),
         ),
@@ -129,17 +129,17 @@ fn comparison((setting, planned, came): (&str, &ShownReport, &ShownReport)) -> V
             .iter()
             .zip(&came.neighbours)
             .map(|(planned, came)| {
-                let what = format!("{} is told to be ahead of {}", planned.better, planned.worse);
+                let what = format!("{} is significantly better than {}", planned.better, planned.worse);
                 row(what, percent(Some(planned.apart)), percent(Some(came.apart)))
             }),
     );
     rows.push(row(
-        "Intervals that hold the truth".to_owned(),
+        "Confidence interval coverage".to_owned(),
         "95%".to_owned(),
         percent(came.covered),
     ));
     rows.push(row(
-        "Rank sets that are right".to_owned(),
+        "Rank set coverage".to_owned(),
         "at least 95%".to_owned(),
         percent(came.ranks),
     ));
@@ -149,7 +149,7 @@ fn comparison((setting, planned, came): (&str, &ShownReport, &ShownReport)) -> V
 /// How often a change was told though there was none.
 fn false_alarms(report: &StudyReport) -> Option<Comparison> {
     Some(Comparison {
-        what: "Changes between windows that were told though no model had changed".to_owned(),
+        what: "False alarms (change reported between windows although no model changed)".to_owned(),
         planned: "at most 5%".to_owned(),
         simulated: percent(Some(report.false_alarms?)),
     })

@@ -42,7 +42,7 @@ pub enum FieldError {
     #[error("the scenario cannot be read")]
     Read(#[from] std::io::Error),
     /// Not TOML of a scenario's shape.
-    #[error("the scenario is no challenge-level scenario")]
+    #[error("not a challenge-level scenario")]
     Syntax(#[from] toml::de::Error),
     /// A number outside its bounds.
     #[error("{field} is {found}, must be {least} to {most}")]

@@ -180,16 +180,16 @@ impl StudyReport {
             );
         }
         let Some((one, all)) = least(&self.window).zip(least(&self.together)) else {
-            return "One model: there is nothing to tell apart.".to_owned();
+            return "Only one model: there is nothing to compare.".to_owned();
         };
         let at_once = |shown: &ShownReport| match (shown.neighbours.len(), shown.ordered) {
-            (2.., Some(ordered)) => format!(", and all of them at once with {}", percent(ordered)),
+            (2.., Some(ordered)) => format!(" (all pairs simultaneously: {})", percent(ordered)),
             _ => String::new(),
         };
-        let (windows, each) = (self.windows, "each two models next in rank");
+        let (windows, each) = (self.windows, "a significant difference between each pair of adjacent models");
         let mut words = if one >= NEEDED_CHANCE {
             format!(
-                "One window tells {each} apart with {} chance{}.",
+                "One window detects {each} with {} probability{}.",
                 if one < 0.99 {
                     format!("at least {}", percent(one))
                 } else {
@@ -199,26 +199,26 @@ impl StudyReport {
             )
         } else if windows == 1 {
             format!(
-                "One window is too little: it tells {each} apart with only {} chance.",
+                "One window is not enough: it detects {each} with only {} probability.",
                 percent(one)
             )
         } else if all >= NEEDED_CHANCE {
             format!(
-                "One window tells {each} apart with only {} chance; {windows} windows together do so with {}{}.",
+                "One window detects {each} with only {} probability; {windows} pooled windows reach {}{}.",
                 percent(one),
                 percent(all),
                 at_once(&self.together)
             )
         } else {
             format!(
-                "{windows} windows are too few: together they tell {each} apart with only {} chance, one of them with {}.",
+                "{windows} windows are not enough: pooled, they detect {each} with only {} probability (one window: {}).",
                 percent(all),
                 percent(one)
             )
         };
         if let (1.., Some(covered)) = (self.dishonest, self.window.covered) {
             words.push_str(&format!(
-                " With {} dishonest of {} sites, only {} of the intervals hold the truth.",
+                " With {} dishonest of {} sites, only {} of the confidence intervals contain the true score.",
                 self.dishonest,
                 self.sites,
                 percent(covered)

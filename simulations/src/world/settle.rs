@@ -32,19 +32,19 @@ impl World {
     pub(super) fn unsettled(&self) -> Result<Option<String>, StoreError> {
         let no = |reason: &str| Ok(Some(reason.to_owned()));
         if !self.workload.is_over() {
-            return no("users still wait");
+            return no("users are still waiting");
         }
         if !self.faults.are_over(self.now) || self.hosts.iter().any(|host| !host.is_up() && !host.gone) {
-            return no("faults are still to come");
+            return no("injected faults are still pending");
         }
         let Some(posed) = self.workload.posed else {
-            return no("no challenge was posed");
+            return no("no challenge was created");
         };
         if self.now < self.last_record_ms + SETTLE_MS {
-            return no("records still arrive");
+            return no("records are still arriving");
         }
         if self.bootstrap.is_some_and(|host| !self.host(host).gone) {
-            return no("the node through which all met is still there");
+            return no("the bootstrap node is still running");
         }
         let is_honest = |host: &&Host| host.participant.honest() && !host.gone;
         let honest = || self.hosts.iter().filter(is_honest);
@@ -106,7 +106,7 @@ impl World {
             if held.as_ref().ok() != host.holdings.as_ref() {
                 let (name, told) = (&host.participant.name, host.holdings);
                 self.violations
-                    .push(format!("{name} says it holds {told:?}, its disk has {held:?}"));
+                    .push(format!("{name} reports {told:?}, but its disk has {held:?}"));
             }
         }
     }

@@ -127,7 +127,7 @@ fn refunds_at_the_first_abort_are_found_out() {
     let unsafely = "refunds_at_first_abort = true";
     let runs = (1..=12).map(|seed| run(&liars(2 + seed % 4, 1, unsafely), seed).unwrap());
     let found = |report: &Report| {
-        let refunded = |violation: &String| violation.contains("given back what was spent");
+        let refunded = |violation: &String| violation.contains("refunded budget that was already spent");
         report.violations.iter().any(refunded)
     };
     assert!(runs.filter(found).count() >= 6);

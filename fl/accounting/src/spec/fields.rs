@@ -54,7 +54,7 @@ impl Fields {
         let whole = value.as_u64().filter(|number| (1..=USES_MAX).contains(number));
         whole
             .map(Some)
-            .ok_or_else(|| wrong(field, &value, "a whole number from 1 to 1000000000"))
+            .ok_or_else(|| wrong(field, &value, "an integer from 1 to 1000000000"))
     }
 
     pub(crate) fn whole(&mut self, field: &'static str) -> Result<u64, SpecError> {

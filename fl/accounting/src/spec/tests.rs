@@ -10,7 +10,7 @@ fn error(mechanism: &str, params: &Value) -> String {
 
 #[test]
 fn what_is_wrong_is_said() {
-    assert!(error("gausian", &json!({})).contains("there is no mechanism \"gausian\"; there are gaussian"));
+    assert!(error("gausian", &json!({})).contains("unknown mechanism \"gausian\"; supported mechanisms: gaussian"));
     assert_eq!(error("gaussian", &json!({})), "gaussian needs sigma");
     assert_eq!(
         error("gaussian", &json!({"sigma": "x"})),
@@ -20,12 +20,12 @@ fn what_is_wrong_is_said() {
         error("gaussian", &json!({"sigma": 1, "sgima": 2})),
         "gaussian has no parameter \"sgima\""
     );
-    assert!(error("gaussian", &json!({"sigma": 1, "count": 1.5})).contains("whole number"));
+    assert!(error("gaussian", &json!({"sigma": 1, "count": 1.5})).contains("an integer"));
     assert!(error("gaussian", &json!([])).contains("object"));
     assert!(error("mixed", &json!({"parts": []})).contains("0 parts"));
     assert!(error("discrete_laplace", &json!({"scale": 2, "parameter_a": 2})).contains("contradict"));
     let wrong = json!({"q": 0.1, "sigma": 1, "neighbouring": "replace_one"});
-    assert!(error("poisson_gaussian", &wrong).contains("not analysed"));
+    assert!(error("poisson_gaussian", &wrong).contains("does not support the neighbouring relation"));
     let nobody = json!({"sigma": 1, "neighbouring": "friends"});
     assert!(error("gaussian", &nobody).contains("friends"));
 }
@@ -36,7 +36,7 @@ fn parts_under_different_relations_are_refused() {
         {"m": "gaussian", "sigma": 1},
         {"m": "randomized_response", "noise_parameter": 0.5},
     ]});
-    assert!(error("mixed", &parts).contains("do not compose"));
+    assert!(error("mixed", &parts).contains("cannot compose"));
 }
 
 #[test]
@@ -73,5 +73,5 @@ fn a_sampled_discrete_gaussian_is_answered_by_rdp_and_pld_alike() {
     let (rdp, pld) = (of("rdp"), of("pld"));
     assert!(pld <= rdp && rdp < 1.25 * pld, "{rdp} {pld}");
     let wrong = json!({"q": 0.01, "sigma": 8, "neighbouring": "replace_one"});
-    assert!(error("poisson_subsampled_discrete_gaussian", &wrong).contains("not analysed"));
+    assert!(error("poisson_subsampled_discrete_gaussian", &wrong).contains("does not support the neighbouring relation"));
 }

@@ -18,7 +18,7 @@ pub enum BlobError {
     },
     /// The store's own limit.
     #[error(
-        "{} do not fit: {} of the blob store's quota of {} are taken by what is in use; raise the quota, or remove what is not needed any more",
+        "cannot store {}: {} of the blob store's quota of {} are in use; raise the quota, or remove what you no longer need",
         Bytes(*needed), Bytes(*used), Bytes(*quota)
     )]
     QuotaExceeded {
@@ -30,7 +30,7 @@ pub enum BlobError {
     },
     /// The disk would be full before the blob is there.
     #[error(
-        "{} are needed{} and only {} are free on the disk of {}: free space there, or move the folder to a larger disk",
+        "{} are needed{}, but only {} are free on the disk of {}: free some space, or move the directory to a larger disk",
         Bytes(*needed), Left(*left), Bytes(*free), dir.display()
     )]
     DiskLow {
@@ -64,10 +64,10 @@ pub enum BlobError {
         announced: u64,
     },
     /// A blob was announced as empty, and its hash is not that of nothing.
-    #[error("blob {hash} was announced with 0 bytes, and is not the empty blob")]
+    #[error("blob {hash} was announced with 0 bytes, but is not the empty blob")]
     NotEmpty { hash: BlobHash },
     /// The blob is over a bound.
-    #[error("{size} bytes are too large, the most allowed is {size_max}")]
+    #[error("the blob is too large: {size} bytes, the limit is {size_max}")]
     TooLarge {
         /// The blob's size.
         size: u64,
@@ -77,13 +77,13 @@ pub enum BlobError {
     #[error("blob {hash} is being downloaded")]
     InUse { hash: BlobHash },
     /// Another process has the store open.
-    #[error("the blob store {} is open in another process: stop that one first", dir.display())]
+    #[error("the blob store {} is open in another process: stop that process first", dir.display())]
     Locked {
         /// The store's folder.
         dir: PathBuf,
     },
     /// A file grew or shrank while it was imported.
-    #[error("{} changed while it was read: import it again when nothing writes to it", path.display())]
+    #[error("{} changed while it was being read: import it again when nothing is writing to it", path.display())]
     SourceChanged { path: PathBuf },
     /// Any other failure of the file system.
     #[error("cannot {step} {}", path.display())]
@@ -130,7 +130,7 @@ impl fmt::Display for Left {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 => Ok(()),
-            left => write!(f, " (with {} to spare)", Bytes(left)),
+            left => write!(f, " (plus {} that must stay free)", Bytes(left)),
         }
     }
 }

@@ -41,7 +41,7 @@ impl fmt::Debug for BlobHash {
 
 /// The text is not 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a blob hash: 64 hexadecimal digits are expected")]
+#[error("{text:?} is not a valid blob hash: expected 64 hexadecimal digits")]
 pub struct ParseHashError {
     pub text: String,
 }

@@ -369,7 +369,7 @@ fn count(number: usize) -> u64 {
 /// Creates folders and makes them durable.
 fn create_dir(path: &Path) -> Result<(), BlobError> {
     if !path.is_dir() {
-        fs::create_dir_all(path).map_err(BlobError::io("create the folder", path))?;
+        fs::create_dir_all(path).map_err(BlobError::io("create the directory", path))?;
         layout::sync_parent(path)?;
     }
     Ok(())

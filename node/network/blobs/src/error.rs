@@ -13,7 +13,7 @@ use fieldmark_store::{BlobError, BlobHash};
 #[non_exhaustive]
 pub enum PlaneError {
     /// Another program holds the port.
-    #[error("udp {addr} is in use by another program: stop it, or choose another blob port")]
+    #[error("udp {addr} is in use by another process: stop it, or choose another blob port")]
     AddressInUse { addr: SocketAddr },
     /// The system refused the address.
     #[error("cannot bind udp {addr}")]
@@ -27,7 +27,7 @@ pub enum PlaneError {
     #[error(transparent)]
     Key(#[from] fieldmark_libp2p::KeyError),
     /// The certificate could not be made from the key; a fault of this program.
-    #[error("no certificate could be made from the node key: {cause}")]
+    #[error("cannot create a certificate from the node key: {cause}")]
     Certificate {
         /// The library's words.
         cause: String,
@@ -39,7 +39,7 @@ pub enum PlaneError {
 #[non_exhaustive]
 pub enum FetchError {
     /// The provider sent bytes that are not the blob's. Nothing of them was written.
-    #[error("{} sent wrong bytes for group {group} of blob {hash}", Peer(peer))]
+    #[error("{} sent corrupt data for group {group} of blob {hash}", Peer(peer))]
     BadGroup {
         /// Who sent them.
         peer: NodeKey,
@@ -64,7 +64,7 @@ pub enum FetchError {
     },
     /// The provider refused the request as malformed: another version.
     #[error(
-        "{} does not understand the request: one of the two runs an older program",
+        "{} does not understand the request: one of the two nodes runs an older version",
         Peer(peer)
     )]
     Refused { peer: NodeKey },
@@ -72,7 +72,7 @@ pub enum FetchError {
     #[error("{} cannot serve blob {hash} at the moment", Peer(peer))]
     Unavailable { peer: NodeKey, hash: BlobHash },
     /// The provider broke the protocol.
-    #[error("{} broke the protocol: {what}", Peer(peer))]
+    #[error("{} violated the protocol: {what}", Peer(peer))]
     Protocol { peer: NodeKey, what: &'static str },
     /// The provider did not answer, or somebody else did.
     #[error("{} could not be reached{}", Peer(peer), Places(tried))]
@@ -90,7 +90,7 @@ pub enum FetchError {
         cause: String,
     },
     /// Nothing arrived for too long.
-    #[error("nothing came from {}{} for {} s", Peer(peer), At(*at), waited.as_secs())]
+    #[error("no data received from {}{} for {} s", Peer(peer), At(*at), waited.as_secs())]
     NoProgress {
         peer: NodeKey,
         /// Its address; `None` over the carrier.
@@ -134,7 +134,7 @@ impl FetchError {
         let (at, cause) = match self {
             Self::Unreachable { tried, .. } => return tried,
             Self::Lost { at, cause, .. } => (at, format!("lost: {cause}")),
-            Self::NoProgress { at, waited, .. } => (at, format!("silent for {} s", waited.as_secs())),
+            Self::NoProgress { at, waited, .. } => (at, format!("no data for {} s", waited.as_secs())),
             _ => return Vec::new(),
         };
         vec![Tried { at, cause }]
@@ -167,7 +167,7 @@ struct Places<'a>(&'a [Tried]);
 impl fmt::Display for Places<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.0.is_empty() {
-            return f.write_str(": no address of it is known");
+            return f.write_str(": no known address");
         }
         for (n, alike) in self.0.chunk_by(|one, next| one.cause == next.cause).enumerate() {
             f.write_str(if n == 0 { "" } else { "," })?;

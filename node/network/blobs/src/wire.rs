@@ -60,11 +60,11 @@ pub(crate) enum Status {
 /// A request is not one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RequestError {
-    #[error("a request has {REQUEST_BYTES} bytes, {found} came")]
+    #[error("expected a request of {REQUEST_BYTES} bytes, found {found}")]
     Length { found: usize },
-    #[error("version {0} is unknown")]
+    #[error("unsupported version {0}")]
     Version(u8),
-    #[error("the groups are none, too many, or beyond the end")]
+    #[error("the group range is empty, too large or out of bounds")]
     Groups,
 }
 

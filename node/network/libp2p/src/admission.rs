@@ -50,15 +50,15 @@ const STRANGERS_MAX: usize = 1024;
 /// Why a connection was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Denied {
-    #[error("this node has {bound} connections, the most allowed")]
+    #[error("this node has reached the limit of {bound} connections")]
     Full { bound: u32 },
-    #[error("the peer has {bound} connections, the most allowed")]
+    #[error("the peer has reached the limit of {bound} connections")]
     TooManyOfPeer { bound: u32 },
-    #[error("{ip} has {bound} connections, the most allowed")]
+    #[error("{ip} has reached the limit of {bound} connections")]
     TooManyFromIp { ip: IpAddr, bound: u32 },
-    #[error("the network of {ip} has {bound} connections, the most allowed")]
+    #[error("the subnet of {ip} has reached the limit of {bound} connections")]
     TooManyFromSubnet { ip: IpAddr, bound: u32 },
-    #[error("the peer was met elsewhere than at these addresses")]
+    #[error("the peer was seen at a different address")]
     Elsewhere,
     #[error("the node belongs to another network")]
     OtherNetwork,

@@ -219,7 +219,7 @@ fn mdns(config: &NetConfig, local: PeerId) -> Toggle<mdns::tokio::Behaviour> {
     let mdns = config.mdns.then(start).and_then(|started| match started {
         Ok(mdns) => Some(mdns),
         Err(error) => {
-            tracing::warn!(%error, "multicast DNS did not start: nodes of this LAN are not found by themselves");
+            tracing::warn!(%error, "multicast DNS failed to start: nodes on this LAN will not be discovered automatically");
             None
         }
     });

@@ -59,7 +59,7 @@ impl request_response::Codec for RpcCodec {
         match (tag, data.is_empty()) {
             ([TAG_ANSWERED], _) => Ok(Reply::Answered(data)),
             ([TAG_DECLINED], true) => Ok(Reply::Declined),
-            _ => Err(invalid("the response has an unknown form")),
+            _ => Err(invalid("the response has an unknown format")),
         }
     }
 
@@ -92,9 +92,9 @@ where
     let mut length = [0; 4];
     io.read_exact(&mut length).await?;
     let length = u32::from_be_bytes(length);
-    let bytes = usize::try_from(length).map_err(|_| invalid("the length does not fit"))?;
+    let bytes = usize::try_from(length).map_err(|_| invalid("invalid frame length"))?;
     if bytes > bytes_max {
-        return Err(invalid("the frame is over the bound"));
+        return Err(invalid("the frame exceeds the size limit"));
     }
     let mut data = Vec::with_capacity(bytes.min(READ_AHEAD_BYTES));
     io.take(u64::from(length)).read_to_end(&mut data).await?;
@@ -111,7 +111,7 @@ where
 {
     match io.read(&mut [0; 1]).await? {
         0 => Ok(()),
-        _ => Err(invalid("bytes follow the frame")),
+        _ => Err(invalid("trailing bytes after the frame")),
     }
 }
 
@@ -120,9 +120,9 @@ where
     T: AsyncWrite + Unpin + Send,
 {
     if data.len() > bytes_max {
-        return Err(invalid("the frame is over the bound"));
+        return Err(invalid("the frame exceeds the size limit"));
     }
-    let length = u32::try_from(data.len()).map_err(|_| invalid("the frame is over 4 GiB"))?;
+    let length = u32::try_from(data.len()).map_err(|_| invalid("the frame exceeds 4 GiB"))?;
     io.write_all(&length.to_be_bytes()).await?;
     io.write_all(data).await
 }

@@ -11,13 +11,13 @@ use crate::identity::KeyError;
 #[non_exhaustive]
 pub enum NetError {
     /// The name cannot be part of a protocol name.
-    #[error("network name {network:?}: use 1 to 32 of the letters a-z, digits and '-'")]
+    #[error("invalid network name {network:?}: use 1 to 32 characters from a-z, 0-9 and '-'")]
     BadNetworkName {
         /// The name as configured.
         network: String,
     },
     /// A value is over its bound.
-    #[error("{field} is {found}, the most allowed is {bound}")]
+    #[error("{field} is {found}, the maximum is {bound}")]
     OverBound {
         /// The configuration field.
         field: &'static str,
@@ -41,7 +41,7 @@ pub enum NetError {
     #[error(transparent)]
     Key(#[from] KeyError),
     /// Another program holds the port.
-    #[error("{addr} is in use by another program: stop it, or listen on another port")]
+    #[error("{addr} is in use by another process: stop it, or listen on another port")]
     AddressInUse { addr: Multiaddr },
     /// The address cannot be listened on.
     #[error("cannot listen on {addr}: use /ip4/<address>/udp/<port>/quic-v1 or /ip4/<address>/tcp/<port>")]
@@ -55,7 +55,7 @@ pub enum NetError {
         source: io::Error,
     },
     /// A libp2p part refused its settings; a fault of this program.
-    #[error("{part} refused its settings: {cause}")]
+    #[error("invalid settings for {part}: {cause}")]
     Settings { part: &'static str, cause: String },
     /// The environment would make the QUIC library write connection secrets to a file.
     #[error("SSLKEYLOGFILE is set, which would write connection secrets to a file: unset it")]

@@ -23,7 +23,7 @@ pub enum KeyError {
         key: String,
     },
     /// The bytes cannot be a secret key.
-    #[error("the node key file does not hold an Ed25519 secret key")]
+    #[error("the node key file does not contain an Ed25519 secret key")]
     BadSecret,
 }
 

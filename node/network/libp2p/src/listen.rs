@@ -28,7 +28,7 @@ pub(crate) fn listen<B: NetworkBehaviour>(
     for addr in &config.listen_if_possible {
         match listen_on(swarm, addr) {
             Ok(()) => listens.push(addr.clone()),
-            Err(error) => tracing::debug!(%addr, cause = cause(&error), "an address is left out"),
+            Err(error) => tracing::debug!(%addr, cause = cause(&error), "skipping a listen address"),
         }
     }
     Ok(listens)

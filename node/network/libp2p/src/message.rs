@@ -182,10 +182,10 @@ pub enum Event {
 #[non_exhaustive]
 pub enum PublishFailure {
     /// No connected peer follows the topic.
-    #[error("no connected peer follows the topic")]
+    #[error("no connected peer subscribes to the topic")]
     NoPeers,
     /// The same bytes were published or received before.
-    #[error("the message was sent or received before")]
+    #[error("the message was already sent or received")]
     Duplicate,
     /// The data are over the topic's bound.
     #[error("the message has {bytes} bytes, its topic allows {bytes_max}")]
@@ -210,24 +210,24 @@ pub enum RequestFailure {
     #[error("the peer is not connected")]
     NotConnected,
     /// The request is over the bound; nothing was sent.
-    #[error("the request has {bytes} bytes, the most allowed is {bytes_max}")]
+    #[error("the request has {bytes} bytes, the limit is {bytes_max}")]
     TooLarge { bytes: usize, bytes_max: usize },
     /// This node has too many requests open; nothing was sent.
     #[error("too many requests are open")]
     TooManyOpen,
     /// No answer in time; the peer may have acted on the request.
-    #[error("no answer in time")]
+    #[error("the request timed out")]
     Timeout,
     /// The connection closed first; the peer may have acted on the request.
-    #[error("the connection closed before an answer came")]
+    #[error("the connection closed before a response arrived")]
     ConnectionClosed,
     /// The peer declined.
     #[error("the peer declined the request")]
     Refused,
     /// The peer does not speak this protocol: another network or version.
-    #[error("the peer does not speak this protocol")]
+    #[error("the peer does not support this protocol")]
     Unsupported,
     /// The stream broke, or the answer was over the bound or malformed.
-    #[error("the stream failed or the answer was malformed")]
+    #[error("the stream failed or the response was malformed")]
     Stream,
 }

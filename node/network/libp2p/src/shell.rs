@@ -222,7 +222,7 @@ impl Shell {
                 tracing::warn!(
                     topic = topic.name(),
                     cause,
-                    "the gossip score keeps its parameters"
+                    "cannot update the gossip score parameters"
                 );
             }
         }
@@ -250,7 +250,7 @@ impl Shell {
                 tracing::warn!(
                     ?addresses,
                     ?error,
-                    "the system closed a port: start the node again to listen there"
+                    "the operating system closed a port: restart the node to listen on it again"
                 );
                 addresses.into_iter().for_each(|address| self.deaf(address));
             }
@@ -295,7 +295,7 @@ impl Shell {
 
     fn deaf(&mut self, addr: Multiaddr) {
         if scope_of(&addr).is_some() {
-            tracing::info!(address = %addr, "not listening any more");
+            tracing::info!(address = %addr, "no longer listening");
             self.emit(Event::Deaf { addr });
         }
     }

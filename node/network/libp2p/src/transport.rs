@@ -97,7 +97,7 @@ impl Transport for Names {
         }
         let mut resolver = dns::tokio::Transport::system(self.inner.clone()).map_err(|cause| {
             TransportError::Other(io::Error::other(format!(
-                "the system names no name server: {cause}"
+                "the system has no DNS server configured: {cause}"
             )))
         })?;
         let dial = resolver

@@ -215,7 +215,7 @@ impl FieldReport {
         let facts = [
             ("Clients", thousands(self.clients.into())),
             ("Records in all windows", thousands(self.records)),
-            ("ε for each record", self.epsilon.to_string()),
+            ("ε (epsilon) per record", self.epsilon.to_string()),
             ("Aggregators", self.aggregators.to_string()),
             ("Replicate groups", self.groups.to_string()),
         ];
@@ -224,15 +224,15 @@ impl FieldReport {
             .iter()
             .filter(|cell| cell.window == 0 && cell.column == "field");
         let held = Comparison {
-            what: "Intervals that hold the true score".to_owned(),
+            what: "Confidence interval coverage".to_owned(),
             planned: "95%".to_owned(),
             simulated: self.covered_text(),
         };
         fieldmark_pages::simulation(&SimulationPage {
             title: &self.scenario,
             verdict: match self.separable {
-                true => "Some models are told apart.",
-                false => "No two models are told apart.",
+                true => "Some models differ significantly.",
+                false => "No significant difference between any two models.",
             },
             facts: facts.into(),
             comparison: pooled.map(compared).chain([held]).collect(),

@@ -39,7 +39,7 @@ fn the_report_shows_groups_windows_ranks_and_strengths() {
             && page.contains("window-2")
     );
     // The hare drifts down, by more than the intervals are wide.
-    assert!(page.contains("▼ fell") && page.contains("Some models are told apart."));
+    assert!(page.contains("▼ fell") && page.contains("Some models differ significantly."));
     assert!(report.table().unwrap().parquet().unwrap().starts_with(b"PAR1"));
 }
 

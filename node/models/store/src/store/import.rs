@@ -227,7 +227,7 @@ impl Drop for Room<'_> {
         drop(index);
         for path in [&self.data, &self.outboard] {
             if let Err(error) = layout::remove(path) {
-                tracing::warn!(%error, "a temporary file stays until the next start");
+                tracing::warn!(%error, "cannot remove a temporary file; it will be removed at the next start");
             }
         }
     }

@@ -191,7 +191,7 @@ pub(super) fn sync_parent(path: &Path) -> Result<(), BlobError> {
     };
     File::open(dir)
         .and_then(|dir| dir.sync_all())
-        .map_err(BlobError::io("sync the folder", dir))
+        .map_err(BlobError::io("sync the directory", dir))
 }
 
 /// Renames and makes it durable.

@@ -333,7 +333,7 @@ impl Behind {
         if let Err(error) = synced {
             // Groups may be lost although the bitmap claims them.
             if let Err(error) = mark::lift(&self.mark) {
-                tracing::warn!(%error, "a failed write may be noticed late");
+                tracing::warn!(%error, "a failed write may not be detected until later");
             }
             state.failure = Some(error);
         }

@@ -210,7 +210,7 @@ impl BlobStore {
     fn free_bytes(&self, index: &Index) -> Result<u64, BlobError> {
         let layout = &self.shared.layout;
         let free = (self.shared.free_bytes)(layout.dir())
-            .map_err(BlobError::io("look at the free space of", layout.dir()))?;
+            .map_err(BlobError::io("check the free space of", layout.dir()))?;
         let promised = index.active.iter().filter_map(|hash| {
             let held = index.partial.get(hash)?;
             Some(held.size.saturating_sub(on_disk(&layout.part(hash))))

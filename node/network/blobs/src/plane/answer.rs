@@ -54,7 +54,7 @@ impl Answers {
             Ok(reader) => reader,
             Err(BlobError::NotFound { .. }) => return Err(refused(Status::NotOffered)),
             Err(error) => {
-                tracing::error!(%error, "a blob cannot be served");
+                tracing::error!(%error, "cannot serve a blob");
                 return Err(refused(Status::Unavailable));
             }
         };
@@ -89,7 +89,7 @@ fn message(mut reader: BlobReader, request: &Request) -> Vec<u8> {
             break;
         }
         if let Err(error) = reader.append(group, &mut answer) {
-            tracing::error!(%error, "a blob cannot be served");
+            tracing::error!(%error, "cannot serve a blob");
             answer.extend_from_slice(&[0; 4]);
             break;
         }

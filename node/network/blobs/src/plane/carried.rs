@@ -78,7 +78,7 @@ impl<'a> Carried<'a> {
             // The provider cannot read on; what it could is taken.
             (0, [0, 0, 0, 0]) => return Err(self.order.unavailable()),
             (1.., [] | [0, 0, 0, 0]) if asked.start.saturating_add(groups) <= asked.end => {}
-            _ => return Err(self.order.protocol("an answer that is not the groups asked for")),
+            _ => return Err(self.order.protocol("the response does not contain the requested groups")),
         }
         let place = self.inlet.reserve().await;
         let place = place.map_err(|Closed| self.order.lost(&"the groups could not be written"))?;
@@ -116,7 +116,7 @@ impl Way for Carried<'_> {
         let answer = match timeout(ANSWER_TIMEOUT, asked).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(cause)) => return self.failed(groups, started, cause).await,
-            Err(_) => return self.failed(groups, started, "no answer".to_owned()).await,
+            Err(_) => return self.failed(groups, started, "no response".to_owned()).await,
         };
         let taken = self.take(&groups, answer).await?;
         self.order

@@ -124,7 +124,7 @@ impl<'a> GroupReader<'a> {
         }
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         if length > FRAME_BYTES_MAX {
-            return Err(self.direct.order.protocol("a group's frame is over the bound"));
+            return Err(self.direct.order.protocol("a group's frame exceeds the size limit"));
         }
         self.fill(length).await?;
         self.whole = self.filled;
@@ -175,7 +175,7 @@ impl<'a> GroupReader<'a> {
         let target = self.buffer.get_mut(self.filled..end).unwrap_or_default();
         let lost = |error: ReadError| self.direct.order.lost(&error);
         let read = self.receive.read(target).await.map_err(lost)?;
-        read.ok_or_else(|| self.direct.order.lost(&"the answer ended early"))
+        read.ok_or_else(|| self.direct.order.lost(&"the response was truncated"))
     }
 
     /// Hands in the whole groups, and goes on with the rest in another buffer.

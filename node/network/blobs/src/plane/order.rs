@@ -123,7 +123,7 @@ impl Order {
             },
             (Some(Status::Malformed), _) => FetchError::Refused { peer },
             (Some(Status::Unavailable), _) => self.unavailable(),
-            _ => self.protocol("an unknown answer"),
+            _ => self.protocol("unknown response"),
         }
     }
 

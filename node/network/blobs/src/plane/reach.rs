@@ -49,7 +49,7 @@ pub(super) async fn connect(
             },
             () = sleep(HEAD_START), if waiting.len() > 0 => {}
             () = &mut end => {
-                let cause = format!("no answer in {} s", patience.as_secs_f32());
+                let cause = format!("no response within {} s", patience.as_secs_f32());
                 let silent = addrs.iter().filter(|addr| tried.iter().all(|tried| tried.at != Some(**addr)));
                 let silent: Vec<Tried> = silent
                     .map(|addr| Tried { at: Some(*addr), cause: cause.clone() })
@@ -75,8 +75,8 @@ async fn attempt(inner: &Inner, peer: &NodeKey, addr: SocketAddr) -> Result<Conn
         other => {
             connection.close(VarInt::from_u32(3), b"another key was expected");
             Err(match other {
-                Some(key) => format!("another node is there: {:.10}", hex::encode(key)),
-                None => "another program is there".to_owned(),
+                Some(key) => format!("a different node responded: {:.10}", hex::encode(key)),
+                None => "a different service responded".to_owned(),
             })
         }
     }

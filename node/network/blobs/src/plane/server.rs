@@ -37,7 +37,7 @@ type PerPeer = Arc<Mutex<BTreeMap<NodeKey, VecDeque<Connection>>>>;
 /// Why an answer ended early.
 #[derive(Debug, thiserror::Error)]
 enum ServeError {
-    #[error("the peer went away or stopped reading")]
+    #[error("the peer disconnected or stopped reading")]
     Peer,
     #[error(transparent)]
     Store(#[from] BlobError),
@@ -95,8 +95,8 @@ impl Server {
         let from = incoming.remote_address();
         let connection = match timeout(self.limits.connect_timeout, incoming).await {
             Ok(Ok(connection)) => connection,
-            Ok(Err(error)) => return tracing::debug!(%from, %error, "a handshake failed"),
-            Err(_) => return tracing::debug!(%from, "a handshake took too long"),
+            Ok(Err(error)) => return tracing::debug!(%from, %error, "handshake failed"),
+            Err(_) => return tracing::debug!(%from, "handshake timed out"),
         };
         let Some(peer) = proved_key(&connection) else {
             return connection.close(VarInt::from_u32(1), b"no Ed25519 key");
@@ -114,7 +114,7 @@ impl Server {
             let (server, serving) = (Arc::clone(&self), Arc::clone(&serving));
             tokio::spawn(async move {
                 if let Err(error) = server.stream(&peer, send, receive).await {
-                    tracing::debug!(%from, %error, "an answer ended early");
+                    tracing::debug!(%from, %error, "a response was truncated");
                 }
                 drop(serving);
             });
@@ -161,7 +161,7 @@ impl Server {
             }
             self.write(send, frames).await?;
             if let Err(error) = outcome {
-                tracing::error!(%error, "a blob cannot be served");
+                tracing::error!(%error, "cannot serve a blob");
                 self.write(send, vec![0; 4]).await?;
                 return Err(error.into());
             }
@@ -232,7 +232,7 @@ impl Newest {
             if let Some(oldest) = own.pop_front() {
                 oldest.close(
                     VarInt::from_u32(2),
-                    b"newer connections of the same node took its place",
+                    b"replaced by newer connections from the same node",
                 );
             }
         }

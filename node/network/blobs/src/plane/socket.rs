@@ -65,16 +65,16 @@ pub(super) fn obstacle(from: SocketAddr, to: SocketAddr) -> Option<&'static str>
         SocketAddr::V6(to) => !to.ip().is_unicast_link_local() || to.scope_id() != 0,
     };
     if to.port() == 0 || to_ip.is_unspecified() || to_ip.is_multicast() || !is_host {
-        return Some("not an address of a host");
+        return Some("not a host address");
     }
     if from.is_loopback() && !to_ip.is_loopback() {
-        return Some("this node's blobs are on the loopback interface alone");
+        return Some("this node's blob port is bound to the loopback interface only");
     }
     if from.is_ipv4() && to_ip.is_ipv6() {
         return Some("this node has no IPv6");
     }
     if from.is_ipv6() && !from.is_unspecified() && to_ip.is_ipv4() {
-        return Some("this node's blobs are on an IPv6 address alone");
+        return Some("this node's blob port is bound to an IPv6 address only");
     }
     None
 }

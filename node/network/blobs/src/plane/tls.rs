@@ -111,7 +111,7 @@ impl ServerCertVerifier for Verifier {
         _certificate: &CertificateDer<'_>,
         _signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Err(rustls::Error::General("QUIC has TLS 1.3 alone".to_owned()))
+        Err(rustls::Error::General("QUIC supports only TLS 1.3".to_owned()))
     }
 
     fn verify_tls13_signature(

@@ -84,7 +84,7 @@ impl Shell {
         let gossip = &mut self.swarm.behaviour_mut().gossip;
         // False says that the verdict came too late for the message to be passed on.
         if !gossip.report_message_validation_result(&message.to_message_id(), &from, acceptance) {
-            tracing::debug!(?message, "a verdict came too late");
+            tracing::debug!(?message, "a message validation result arrived too late");
         }
     }
 

@@ -32,7 +32,7 @@ impl Shell {
             bootstrap: None,
         };
         if let Err(order) = self.dialler.order(order, Instant::now()) {
-            self.fail(*order, "too many dials wait");
+            self.fail(*order, "too many pending dials");
         }
     }
 
@@ -112,7 +112,7 @@ impl Shell {
                 tracing::warn!(
                     addresses = ?order.addrs,
                     cause,
-                    "a bootstrap node cannot be reached: see that it runs and is reachable there; it is tried on"
+                    "a bootstrap node cannot be reached: check that it is running and reachable at this address; retrying"
                 );
             }
         }
@@ -151,10 +151,10 @@ fn is_passing(error: &DialError) -> bool {
 fn cause_of(error: &DialError) -> String {
     let cause = match error {
         DialError::WrongPeerId { obtained, address } => {
-            format!("another node answers at {address}: its id is {obtained}")
+            format!("a different node responded at {address}: its id is {obtained}")
         }
         DialError::LocalPeerId { address } => format!("{address} is this node itself"),
-        DialError::NoAddresses => "it has no address to dial".to_owned(),
+        DialError::NoAddresses => "no address to dial".to_owned(),
         DialError::Transport(errors) => {
             let causes = errors.iter().map(|(addr, error)| transport_cause(addr, error));
             causes.collect::<Vec<_>>().join("; ")
@@ -167,7 +167,7 @@ fn cause_of(error: &DialError) -> String {
 
 fn transport_cause(addr: &Multiaddr, error: &TransportError<std::io::Error>) -> String {
     match error {
-        TransportError::MultiaddrNotSupported(_) => format!("{addr}: no such address can be dialled"),
+        TransportError::MultiaddrNotSupported(_) => format!("{addr}: unsupported address"),
         TransportError::Other(error) => format!("{addr}: {}", root_of(error)),
     }
 }
@@ -199,6 +199,6 @@ mod tests {
             obtained: PeerId::random(),
             address: addr,
         };
-        assert!(cause_of(&wrong).starts_with("another node answers at /ip4/192.0.2.1/tcp/4600"));
+        assert!(cause_of(&wrong).starts_with("a different node responded at /ip4/192.0.2.1/tcp/4600"));
     }
 }

@@ -43,11 +43,11 @@ impl Shell {
             PartsEvent::Ping(event) => self.pinged(event),
             PartsEvent::Relay(event) => self.relays.served(&event),
             PartsEvent::Probe(event) => {
-                tracing::debug!(address = %event.tested_addr, result = ?event.result, "an own address was tested");
+                tracing::debug!(address = %event.tested_addr, result = ?event.result, "probed one of this node's addresses");
                 self.close_dial_backs(&event.server);
             }
             PartsEvent::Punch(event) => {
-                tracing::debug!(peer = %event.remote_peer_id, result = ?event.result, "a direct way was tried");
+                tracing::debug!(peer = %event.remote_peer_id, result = ?event.result, "attempted hole punching");
             }
             PartsEvent::Mdns(mdns::Event::Discovered(found)) => self.discovered(found),
             _ => {}
@@ -57,7 +57,7 @@ impl Shell {
     /// Closes a connection over which a peer answered neither of two pings. TCP alone would not notice for hours.
     fn pinged(&mut self, event: ping::Event) {
         if let Err(ping::Failure::Timeout | ping::Failure::Other { .. }) = event.result {
-            tracing::debug!(peer = %event.peer, "a peer does not answer: its connection is closed");
+            tracing::debug!(peer = %event.peer, "a peer is not responding to pings: closing its connection");
             self.swarm.close_connection(event.connection);
         }
     }

@@ -83,7 +83,7 @@ impl Shell {
         }
         let is_own = self.swarm.listeners().any(|own| *own == addr);
         if !is_own && !self.relays.forwarded.contains(&addr) {
-            tracing::info!(address = %addr, "the router passes on what comes to this address");
+            tracing::info!(address = %addr, "the router forwards this address to the node");
             self.relays.forwarded.push(addr);
             self.tell_elsewhere();
         }
@@ -127,7 +127,7 @@ impl Shell {
             self.relays.has_room = has_room;
             if !has_room {
                 tracing::warn!(
-                    "what this node may relay in a day is used up (`relay_bytes_per_day` in network.toml)"
+                    "this node's daily relay quota is used up (`relay_bytes_per_day` in network.toml)"
                 );
             }
             self.offer_places();
@@ -145,7 +145,7 @@ impl Shell {
             match self.swarm.listen_on(addr.with(Protocol::P2pCircuit)) {
                 Ok(listener) => self.relays.places.asked(&relay, listener),
                 Err(error) => {
-                    tracing::debug!(%relay, %error, "a relay cannot be asked for a place");
+                    tracing::debug!(%relay, %error, "cannot request a relay reservation");
                     self.relays.places.refused(&relay, now);
                 }
             }
@@ -154,7 +154,7 @@ impl Shell {
 
     /// A relay refused a place, or ended it.
     pub(super) fn place_lost(&mut self, listener: ListenerId, error: Option<std::io::Error>) {
-        tracing::debug!(?error, "a place at a relay is gone");
+        tracing::debug!(?error, "lost a relay reservation");
         self.relays.places.lost(listener, Instant::now());
         self.tell_elsewhere();
     }

@@ -56,7 +56,7 @@ impl Shell {
                 error,
                 ..
             } => {
-                tracing::debug!(%peer, %error, "a request of a peer failed");
+                tracing::debug!(%peer, %error, "an inbound request failed");
                 self.forget(kind, request_id);
             }
             Rpc::ResponseSent { request_id, .. } => self.forget(kind, request_id),
@@ -114,7 +114,7 @@ impl Shell {
         let reply = match reply {
             Reply::Answered(data) if data.len() > bytes_max => {
                 let bytes = data.len();
-                tracing::warn!(bytes, "a response is over the bound: the request is declined");
+                tracing::warn!(bytes, "a response exceeds the size limit: declining the request");
                 Reply::Declined
             }
             reply => reply,

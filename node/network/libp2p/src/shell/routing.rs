@@ -29,7 +29,7 @@ impl Shell {
     pub(super) fn reached(&mut self) {
         let kad = &mut self.swarm.behaviour_mut().kad;
         if kad.mode() == Mode::Client {
-            tracing::debug!("this node was reached: it answers Kademlia's queries from now on");
+            tracing::debug!("this node is reachable: now serving Kademlia queries");
             kad.set_mode(Some(Mode::Server));
         }
     }
@@ -60,7 +60,7 @@ impl Shell {
         // An error says that it has gone already.
         let _ = self.swarm.disconnect_peer_id(peer);
         if self.bootstrap.contains(&peer) {
-            tracing::warn!(%peer, "a bootstrap node belongs to another network: compare the networks' names");
+            tracing::warn!(%peer, "a bootstrap node belongs to another network: check that the network names match");
         }
         if let Some(addr) = dialled {
             self.emit(Event::DialFailed {
@@ -122,7 +122,7 @@ impl Shell {
             return;
         }
         if !self.finds.add(peer) {
-            self.not_found(peer, "too many lookups wait");
+            self.not_found(peer, "too many pending lookups");
         }
         self.look_up();
     }
@@ -145,7 +145,7 @@ impl Shell {
         if !addrs.is_empty() {
             self.order_dial(Some(peer), addrs, vec![None]);
         } else if !self.is_self_or_connected(&peer) {
-            self.not_found(peer, "no node that was asked could say where it is reached");
+            self.not_found(peer, "none of the queried nodes knows its address");
         }
     }
 

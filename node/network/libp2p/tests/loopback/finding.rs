@@ -50,7 +50,7 @@ async fn a_peer_that_nobody_knows_is_reported_once_as_not_found() {
         node.order(Command::Find { peer: stranger() }).await;
         let (peer, addr, cause) = node.dial_failed().await;
         assert_eq!((peer, addr), (Some(stranger()), None));
-        assert!(cause.contains("where it is reached"), "{cause}");
+        assert!(cause.contains("knows its address"), "{cause}");
     }
 }
 
