@@ -13,10 +13,10 @@ pub enum ConvertError {
     #[error(transparent)]
     Package(#[from] PackageError),
     /// A file that was not read or written.
-    #[error("{}: cannot read or write it", path.display())]
+    #[error("{}: cannot read or write", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// A program that is not installed.
-    #[error("{program} is not there: {fix}")]
+    #[error("{program} not found: {fix}")]
     Missing { program: &'static str, fix: String },
     /// The tool refused the model, or failed on it.
     #[error("{tool}: {cause}")]
@@ -27,17 +27,17 @@ pub enum ConvertError {
     },
     /// The export does not answer as the original does.
     #[error(
-        "{title} was exported to ONNX, but {problem}; export it from its source with torch.onnx.export, and import that file"
+        "{title} was exported to ONNX, but {problem}; export it from its source code with torch.onnx.export, and import that file"
     )]
     Unfaithful { title: String, problem: String },
     /// The original does not run.
-    #[error("{title} cannot be run on its sample, to which the export is compared: {cause}")]
+    #[error("{title} failed on its sample input, which is needed to verify the export: {cause}")]
     Original { title: String, cause: String },
     /// A manifest that cannot be changed.
     #[error("{}: {cause}", path.display())]
     Manifest { path: PathBuf, cause: String },
     /// A folder that holds something.
-    #[error("{}: the folder is not empty; name a new or an empty one with --out", .0.display())]
+    #[error("{}: the directory is not empty; pass a new or empty directory to --out", .0.display())]
     Taken(PathBuf),
 }
 

@@ -134,7 +134,7 @@ impl<'b> Job<'b> {
         if !fs::symlink_metadata(&made).is_ok_and(|found| found.is_file()) {
             return Err(ConvertError::Tool {
                 tool: "the tool",
-                cause: format!("it ended without writing {name}"),
+                cause: format!("exited without writing {name}"),
             });
         }
         place::copy(&made, to).map_err(ConvertError::io(to))
@@ -148,7 +148,7 @@ impl<'b> Job<'b> {
         arguments: &[OsString],
     ) -> Result<(), ConvertError> {
         let failed = |cause: String| ConvertError::Tool { tool, cause };
-        let unstarted = |error: std::io::Error| failed(format!("it cannot be started: {error}"));
+        let unstarted = |error: std::io::Error| failed(format!("failed to start: {error}"));
         // The socket is the life line: when it closes, however this process ends, the launcher ends the tool.
         let (_ours, theirs) = std::os::unix::net::UnixStream::pair().map_err(unstarted)?;
         let mut child = (self.command(runtime)?.args(arguments))
@@ -163,7 +163,7 @@ impl<'b> Job<'b> {
         let hours = RUN_MAX.as_secs() / 3600;
         let (report, words, status) = tokio::time::timeout(RUN_MAX, ended)
             .await
-            .map_err(|_| failed(format!("it did not end within {hours} hours")))?;
+            .map_err(|_| failed(format!("timed out after {hours} hours")))?;
         match status.map_err(unstarted)?.success() {
             true => Ok(()),
             false => Err(failed(cause(&report, &words))),
@@ -175,7 +175,7 @@ impl<'b> Job<'b> {
         let program = runtime.facts().map_or("", |facts| facts.runner);
         let runner = config.runners.get(program).ok_or_else(|| ConvertError::Missing {
             program,
-            fix: "install it beside fieldmark".to_owned(),
+            fix: "install it next to fieldmark".to_owned(),
         })?;
         let isolation = match config.isolation {
             Isolation::Required => "--isolation=required",
@@ -228,10 +228,10 @@ fn cause(report: &str, words: &str) -> String {
         .lines()
         .find_map(|line| line.split_once("failed to quantize: "));
     let last = words.lines().rfind(|line| !line.trim().is_empty());
-    let said = why.map(|(_, why)| why).or(last).unwrap_or("it said nothing");
+    let said = why.map(|(_, why)| why).or(last).unwrap_or("no error output");
     let said: String = said.trim().chars().take(CAUSE_CHARACTERS_MAX).collect();
     match report.lines().find(|line| line.starts_with("signal ")) {
-        Some(signal) => format!("it crashed or ran out of memory ({signal}); its last words: {said}"),
+        Some(signal) => format!("crashed or ran out of memory ({signal}); last output: {said}"),
         None => said,
     }
 }

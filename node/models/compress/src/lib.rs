@@ -139,7 +139,7 @@ fn llama_quantize() -> Result<PathBuf, ConvertError> {
     beside.map_err(|_| {
         let server = server.program.display();
         missing(format!(
-            "it comes with llama.cpp, and is looked for beside {server}"
+            "it is part of llama.cpp and must be next to {server}"
         ))
     })
 }

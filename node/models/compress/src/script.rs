@@ -51,7 +51,7 @@ impl Script {
             return Err(ConvertError::Missing {
                 program: "Python 3.10 to 3.13",
                 fix: format!(
-                    "it runs {}, and {path} is {found}; name one with --python",
+                    "it is needed to run {}, but {path} is {found}; specify an interpreter with --python",
                     self.title
                 ),
             });

@@ -51,8 +51,8 @@ impl Converter {
             return Err(ConvertError::Tool {
                 tool: "torch.onnx",
                 cause: format!(
-                    "{title} takes or returns texts, which cannot be exported; export the part that takes tokens from its source, and \
-                     import that file with its tokenizer.json"
+                    "{title} has string inputs or outputs, which cannot be exported; from its source code, export the part \
+                     that takes token IDs, and import that file with its tokenizer.json"
                 ),
             });
         }
@@ -88,7 +88,7 @@ impl Converter {
             ..original
         };
         let found = self.answers(exported, &requests).await;
-        let found = found.map_err(|cause| format!("that does not run ({cause})"));
+        let found = found.map_err(|cause| format!("the exported model failed to run ({cause})"));
         match found.and_then(|found| difference(&expected, &found)) {
             Ok(difference) => Ok(Exported { difference }),
             Err(problem) => {
@@ -145,7 +145,7 @@ fn requests(manifest: &Manifest, sample: Vec<Tensor>) -> Vec<Vec<Tensor>> {
 /// The largest difference of outputs that count as equal, or how they differ.
 fn difference(expected: &[Tensor], found: &[Tensor]) -> Result<f64, String> {
     if expected.len() != found.len() {
-        return Err("it has other outputs than the original".to_owned());
+        return Err("it has a different number of outputs from the original".to_owned());
     }
     let mut largest = 0.0_f64;
     for (expected, found) in expected.iter().zip(found) {
@@ -154,7 +154,7 @@ fn difference(expected: &[Tensor], found: &[Tensor]) -> Result<f64, String> {
         });
         if form(expected) != form(found) {
             return Err(format!(
-                "it returns {} in place of {}",
+                "it returns {} instead of {}",
                 form(found),
                 form(expected)
             ));

@@ -108,7 +108,7 @@ fn change_model(folder: &Path, change: impl FnOnce(&mut dyn TableLike)) -> Resul
     let model = manifest
         .get_mut("model")
         .and_then(|model| model.as_table_like_mut());
-    change(model.ok_or_else(|| wrong("it has no [model]".to_owned()))?);
+    change(model.ok_or_else(|| wrong("the [model] table is missing".to_owned()))?);
     let draft = folder.join(format!(".{MANIFEST_FILE}.new"));
     let written = fs::write(&draft, manifest.to_string()).and_then(|()| fs::rename(&draft, &path));
     written.map_err(ConvertError::io(&path))
@@ -128,13 +128,13 @@ fn section(original: &Package, method: Method, calibrated_on: Option<CalibratedO
     };
     let calibrated = match calibrated_on {
         None => "",
-        Some(CalibratedOn::Package) => " It is calibrated on what the original's package holds.",
-        Some(CalibratedOn::PublicData) => " It is calibrated on public records.",
-        Some(CalibratedOn::PrivateData) => " It is calibrated on records that are not public.",
+        Some(CalibratedOn::Package) => " It was calibrated on data in the original package.",
+        Some(CalibratedOn::PublicData) => " It was calibrated on public records.",
+        Some(CalibratedOn::PrivateData) => " It was calibrated on private records.",
     };
     format!(
-        "## Compressed: {method}\n\nThis is {title} with its weights as `{method}`, made by {tool}.{calibrated}\nFigures above are those \
-         of the original.\n",
+        "## Compressed: {method}\n\nThis is {title} compressed to `{method}` with {tool}.{calibrated}\nThe metrics above were \
+         measured on the original model.\n",
         method = method.name(),
         title = original.title(),
     )

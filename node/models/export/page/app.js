@@ -22,10 +22,10 @@ export async function start() {
   const unkept = await store.keep(description);
   // From here on the page may not even reach its own server.
   document.head.append(element('meta', { httpEquiv: 'Content-Security-Policy', content: "connect-src 'none'" }));
-  note('What you enter stays on this device.');
-  note(unkept ? `This page needs a network at each visit. ${unkept}` : 'Kept on this device: works without a network.', unkept && 'caveat');
-  if (model.difference < DIFFERENCE_TOLD) note('Checked: its sample gets the same answer here as in Fieldmark.');
-  else note(`On its sample the model's numbers differ from Fieldmark's by up to ${percent(model.difference)}; compressed models round otherwise in browsers.`, 'caveat');
+  note('Your input stays on this device.');
+  note(unkept ? `This page is not available offline. ${unkept}` : 'Cached on this device: works offline.', unkept && 'caveat');
+  if (model.difference < DIFFERENCE_TOLD) note('Verified: the output for the sample input matches Fieldmark.');
+  else note(`Outputs for the sample input differ from Fieldmark's by up to ${percent(model.difference)}; compressed models round differently in browsers.`, 'caveat');
   if (description.photo) await checkDecoder(description.photo);
   offer(description, model);
   document.body.dataset.state = 'ready';
@@ -46,13 +46,13 @@ async function loaded({ files, ...description }) {
 async function checkDecoder({ file, pixels }) {
   const [{ picture }, expected] = [await decode(fromBase64(file)), fromBase64(pixels)];
   const levels = expected.reduce((most, value, at) => Math.max(most, Math.abs(value - picture.bytes[at])), 0);
-  if (levels > 0) note(`This browser reads photos up to ${levels} of 255 levels otherwise than Fieldmark, which can change an answer.`, 'caveat');
+  if (levels > 0) note(`Decoded photos differ from Fieldmark's by up to ${levels} of 255 levels here, which can change a prediction.`, 'caveat');
 }
 
 function offer(description, model) {
   const [form, button] = [byId('question'), byId('ask')];
   const controls = description.inputs.map((input, at) => control(input, stored(description.sample.inputs[at]), () => form.requestSubmit()));
-  const rename = () => (button.textContent = controls.every((one) => one.isSample?.()) ? "Ask about the model's sample" : 'Ask');
+  const rename = () => (button.textContent = controls.every((one) => one.isSample?.()) ? 'Run on the sample input' : 'Run');
   byId('inputs').append(...controls.map((one) => one.node));
   rename();
   form.oninput = () => (byId('answer').className = 'stale');
@@ -77,8 +77,8 @@ function offer(description, model) {
 async function ask(description, model, controls) {
   const started = performance.now();
   const { outputs, isCut } = await model.ask(await Promise.all(controls.map(async (one) => one.tensor())));
-  const took = element('p', { className: 'took' }, `Answered in ${Math.ceil(performance.now() - started)} ms.`);
-  if (isCut) took.append(' The text is longer than the model reads, and was cut.');
+  const took = element('p', { className: 'took' }, `Inference took ${Math.ceil(performance.now() - started)} ms.`);
+  if (isCut) took.append(' The text was truncated to the maximum input length.');
   return [...shown(answer(description.answer, outputs)), took];
 }
 
@@ -89,7 +89,7 @@ function shown({ label, labels, classes, value, outputs }) {
   const likeliest = [...classes].sort((one, other) => other[1] - one[1]).slice(0, Math.max(CLASSES_MAX, labels?.length ?? 0));
   const row = ([name, probability]) =>
     element('li', {}, element('span', {}, name), element('data', { value: probability }, chance(probability)), element('progress', { value: probability || 0, ariaHidden: 'true' }));
-  return [verdict(labels ? labels.join(', ') || 'None of its labels' : (label ?? 'None of its classes')), element('ol', {}, ...likeliest.map(row))];
+  return [verdict(labels ? labels.join(', ') || 'No label predicted' : (label ?? 'No class predicted')), element('ol', {}, ...likeliest.map(row))];
 }
 
 /** Never rounded to certainty. */

@@ -11,12 +11,12 @@ export async function decode(file) {
   const { bytes, orientation, caveat } = looked(file.slice());
   const options = { colorSpaceConversion: 'none' };
   const bitmap = await createImageBitmap(new Blob([bytes]), options).catch(() => {
-    throw new Error('This file is damaged, or no picture that this browser reads. PNG, JPEG, BMP and WebP are.');
+    throw new Error('This file is corrupt or not an image that this browser can read. Use PNG, JPEG, BMP or WebP.');
   });
   try {
     const { width, height } = bitmap;
     if (Math.max(width, height) > SIDE_MAX || width * height > PIXELS_MAX) {
-      throw new Error(`This picture has ${width} × ${height} pixels; ${PIXELS_MAX >> 20} million are read.`);
+      throw new Error(`This image is ${width} × ${height} pixels; the limit is ${PIXELS_MAX >> 20} megapixels.`);
     }
     return { picture: upright(pixels(bitmap), orientation), caveat };
   } finally {
@@ -72,7 +72,7 @@ function looked(bytes) {
   if (letters(bytes, 0, 4) === '\x89PNG') return png(bytes, view);
   if (letters(bytes, 8, 4) === 'WEBP') return webp(bytes, view);
   if (letters(bytes, 0, 2) === 'BM') return { bytes };
-  return { bytes, caveat: 'Fieldmark does not read this format of pictures; the pixels are those that this browser makes of it.' };
+  return { bytes, caveat: 'Fieldmark does not support this image format; the pixels are as decoded by this browser.' };
 }
 
 function jpeg(bytes, view) {
@@ -85,7 +85,7 @@ function jpeg(bytes, view) {
       found.orientation ??= orientation;
     }
     if (marker >= 0xc0 && marker <= 0xc2 && bytes[at + 9] === 4) {
-      found.caveat = 'This picture is in printing colours, which browsers convert a little otherwise than Fieldmark.';
+      found.caveat = 'This image is CMYK, which browsers convert slightly differently from Fieldmark.';
     }
     at = end;
   }
@@ -94,7 +94,7 @@ function jpeg(bytes, view) {
 
 function png(bytes, view) {
   const found = { bytes };
-  if (bytes[24] === 16) found.caveat = 'This picture has 16 bits a channel, which browsers round up to 1 of 255 levels otherwise than Fieldmark.';
+  if (bytes[24] === 16) found.caveat = 'This image has 16 bits per channel; browser rounding can differ from Fieldmark by 1 of 255 levels.';
   for (let at = 8; at + 12 <= bytes.length && letters(bytes, at + 4, 4) !== 'IDAT'; at += 12 + view.getUint32(at)) {
     if (letters(bytes, at + 4, 4) !== 'eXIf') continue;
     // The chunk has a checksum, so it is left out whole.

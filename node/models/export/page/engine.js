@@ -18,7 +18,7 @@ export async function load(description, files) {
   });
   ort.env.logLevel = 'error';
   const session = await ort.InferenceSession.create(files.model, { logSeverityLevel: 3 }).catch((error) => {
-    throw new Error(`ONNX Runtime for browsers cannot load the model: ${error.message ?? 'it has too little memory'}`);
+    throw new Error(`ONNX Runtime Web cannot load the model: ${error.message ?? 'out of memory'}`);
   });
   const tokenize = description.tokens && (await tokenizing(description.tokens, files.tokenizer));
   const ask = async (inputs) => {
@@ -37,7 +37,7 @@ async function tokenizing(tokens, file) {
   for (const { texts, tensors } of tokens.checks) {
     const made = tokenize(texts).tensors;
     if (tensors.some((expected, at) => stored(expected).data.join() !== made[at].data.join())) {
-      throw new Error(`The text ${JSON.stringify(texts.join(' | ').slice(0, 60))} gets other tokens here than in Fieldmark.`);
+      throw new Error(`The text ${JSON.stringify(texts.join(' | ').slice(0, 60))} is tokenized differently here than in Fieldmark.`);
     }
   }
   return tokenize;
@@ -52,8 +52,8 @@ async function checked(sample, ask) {
   for (const expected of sample.outputs.map(stored)) {
     const found = apart(values(expected), values(outputs.find((output) => output.name === expected.name)));
     if (!(found <= DIFFERENCE_MAX)) {
-      const cause = 'Does the model draw random numbers, or is it compressed too far?';
-      throw new Error(`On its sample, output '${expected.name}' differs from Fieldmark's by ${percent(found)}. ${cause}`);
+      const cause = 'The model may be non-deterministic or too heavily compressed.';
+      throw new Error(`On the sample input, output '${expected.name}' differs from Fieldmark's by ${percent(found)}. ${cause}`);
     }
     difference = Math.max(difference, found);
   }

@@ -26,7 +26,7 @@ export function control(input, sample, changed) {
     const fixed = input.shape.reduce((all, size) => all * Math.abs(size), 1) / input.repeats;
     const isFree = input.shape.includes(-1);
     if (isFree ? !record.length || record.length % fixed : record.length !== fixed) {
-      throw new Error(`${input.name} takes ${isFree ? 'a multiple of ' : ''}${fixed} numbers; there are ${record.length}.`);
+      throw new Error(`${input.name}: expected ${isFree ? 'a multiple of ' : ''}${fixed} values, found ${record.length}.`);
     }
     const shape = input.shape.map((size) => (size < 0 ? record.length / fixed : size));
     const data = elements(input.datatype, Array(input.repeats).fill(record).flat());
@@ -47,7 +47,7 @@ function number(text, name, datatype) {
   const isMissing = text === '' || text === 'NaN';
   const found = isMissing ? NaN : Number(text);
   if ((isMissing || !Number.isNaN(found)) && holds(datatype, found)) return found;
-  throw new Error(`${name}: '${text.slice(0, 40)}' is no ${isReal(datatype) ? '' : 'whole '}number that the model takes (${datatype}).`);
+  throw new Error(`${name}: '${text.slice(0, 40)}' is not a valid ${isReal(datatype) ? 'number' : 'integer'} (${datatype}).`);
 }
 
 function fields(input, shown) {
@@ -56,7 +56,7 @@ function fields(input, shown) {
     const choices = input.datatype === 'BOOL' && !categories.length ? ['no', 'yes'] : categories;
     if (choices.length) {
       const options = choices.map((word, at) => element('option', { value: isText ? word : at }, word));
-      if (isReal(input.datatype)) options.push(element('option', { value: '' }, 'another, or not known'));
+      if (isReal(input.datatype)) options.push(element('option', { value: '' }, 'other or unknown'));
       const select = element('select', {}, ...options);
       select.selectedIndex = Math.max(0, options.findIndex((option) => option.value === value));
       return select;
@@ -75,14 +75,14 @@ function fields(input, shown) {
 function list(input, shown, changed) {
   const area = element('textarea', { name: input.name, value: shown.join(' '), rows: 4, spellcheck: false, className: 'numbers' });
   const words = () => area.value.split(/[\s,;[\]]+/).filter(Boolean);
-  const label = element('label', { className: 'wide' }, element('span', {}, `${input.name}: numbers, with spaces or commas between them`), area);
+  const label = element('label', { className: 'wide' }, element('span', {}, `${input.name}: numbers separated by spaces or commas`), area);
   const parts = input.pad ? [pad(input, area, words, changed), element('details', { className: 'wide' }, element('summary', {}, 'As numbers'), label)] : [label];
   return { node: element('div', { className: 'fields' }, ...parts), entered: () => words().map((word) => number(word, input.name, input.datatype)) };
 }
 
 function pad(input, area, words, changed) {
   const { side, paper, ink } = input.pad;
-  const canvas = element('canvas', { width: side, height: side, className: 'pad', ariaLabel: 'A pad to draw on' });
+  const canvas = element('canvas', { width: side, height: side, className: 'pad', ariaLabel: 'Drawing pad' });
   const levels = () => {
     const all = words();
     return Array.from({ length: side * side }, (_, at) => (Number(all[at]) - paper) / (ink - paper) || 0);
@@ -119,7 +119,7 @@ function pad(input, area, words, changed) {
   area.oninput = show;
   show();
   const clear = element('button', { type: 'button', className: 'clear', onclick: () => write(levels().fill(0)) }, 'Clear');
-  return element('div', { className: 'wide drawing' }, canvas, element('p', {}, 'Draw from top to bottom of the pad.', clear));
+  return element('div', { className: 'wide drawing' }, canvas, element('p', {}, 'Use the full height of the pad.', clear));
 }
 
 /** From a point to the line between two others. */
@@ -131,7 +131,7 @@ function distance([x, y], [fromX, fromY], [toX, toY]) {
 
 /** Until a picture is chosen, the input is the sample. */
 function photo(input, sample, changed) {
-  const preview = element('canvas', { className: 'preview', hidden: true, ariaLabel: 'The chosen picture' });
+  const preview = element('canvas', { className: 'preview', hidden: true, ariaLabel: 'Selected image' });
   const caveat = element('p', { className: 'caveat' });
   let file = null;
   const picker = (text, name, capture) => {

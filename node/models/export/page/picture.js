@@ -84,7 +84,7 @@ function cropped(picture, width, height, rounding) {
 
 function resized(picture, width, height, filter) {
   if (width === picture.width && height === picture.height) return picture;
-  if (width * height > PIXELS_MAX) throw new Error('This picture is too long and narrow for the model.');
+  if (width * height > PIXELS_MAX) throw new Error('The aspect ratio of this image is too extreme for the model.');
   if (filter === 'nearest') return nearest(picture, width, height);
   // The order decides about the last bit.
   const lost = picture.height - height;

@@ -7,7 +7,7 @@
     document.body.dataset.state = 'failed';
   }
   if (location.protocol === 'file:') {
-    fail('Browsers load no model from a page that is opened as a file. Put this folder on a web server, or run ' +
+    fail('Browsers cannot load a model from a page opened as a file. Put this directory on a web server, or run ' +
       '“python3 -m http.server” in it and open http://localhost:8000.');
     return;
   }

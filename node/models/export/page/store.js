@@ -28,7 +28,7 @@ export async function large({ path, size }, progress) {
     progress(piece.value.length);
   }
   if (length !== size || !(kept || (await isNamed(bytes, path)))) {
-    throw new Error(`${path} arrived damaged. Load the page again, or copy the folder to the server again.`);
+    throw new Error(`${path} is corrupt. Reload the page, or copy the directory to the server again.`);
   }
   // A device without room for it still runs the model; `keep` says so.
   if (!kept) await cache?.put(address, new Response(bytes)).catch(() => {});
@@ -44,27 +44,27 @@ async function isNamed(bytes, path) {
 
 /** Keeps the rest of the page. Returns why it cannot work without a network, or nothing. */
 export async function keep({ files, scripts }) {
-  if (!isSecureContext) return 'Browsers keep a page only if it comes by https or from localhost.';
+  if (!isSecureContext) return 'Offline caching requires HTTPS or localhost.';
   const cache = await opened;
-  if (!cache) return 'This browser keeps no pages, as in a private window.';
+  if (!cache) return 'Offline caching is unavailable in this browser, for example in a private window.';
   const small = [...scripts, 'model.json'].map((name) => new URL(name, SCRIPTS).href);
   const others = Object.values(files).map(({ path }) => new URL(path, ROOT).href);
   const has = async () => (await cache.keys()).map((request) => request.url);
   const before = await has();
-  if (!others.every((address) => before.includes(address))) return 'This device has no room to keep the model.';
+  if (!others.every((address) => before.includes(address))) return 'This device does not have enough storage to cache the model.';
   const isThisExport = async (response) => (await response?.clone().text())?.includes(SCRIPTS.href.slice(ROOT.href.length));
   try {
     for (const address of small.filter((address) => !before.includes(address))) await cache.put(address, await fetched(address));
     if (!(await isThisExport(await cache.match(ROOT)))) {
       const page = await fetched(new URL('index.html', ROOT), { cache: 'no-cache' });
-      if (!(await isThisExport(page))) return 'The server has a newer page by now; load it again.';
+      if (!(await isThisExport(page))) return 'The server has a newer version; reload the page.';
       await cache.put(ROOT, new Response(await page.blob(), { headers: { 'Content-Type': 'text/html; charset=utf-8' } }));
     }
     const old = (await has()).filter((address) => ![ROOT.href, ...small, ...others].includes(address));
     await Promise.all(old.map((address) => cache.delete(address)));
     await served();
   } catch (error) {
-    return `It could not be kept: ${error.message}`;
+    return `Caching failed: ${error.message}`;
   }
 }
 
@@ -74,13 +74,13 @@ async function served() {
   const own = known?.scope === ROOT.href ? known : await navigator.serviceWorker.register(new URL('worker.js', ROOT));
   const worker = own.active ?? own.waiting ?? own.installing;
   while (worker.state !== 'activated') {
-    if (worker.state === 'redundant') throw new Error('its service worker did not start.');
+    if (worker.state === 'redundant') throw new Error('the service worker did not start.');
     await new Promise((changed) => worker.addEventListener('statechange', changed, { once: true }));
   }
 }
 
 async function fetched(address, options) {
   const response = await fetch(address, options).catch(() => null);
-  if (!response?.ok) throw new Error(`${address} cannot be fetched (${response?.status ?? 'no network'}).`);
+  if (!response?.ok) throw new Error(`Cannot fetch ${address} (${response?.status ?? 'no network'}).`);
   return response;
 }

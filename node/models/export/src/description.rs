@@ -56,7 +56,7 @@ impl Description {
         let (mut inputs, mut given) = (Vec::new(), Vec::new());
         for input in &signature.inputs {
             let tensor = sample.iter().find(|tensor| tensor.name == input.name);
-            let tensor = tensor.ok_or_else(|| unfit(input, "is not in the sample"))?;
+            let tensor = tensor.ok_or_else(|| unfit(input, "is missing from the sample input"))?;
             inputs.push(form.control(input, tensor)?);
             given.push(stored(tensor));
         }
@@ -86,10 +86,10 @@ impl Description {
         };
         match self.inputs.len() {
             _ if self.takes_pictures() => "a photo",
-            _ if any("pad") => "a drawing, or its numbers",
+            _ if any("pad") => "a drawing, or its pixel values",
             1 if any("prose") => "a text",
             _ if any("prose") => "two texts",
-            _ => "a row of a form",
+            _ => "one record, entered in a form",
         }
     }
 }
@@ -128,7 +128,7 @@ impl Form {
             Some(picture) if is_picture || may_be => {
                 Ok(json!({ "name": input.name, "datatype": input.datatype, "picture": picture }))
             }
-            None if is_picture => Err(unfit(input, "has no datatype and shape that a picture fits")),
+            None if is_picture => Err(unfit(input, "has a datatype or shape that cannot hold an image")),
             _ => self.fields(input, sample),
         }
     }
@@ -145,7 +145,7 @@ impl Form {
         let mut sizes = sample.shape.get(first..).unwrap_or_default().to_vec();
         let count = element_count(&sizes).ok().filter(|count| *count > 0);
         let count =
-            count.ok_or_else(|| unfit(input, "is empty in the sample, so nothing says what a record is"))?;
+            count.ok_or_else(|| unfit(input, "is empty in the sample input, so the shape of a record is unknown"))?;
         let is_text = sample.datatype == Datatype::Bytes;
         let free = input.shape.iter().skip(first).position(|size| *size < 0);
         let names = match count {

@@ -35,12 +35,12 @@ impl Draft {
             Ok(present) => present,
             Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeSet::new(),
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => {
-                return Err(taken(&target, "it is a file".to_owned()));
+                return Err(taken(&target, "not a directory".to_owned()));
             }
             Err(error) => return Err(ExportError::io(&target)(error)),
         };
         if let Some(other) = present.first().filter(|_| listed.is_empty()) {
-            return Err(taken(&target, format!("it holds {other}")));
+            return Err(taken(&target, format!("the directory contains {other}")));
         }
         let name = target.file_name().unwrap_or_default().to_string_lossy();
         // Inside a folder that is there: it may be a disk of its own, or all that the user may write to.
@@ -86,7 +86,7 @@ impl Draft {
         }
         let mut new = made.difference(&self.earlier);
         if let Some(own) = new.find(|entry| target.join(entry).exists()) {
-            return Err(taken(target, format!("it holds {own}, which no export wrote")));
+            return Err(taken(target, format!("the directory contains {own}, which is not from an export")));
         }
         list(target, made.union(&self.earlier))?;
         let (last, first): (Vec<_>, Vec<_>) = made.iter().partition(|entry| *entry == LAST);
@@ -166,7 +166,7 @@ mod tests {
         assert_eq!(found, ["CNAME", "index.html", "licences", "page-2"]);
         assert!(!site.join("licences/a").exists() && !site.join(".partial").exists());
         let refused = export(&site, &["CNAME"]).unwrap_err();
-        assert!(refused.to_string().contains("no export wrote"), "{refused}");
+        assert!(refused.to_string().contains("not from an export"), "{refused}");
         assert_eq!(fs::read_to_string(site.join("CNAME")).unwrap(), "own");
     }
 

@@ -10,52 +10,52 @@ use fieldmark_package::PackageError;
 #[non_exhaustive]
 pub enum ExportError {
     /// A file that cannot be read or written.
-    #[error("{}: cannot read or write it", path.display())]
+    #[error("{}: cannot read or write", path.display())]
     Io { path: PathBuf, source: io::Error },
     /// The package or its model.
     #[error(transparent)]
     Package(Box<PackageError>),
     /// A folder that is not the export's.
-    #[error("{}: {found}; name a new or an empty folder, or that of an earlier export", path.display())]
+    #[error("{}: {found}; pass a new or empty directory, or the directory of an earlier export", path.display())]
     Taken { path: PathBuf, found: String },
     /// More than a browser's memory holds.
     #[error(
-        "the model has {mib} MiB, and browsers load at most {mib_max}: WebAssembly has 4 GiB, and holds a model about three \
-         times while it is loaded. `fieldmark model compress` makes a smaller one, and `fieldmark serve` answers phones \
-         over the network"
+        "the model is {mib} MiB, but browsers can load at most {mib_max} MiB: WebAssembly is limited to 4 GiB, and loading \
+         takes about three times the model size. Shrink it with `fieldmark model compress`, or serve it to phones over the \
+         network with `fieldmark serve`"
     )]
     Large { mib: u64, mib_max: u64 },
     /// An input that nobody can make as Fieldmark does.
     #[error("input '{name}' {problem}")]
     Input { name: String, problem: &'static str },
     /// A datatype that ONNX Runtime for browsers does not take.
-    #[error("'{0}' is a BF16, which browsers have not; export the model with FP32 or FP16 there")]
+    #[error("'{0}' is BF16, which browsers do not support; export the model with FP32 or FP16 for that tensor")]
     Datatype(String),
     /// A part of a tokenizer that the page lacks.
     #[error(
-        "the tokenizer has {0}, which the page cannot follow exactly; `--for ort` writes files for an app, and `fieldmark \
-         serve` answers phones over the network"
+        "the tokenizer has {0}, which the page cannot reproduce exactly; export for an app with `--for ort`, or serve the \
+         model to phones over the network with `fieldmark serve`"
     )]
     Tokenizer(String),
     /// npm did not bring a package.
     #[error(
-        "{package} cannot be fetched: {cause}. Where there is npm and a network, run `npm pack {package}`, and name the \
-         folder with that file by --npm-packages"
+        "cannot download {package}: {cause}. On a machine with npm and network access, run `npm pack {package}`, then pass the \
+         directory containing that file to --npm-packages"
     )]
     Npm { package: String, cause: String },
     /// A tarball that is not the pinned one.
-    #[error("{}: this is not {package} as it was published (expected {expected}); fetch it again", path.display())]
+    #[error("{}: integrity check failed for {package} (expected {expected}); download it again", path.display())]
     Integrity {
         path: PathBuf,
         package: String,
         expected: &'static str,
     },
     /// The page's own check, in Node.js.
-    #[error("the page would refuse this model: {0}")]
+    #[error("the exported page would reject this model: {0}")]
     Refused(String),
     /// Node.js did not come to a verdict.
     #[error(
-        "the page cannot be tried in Node.js: {0}. With --no-trial it is written all the same, and checks itself when it is opened"
+        "cannot test the page in Node.js: {0}. Use --no-trial to export anyway; the page still checks itself when it is opened"
     )]
     Trial(String),
 }

@@ -93,7 +93,7 @@ fn input(package: &Package, description: &Description, at: usize, spec: &TensorS
             let column = |name: &String| match own.and_then(|own| own.categories.get(name)) {
                 Some(words) if spec.datatype == "BYTES" => format!("`{name}`, one of {words:?}"),
                 Some(words) => {
-                    format!("`{name}`, as its place from 0 on among {words:?}; another word is NaN")
+                    format!("`{name}`, as its zero-based index in {words:?}; unknown categories are NaN")
                 }
                 None => format!("`{name}`"),
             };
@@ -109,27 +109,27 @@ fn input(package: &Package, description: &Description, at: usize, spec: &TensorS
         .zip(1..)
         .map(|(step, number)| format!("\n  {number}. {step}"));
     let steps: Vec<String> = steps.collect();
-    let plain = if steps.is_empty() { ", taken as it is" } else { "" };
+    let plain = if steps.is_empty() { ", no preprocessing" } else { "" };
     format!("- {}{plain}{}", named(spec), steps.concat())
 }
 
 fn picture(recipe: &Value) -> Vec<String> {
     let of = |pointer| said(recipe, pointer);
     let filter = format!(
-        "as Pillow's filter `{}` does, which smooths when it shrinks",
+        "matching Pillow's `{}` filter, which antialiases when downscaling",
         of("/filter")
     );
     let colours = match (of("/channels").as_str(), of("/swapped").as_str()) {
         ("1", _) => "grey (0.299 R + 0.587 G + 0.114 B)",
-        (_, "true") => "blue, green and red",
-        _ => "red, green and blue",
+        (_, "true") => "BGR",
+        _ => "RGB",
     };
     let mut steps = vec![format!(
-        "Turn the picture upright by its Exif tag, put white behind what is transparent, and take it as {colours}."
+        "Apply the image's Exif orientation, composite transparent pixels onto white, and convert it to {colours}."
     )];
     match recipe.get("resize") {
         Some(Value::Number(side)) => steps.push(format!(
-            "Resize its shorter side to {side} and the longer in proportion (rounding: {}), {filter}.",
+            "Resize the shorter side to {side}, keeping the aspect ratio (rounding: {}), {filter}.",
             of("/resize_rounding")
         )),
         Some(sides @ Value::Array(_)) => {
@@ -139,7 +139,7 @@ fn picture(recipe: &Value) -> Vec<String> {
     }
     if !of("/crop").is_empty() {
         steps.push(format!(
-            "Cut height and width {} out of its middle (rounding: {}).",
+            "Centre-crop it to height and width {} (rounding: {}).",
             of("/crop"),
             of("/crop_rounding")
         ));
@@ -148,10 +148,10 @@ fn picture(recipe: &Value) -> Vec<String> {
     if size != "[,]" && size != of("/crop") && !(of("/crop").is_empty() && size == of("/resize")) {
         steps.push(format!("Resize it to height and width {size}, {filter}."));
     }
-    steps.push(format!("A value of 0 to 255 becomes {}.", of("/scaling")));
+    steps.push(format!("Transform each pixel value (0 to 255) as {}.", of("/scaling")));
     let order = match of("/channels_last").as_str() {
-        "true" => "Write row after row, with the channels of a pixel beside each other.",
-        _ => "Write channel after channel, each row after row.",
+        "true" => "Write the values in channels-last order (HWC).",
+        _ => "Write the values in channels-first order (CHW).",
     };
     steps.push(order.to_owned());
     steps
@@ -160,7 +160,7 @@ fn picture(recipe: &Value) -> Vec<String> {
 fn texts(tokens: &Tokens, release: &Release) -> String {
     let input = |input: &crate::tokens::TokenInput| {
         let length = input.length.map_or("-1]".to_owned(), |length| {
-            format!("{length}], filled up with the padding token and a mask of 0")
+            format!("{length}], padded with the padding token and an attention mask of 0")
         });
         format!("- `{}`: {} [1, {length}\n", input.name, input.datatype)
     };
@@ -171,16 +171,16 @@ fn texts(tokens: &Tokens, release: &Release) -> String {
     };
     let prefix = match tokens.prefix.as_str() {
         "" => String::new(),
-        prefix => format!(" Put {prefix:?} before the (first) text."),
+        prefix => format!(" Prepend {prefix:?} to the (first) text."),
     };
     let most = tokens
         .length_max
-        .map_or("as many tokens as the file says, or 512".to_owned(), |most| {
+        .map_or("the length set in that file, or 512 tokens".to_owned(), |most| {
             format!("{most} tokens")
         });
     format!(
-        "{}\nEncode {what} with `tokenizer.json`, by a port of Hugging Face's `tokenizers`, with its special tokens, and cut after\n\
-         {most}.{prefix} `tokens.checks` in `model.json` has awkward texts with their tokens, to test the port.",
+        "{}\nEncode {what} with `tokenizer.json`, using a port of Hugging Face's `tokenizers`. Add special tokens and truncate \
+         to\n{most}.{prefix} To test the port, use the edge cases and expected tokens under `tokens.checks` in `model.json`.",
         tokens.inputs.iter().map(input).collect::<String>()
     )
 }
@@ -190,18 +190,18 @@ fn answer(reading: &Value) -> String {
     let labels = "The labels are `answer.labels` in `model.json`, in order.";
     match of("/kind").as_str() {
         "classes" if of("/scores/output").is_empty() => {
-            format!("`{}` names the class. {labels}", of("/name/output"))
+            format!("`{}` is the predicted class. {labels}", of("/name/output"))
         }
         "classes" => {
             let (scores, role) = (of("/scores/output"), of("/scores/role"));
             let are = match role.as_str() {
                 "probabilities" => "probabilities",
-                "logits" => "logits, whose softmax is the probabilities",
+                "logits" => "logits (apply softmax to get probabilities)",
                 _ => "scores",
             };
             match of("/scores/width").as_str() {
-                "1" => format!("`{scores}` is about the second of two classes ({role}). {labels}"),
-                _ => format!("`{scores}` has {are}; the largest is the class. {labels}"),
+                "1" => format!("`{scores}` is the score of the second of two classes ({role}). {labels}"),
+                _ => format!("`{scores}` contains {are}; the argmax is the predicted class. {labels}"),
             }
         }
         "labels" => {
@@ -211,11 +211,11 @@ fn answer(reading: &Value) -> String {
                 ""
             };
             format!(
-                "A label holds where {sigmoid}its number in `{}` is at least 0.5. {labels}",
+                "A label is predicted when {sigmoid}its value in `{}` is at least 0.5. {labels}",
                 of("/output")
             )
         }
-        "number" => format!("`{}` is the predicted number.", of("/output")),
-        _ => "The outputs are neither classes nor one number; see `model-card.md`.".to_owned(),
+        "number" => format!("`{}` is the predicted value.", of("/output")),
+        _ => "The outputs are neither classes nor a single value; see `model-card.md`.".to_owned(),
     }
 }

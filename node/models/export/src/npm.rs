@@ -106,7 +106,7 @@ impl Library {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 Err(self.unfetched("npm is not installed (it comes with Node.js)".to_owned()))
             }
-            Err(error) => Err(self.unfetched(format!("npm does not start: {error}"))),
+            Err(error) => Err(self.unfetched(format!("cannot start npm: {error}"))),
         }
     }
 

@@ -119,7 +119,7 @@ impl Tokens {
             }),
             false => Err(ExportError::Input {
                 name: slot.name,
-                problem: "is none that a tokenizer fills",
+                problem: "is not a tokenizer output",
             }),
         };
         let tokens = Self {
@@ -295,7 +295,7 @@ fn lacking(file: &Value) -> Option<String> {
     let dropout = file.pointer("/model/dropout").and_then(Value::as_f64);
     let has_prefix = !text(file, "/model/continuing_subword_prefix").is_empty();
     let others = [
-        (!MODELS.contains(&model(file)), "a model of another type"),
+        (!MODELS.contains(&model(file)), "an unsupported model type"),
         (dropout.is_some_and(|dropout| dropout > 0.0), "dropout"),
         (
             model(file) == "BPE" && has_prefix,
@@ -304,7 +304,7 @@ fn lacking(file: &Value) -> Option<String> {
         (marks.count() > 1, "several post-processors that add tokens"),
         (
             splitters.iter().any(is_first) && !is_alone,
-            "a Metaspace for the first word alone, beside other steps",
+            "a Metaspace step for the first word only, combined with other steps",
         ),
     ];
     unknown("normalizer", &normalizers, &NORMALIZERS)

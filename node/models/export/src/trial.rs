@@ -72,7 +72,7 @@ fn finished(command: &mut Command) -> std::io::Result<String> {
     }
     child.kill()?;
     child.wait()?;
-    Ok(format!("no answer in {} s", TIME_MAX.as_secs()))
+    Ok(format!("timed out after {} s", TIME_MAX.as_secs()))
 }
 
 fn node_version() -> Option<u32> {

@@ -16,8 +16,8 @@ impl Package {
         let answers: Vec<&Output> = outputs.iter().filter(|output| is_answer(output)).collect();
         if answers.is_empty() {
             advice.push(
-                "it serves, but no output can be scored: one with a label, a number, or a number for each label of a record is \
-                 needed"
+                "the model can be served, but not scored: scoring needs an output with a label, a number, or one score per \
+                 label for each record"
                     .to_owned(),
             );
         }
@@ -31,7 +31,7 @@ impl Package {
             .filter(|_| model.labels.is_empty() && !named)
         {
             advice.push(format!(
-                "labels are not stated, so output '{}' is taken for the classes 0, 1, …: write labels = […] into [model]",
+                "no labels are declared, so output '{}' is assumed to predict the classes 0, 1, …; add labels = […] to [model]",
                 scores.name
             ));
         }
@@ -39,7 +39,7 @@ impl Package {
         let unnamed = |input: &&Input| !input.is_described() && several_values(input);
         if let Some(input) = inputs.iter().find(unnamed).filter(|_| inputs.len() > 1) {
             advice.push(format!(
-                "of several inputs, '{}' does not say which columns it takes, so no table can fill it: write columns = […]",
+                "the model has several inputs and '{}' declares no columns, so it cannot be filled from a table; add columns = […]",
                 input.name
             ));
         }
@@ -95,11 +95,11 @@ mod tests {
         assert_eq!(advice(|manifest| manifest.replace("[model]", &labelled)), "");
         let embedding =
             advice(|manifest| manifest.replace("shape = [-1, 10]", "shape = [-1, 10]\nrole = \"embedding\""));
-        assert!(embedding.contains("no output can be scored"), "{embedding}");
+        assert!(embedding.contains("but not scored"), "{embedding}");
         let second = "[[input]]\nname = \"more\"\ndatatype = \"FP32\"\nshape = [-1, 3]\n[[output]]";
         let several = advice(|manifest| manifest.replace("[[output]]", second));
         assert!(
-            several.contains("'image' does not say which columns"),
+            several.contains("'image' declares no columns"),
             "{several}"
         );
     }

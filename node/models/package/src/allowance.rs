@@ -59,7 +59,7 @@ impl Allowance {
     pub fn check(&self) -> Result<(), String> {
         let within = |what: &str, value: Option<u64>, most: u64| match value {
             Some(value) if !(1..=most).contains(&value) => {
-                Err(format!("{what} = {value} is not 1 to {most}"))
+                Err(format!("{what} = {value} is out of range; expected 1 to {most}"))
             }
             _ => Ok(()),
         };
@@ -122,15 +122,15 @@ impl FromStr for Bytes {
             "KiB" => 1 << 10,
             "MiB" => 1 << 20,
             "GiB" => 1 << 30,
-            _ => return Err(format!("'{unit}' is no unit; use KiB, MiB or GiB")),
+            _ => return Err(format!("invalid unit '{unit}'; use KiB, MiB or GiB")),
         };
         let number: u64 = number
             .parse()
-            .map_err(|_| "a number is expected, such as 512MiB".to_owned())?;
+            .map_err(|_| "expected a size, such as 512MiB".to_owned())?;
         let bytes = number.checked_mul(factor).filter(|bytes| *bytes > 0);
         bytes
             .map(Self)
-            .ok_or_else(|| "more than 0 and less than 16 EiB are expected".to_owned())
+            .ok_or_else(|| "expected a size greater than 0 and less than 16 EiB".to_owned())
     }
 }
 
@@ -239,7 +239,7 @@ mod tests {
             threads: Some(0),
             ..Allowance::default()
         };
-        assert_eq!(wrong.check().unwrap_err(), "threads = 0 is not 1 to 256");
+        assert_eq!(wrong.check().unwrap_err(), "threads = 0 is out of range; expected 1 to 256");
         assert_eq!(Allowance::default().check(), Ok(()));
         for text in [r#"{"memory": "1MB"}"#, r#"{"device": "gpu"}"#, r#"{"disk": 1}"#] {
             assert!(serde_json::from_str::<Allowance>(text).is_err(), "{text}");

@@ -52,8 +52,8 @@ impl CalibratedOn {
     #[must_use]
     pub fn warning(self) -> Option<&'static str> {
         (self == Self::PrivateData).then_some(
-            "the weights are calibrated on private records: the least and greatest values that these caused in every layer are in \
-             the model, without noise, and no privacy budget covers them; whoever gets the package can read them",
+            "the weights were calibrated on private records: the model contains each layer's minimum and maximum activations \
+             on those records, without noise and outside any privacy budget; anyone who has the package can read them",
         )
     }
 }
@@ -71,7 +71,7 @@ impl Package {
         let read = serde_json::from_str(&files::read_text(&path)?);
         read.map(Some).map_err(|error| PackageError::File {
             path,
-            detail: format!("it is not what `fieldmark model compress` writes: {error}"),
+            detail: format!("not in the format that `fieldmark model compress` writes: {error}"),
         })
     }
 

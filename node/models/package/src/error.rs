@@ -21,17 +21,17 @@ pub enum PackageError {
     #[error(transparent)]
     LlamaServer(#[from] fieldmark_supervisor::NoLlamaServer),
     /// Not a folder.
-    #[error("{}: this is no folder; name the one that holds {MANIFEST_FILE}", path.display())]
+    #[error("{}: not a directory; pass the directory that contains {MANIFEST_FILE}", path.display())]
     NoFolder { path: PathBuf },
     /// A file cannot be read.
-    #[error("{}: cannot read it: {source}", path.display())]
+    #[error("{}: cannot read: {source}", path.display())]
     Io {
         path: PathBuf,
         /// What the system said.
         source: io::Error,
     },
     /// A file or folder cannot be written.
-    #[error("{}: cannot write it: {source}", path.display())]
+    #[error("{}: cannot write: {source}", path.display())]
     Write {
         path: PathBuf,
         /// What the system said.
@@ -59,7 +59,7 @@ pub enum PackageError {
         detail: String,
     },
     /// A runtime that this version does not run.
-    #[error("runtime '{runtime}' is not known to this version; update fieldmark")]
+    #[error("runtime '{runtime}' is not supported by this version; update fieldmark")]
     Runtime {
         /// The runtime the release names.
         runtime: String,
@@ -94,10 +94,10 @@ pub enum PackageError {
         source: CardError,
     },
     /// A package that was started before.
-    #[error("{}: it exists already, and nothing is overwritten; remove it to start over", path.display())]
+    #[error("{}: already exists and will not be overwritten; remove it to start over", path.display())]
     Exists { path: PathBuf },
     /// A file that is no longer what was hashed.
-    #[error("{}: the file changed while the package was read; try again", path.display())]
+    #[error("{}: the file changed while the package was being read; try again", path.display())]
     Changed { path: PathBuf },
     /// The place of a file that Git LFS keeps elsewhere.
     #[error("{}: this is {pointer}", path.display())]
@@ -107,7 +107,10 @@ pub enum PackageError {
         pointer: String,
     },
     /// A file that would run code when loaded.
-    #[error("{}: this is {found}; pickles run whatever code they hold when they are loaded, so no package may contain one: {fix}", path.display())]
+    #[error(
+        "{}: this is {found}; packages must not contain pickles, because loading one can run arbitrary code: {fix}",
+        path.display()
+    )]
     Pickle {
         path: PathBuf,
         found: String,
@@ -115,10 +118,10 @@ pub enum PackageError {
         fix: String,
     },
     /// The table that columns are read from is none.
-    #[error("the columns cannot be read: {0}")]
+    #[error("cannot read the columns: {0}")]
     Table(String),
     /// The sample does not fit the manifest's inputs.
-    #[error("{}: the sample does not fit the inputs in {MANIFEST_FILE}: {detail}", path.display())]
+    #[error("{}: the sample input does not match the inputs in {MANIFEST_FILE}: {detail}", path.display())]
     Sample {
         /// The sample file.
         path: PathBuf,
@@ -126,7 +129,7 @@ pub enum PackageError {
         detail: String,
     },
     /// The reference distributions cannot be used.
-    #[error("{}: {source}; make it again with `fieldmark reference`", path.display())]
+    #[error("{}: {source}; regenerate it with `fieldmark reference`", path.display())]
     Reference {
         /// The file that `[drift]` names.
         path: PathBuf,
@@ -134,13 +137,13 @@ pub enum PackageError {
         source: ReferenceError,
     },
     /// The inputs allow no sample of zeros.
-    #[error("no sample can be made from the inputs: {0}; name one in [sample] of {MANIFEST_FILE}")]
+    #[error("cannot generate a sample input: {0}; specify one in [sample] of {MANIFEST_FILE}")]
     Zeros(#[from] TensorError),
     /// The model did not start.
-    #[error("the model does not load: {0}")]
+    #[error("the model failed to load: {0}")]
     Start(#[source] Failure),
     /// The model failed on the sample.
-    #[error("the model fails on {given}: {source}")]
+    #[error("the model failed on {given}: {source}")]
     Infer { given: &'static str, source: Failure },
     /// The model's outputs are not those of the manifest.
     #[error("{title}: output '{output}' {detail}; correct [[output]] in {MANIFEST_FILE}")]
@@ -152,8 +155,8 @@ pub enum PackageError {
     },
     /// The model answers another number of records than it was given.
     #[error(
-        "{title}: output '{output}' holds {answered} records for {asked}; where every shape in {MANIFEST_FILE} begins \
-         with -1, that size counts records: correct the shapes, or write the real size in place of -1"
+        "{title}: output '{output}' has {answered} records, expected {asked}; when every shape in {MANIFEST_FILE} starts with \
+         -1, that dimension is the batch size: correct the shapes, or replace -1 with the actual size"
     )]
     Records {
         /// `name@version`.
@@ -165,13 +168,13 @@ pub enum PackageError {
         answered: i64,
     },
     /// The blob store failed.
-    #[error("{}: cannot take it into the blob store: {source}", path.display())]
+    #[error("{}: cannot add the file to the blob store: {source}", path.display())]
     Store { path: PathBuf, source: BlobError },
     /// A file that was just stored is not there.
     #[error("{}: the file is no longer in the blob store; publish again", path.display())]
     Lost { path: PathBuf },
     /// The node is shutting down.
-    #[error("the work was interrupted because the node is ending; try again")]
+    #[error("the operation was interrupted because the node is shutting down; try again")]
     Interrupted,
 }
 

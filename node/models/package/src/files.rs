@@ -28,7 +28,7 @@ pub(crate) fn pointer(path: &Path) -> Option<String> {
     let mut start = Vec::new();
     file.take(POINTER.len() as u64).read_to_end(&mut start).ok()?;
     (start == POINTER && bytes <= POINTER_BYTES_MAX).then(|| {
-        format!("a pointer of Git LFS, {bytes} bytes; `git lfs pull` in its repository fetches the real one")
+        format!("a Git LFS pointer ({bytes} bytes); run `git lfs pull` in its repository to download the actual file")
     })
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn read_bytes(path: &Path, bytes_max: u64) -> Result<Vec<u8>, Package
     if bytes.len() as u64 > bytes_max {
         return Err(PackageError::Text {
             path: path.to_owned(),
-            detail: format!("more than {bytes_max} bytes; make it shorter"),
+            detail: format!("the file is larger than {bytes_max} bytes; shorten it"),
         });
     }
     Ok(bytes)
@@ -124,7 +124,7 @@ fn walk(folder: &Path, prefix: &str, links: Links, files: &mut Vec<String>) -> R
     if prefix.matches('/').count() > DEPTH_MAX {
         return fail(
             folder,
-            format!("folders are nested deeper than {DEPTH_MAX}; flatten the package"),
+            format!("directories are nested more than {DEPTH_MAX} levels deep; flatten the package"),
         );
     }
     for entry in fs::read_dir(folder).map_err(PackageError::io(folder))? {
@@ -144,13 +144,13 @@ fn walk(folder: &Path, prefix: &str, links: Links, files: &mut Vec<String>) -> R
         }
         let is_followed = links == Links::Followed && path.is_file();
         if kind.is_symlink() && !is_followed {
-            let detail = "this is a link, and a package holds the files themselves: `cp -L` copies one, `cp -rL FOLDER \
-                          NEW` a folder with all of them"
+            let detail = "packages cannot contain symbolic links; copy the target with `cp -L`, or a whole directory with `cp \
+                -rL DIR NEW`"
                 .to_owned();
             return fail(&path, detail);
         }
         if !kind.is_file() && !is_followed {
-            return fail(&path, "pipes and devices are not packed; remove it".to_owned());
+            return fail(&path, "packages cannot contain pipes or devices; remove it".to_owned());
         }
         if let Err(error) = check_path(&inside) {
             return fail(&path, format!("{error}; rename the file"));

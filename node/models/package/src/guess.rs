@@ -50,7 +50,7 @@ pub(crate) struct Seen {
 
 /// Runs the model until a guess fits. `Err` holds the model's last words.
 pub(crate) async fn see(runner: &Runner, inputs: &[Slot], outputs: &[Slot]) -> Result<Seen, String> {
-    let mut last = "no guess was made".to_owned();
+    let mut last = "no input shape was tried".to_owned();
     let known: Known = inputs
         .iter()
         .map(|input| (input.name.clone(), input.known.clone()))
@@ -62,7 +62,7 @@ pub(crate) async fn see(runner: &Runner, inputs: &[Slot], outputs: &[Slot]) -> R
             for _ in 0..CORRECTIONS_MAX {
                 match run(runner, &guess, &known, 1).await {
                     Ok(first) if is_guess && !is_one_record(&first) => {
-                        last = "one record gave several answers".to_owned();
+                        last = "one input record produced several output records".to_owned();
                         break;
                     }
                     Ok(first) => return Ok(settle(runner, guess, &known, (first, outputs)).await),

@@ -46,7 +46,7 @@ const EMBEDDINGS: [&str; 5] = [
 #[non_exhaustive]
 pub enum InspectError {
     /// Not of the format its name or first bytes say.
-    #[error("this is no {format}: {detail}")]
+    #[error("not a valid {format}: {detail}")]
     Format {
         /// The format expected.
         format: &'static str,
@@ -58,7 +58,7 @@ pub enum InspectError {
     Refused(String),
     /// No format this knows.
     #[error(
-        "its format is not known; {} are taken, and weights alone (safetensors, arrays) belong into such a folder",
+        "unrecognised model format; supported formats are {}; put bare weights (safetensors, arrays) in such a directory",
         taken()
     )]
     Unknown,
@@ -68,7 +68,7 @@ pub enum InspectError {
 fn taken() -> String {
     let words = |facts: &Facts| match facts.artifact {
         Artifact::File(ending) | Artifact::Weights(ending) => format!("{} (.{ending})", facts.title),
-        Artifact::Folder(entry) => format!("folders with {entry}"),
+        Artifact::Folder(entry) => format!("directories with {entry}"),
     };
     let mut all: Vec<String> = Runtime::known().iter().map(words).collect();
     let last = all.pop().unwrap_or_default();

@@ -103,7 +103,7 @@ impl Package {
         let path = folder.join(MANIFEST_FILE);
         std::fs::symlink_metadata(&path).map_err(PackageError::io(&path))?;
         let files = files::list(folder, files::Links::Refused)?;
-        let every = "every package has this file, and it is none of this one's";
+        let every = "this file is required, but is not part of the package";
         let manifest = Manifest::parse(&files::read_listed(folder, &files, MANIFEST_FILE, every)?)
             .map_err(PackageError::manifest(folder))?;
         let card = files::read_listed(folder, &files, CARD_FILE, every)?;
@@ -131,7 +131,7 @@ impl Package {
             Runtime::Onnx => inspect::file(&entry).map(drop),
             Runtime::Gguf => self.check_gguf(&entry),
             Runtime::Python if entry.extension().is_none_or(|ending| ending != "py") => {
-                let detail = "the artifact of a python package is its predict.py".to_owned();
+                let detail = "the artifact of a Python package must be predict.py".to_owned();
                 Err(PackageError::File { path: entry, detail })
             }
             Runtime::Python => builder::lock(&self.folder).map(drop),
@@ -149,10 +149,11 @@ impl Package {
             .flat_map(|language| &language.adapters);
         adapters.try_for_each(|adapter| model.check_adapter(&self.folder.join(adapter)))?;
         let detail = if model.parts.first().is_some_and(|first| first != entry) {
-            format!("the artifact of a split model is its first part; name that one in {MANIFEST_FILE}")
+            format!("the artifact of a split model must be its first part; set it in {MANIFEST_FILE}")
         } else if model.header.kind != gguf::Kind::Writer && !self.manifest.embeds() {
             format!(
-                "this model writes no texts; its [[output]] in {MANIFEST_FILE} is an FP32 of shape [-1, N] with role = \"embedding\""
+                "this model does not generate text; its [[output]] in {MANIFEST_FILE} must be FP32 with shape [-1, N] and role \
+                 = \"embedding\""
             )
         } else {
             return Ok(());
@@ -249,7 +250,7 @@ impl Package {
             return Ok(zeros(&release.inputs)?);
         };
         let path = self.folder.join(&sample.file);
-        let named = format!("[sample] of {MANIFEST_FILE} names it, and it is no file of the package");
+        let named = format!("listed in [sample] of {MANIFEST_FILE}, but not found in the package");
         let text = files::read_listed(&self.folder, &self.files, &sample.file, &named)?;
         let fail = |detail: String| PackageError::Sample {
             path: path.clone(),
@@ -268,7 +269,7 @@ impl Package {
             return Ok(None);
         };
         let path = self.folder.join(&drift.file);
-        let named = format!("[drift] of {MANIFEST_FILE} names it, and it is no file of the package");
+        let named = format!("listed in [drift] of {MANIFEST_FILE}, but not found in the package");
         let text = files::read_listed(&self.folder, &self.files, &drift.file, &named)?;
         let parsed = Reference::parse(&text);
         Ok(Some(

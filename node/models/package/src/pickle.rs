@@ -24,9 +24,9 @@ pub(crate) fn refuse(path: &Path) -> Result<(), PackageError> {
         .extension()
         .and_then(|e| e.to_str())
         .map(str::to_ascii_lowercase);
-    let save_otherwise = "save weights as safetensors, arrays as numbers, or the model with torch.jit.trace";
+    let save_otherwise = "save weights as safetensors, arrays with a numeric dtype, or the model with torch.jit.trace";
     if ending.is_some_and(|ending| ENDINGS.contains(&ending.as_str())) {
-        return refused(path, "a pickle, by its name", save_otherwise);
+        return refused(path, "a pickle (detected by file name)", save_otherwise);
     }
     let mut file = BufReader::new(File::open(path).map_err(PackageError::io(path))?);
     let start = start_of(&mut file).map_err(PackageError::io(path))?;
@@ -36,7 +36,7 @@ pub(crate) fn refuse(path: &Path) -> Result<(), PackageError> {
         return Ok(());
     }
     if matches!(start.as_slice(), [0x80, 2..=5, ..]) {
-        return refused(path, "a pickle, by its first bytes", save_otherwise);
+        return refused(path, "a pickle (detected by its first bytes)", save_otherwise);
     }
     if fieldmark_node_data::holds_pickle(&start) {
         return refused(
@@ -66,7 +66,7 @@ fn refuse_archive<R: Read + Seek>(path: &Path, mut archive: ZipArchive<R>) -> Re
     let unread = |at: usize, error: &dyn std::fmt::Display| PackageError::File {
         path: path.to_owned(),
         detail: format!(
-            "member {at} of the archive cannot be looked into ({error}); write the archive again"
+            "cannot inspect member {at} of the archive ({error}); create the archive again"
         ),
     };
     let (mut pickled, mut code, mut constants) = (false, false, false);
@@ -94,7 +94,7 @@ fn refuse_archive<R: Read + Seek>(path: &Path, mut archive: ZipArchive<R>) -> Re
     if pickled && !(code && constants) {
         return refused(
             path,
-            "a checkpoint of torch.save or another archive with pickles",
+            "a torch.save checkpoint or another archive that contains pickles",
             "save the model with torch.jit.trace(…).save(…), or its weights as safetensors",
         );
     }

@@ -100,7 +100,8 @@ impl Unnamed {
         if disk.f_blocks > 0 && needed > free {
             let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
             let words = format!(
-                "a copy needs {needed} MiB, and {free} MiB are free on that disk; free space, or name a folder elsewhere"
+                "the copy needs {needed} MiB, but only {free} MiB are free on that disk; free up space, or choose a directory \
+                 on another disk"
             );
             return Err(io::Error::new(io::ErrorKind::StorageFull, words));
         }

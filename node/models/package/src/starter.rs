@@ -144,10 +144,10 @@ impl Start {
         let says_nothing = |name: &str| ["", "other", UNSTATED].contains(&name.trim());
         let detail = if is_language && !is_gguf {
             format!(
-                "--lora, --labels and --instruction are for GGUF files; write the labels of other models into {MANIFEST_FILE}"
+                "--lora, --labels and --instruction apply only to GGUF files; for other models, set the labels in {MANIFEST_FILE}"
             )
         } else if self.license.as_deref().is_some_and(says_nothing) {
-            "--license takes the name of a licence, such as apache-2.0, mit or one of your own".to_owned()
+            "--license expects a licence name, such as apache-2.0, mit or a custom one".to_owned()
         } else {
             return Ok(());
         };
@@ -175,7 +175,7 @@ fn check_card(folder: &Path, license: Option<&str>) -> Result<(), PackageError> 
         (Ok(card), Some(asked)) if card.license != asked => {
             let stated = card.license;
             let detail = format!(
-                "it states the licence '{stated}', and nothing is overwritten; change it there, or leave out --license"
+                "the card already declares the licence '{stated}' and will not be overwritten; edit the card, or omit --license"
             );
             Err(PackageError::File { path, detail })
         }
@@ -199,7 +199,7 @@ fn finish(artifact: &Artifact, folder: PathBuf, draft: Draft) -> Result<Started,
             } else {
                 ""
             };
-            open.push(format!("{CARD_FILE}: {license}what the model is for"));
+            open.push(format!("{CARD_FILE}: {license}the model's intended use"));
             text::card(&draft)
         });
         write(&card, &text, CARD_FILE, &mut written)?;
@@ -263,7 +263,7 @@ async fn ran(entry: String, artifact: &Path, found: Finding, config: &Supervisor
     let runner = match Runner::start(config, spec).await {
         Ok(runner) => runner,
         Err(error) => {
-            let trouble = format!("a model that loads; this one does not: {error}");
+            let trouble = format!("the model failed to load: {error}");
             return unseen(entry, found, Some(trouble));
         }
     };
@@ -279,7 +279,7 @@ async fn ran(entry: String, artifact: &Path, found: Finding, config: &Supervisor
             }
         }
         Err(words) => {
-            let trouble = format!("a run on guesses failed: {words}");
+            let trouble = format!("a test run with guessed inputs failed: {words}");
             unseen(entry, found, Some(trouble))
         }
     }
@@ -348,7 +348,8 @@ fn guessed(slots: &[Slot], seen: &[TensorSpec]) -> Vec<String> {
             shape,
         } = seen;
         format!(
-            "{MANIFEST_FILE}: the model ran with input '{name}' as {datatype} {shape:?}, which is a guess; check it"
+            "{MANIFEST_FILE}: input '{name}' was guessed to be {datatype} {shape:?}, and the model ran with it; check that \
+             this is correct"
         )
     };
     guessed.map(one).collect()

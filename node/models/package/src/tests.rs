@@ -81,7 +81,7 @@ fn pickles_are_refused_with_the_reason() {
         write(&dir.path().join(name));
         let error = Package::read(dir.path()).unwrap_err();
         assert!(matches!(error, PackageError::Pickle { .. }), "{name}: {error}");
-        assert!(error.to_string().contains("run whatever code"), "{error}");
+        assert!(error.to_string().contains("run arbitrary code"), "{error}");
     };
     refused("weights.pkl", &|path| fs::write(path, "x").unwrap());
     refused("weights.bin", &|path| {
@@ -101,7 +101,7 @@ fn pickles_are_refused_with_the_reason() {
     compressed_otherwise(&dir.path().join("arrays.npz"));
     let error = Package::read(dir.path()).unwrap_err().to_string();
     assert!(
-        error.contains("arrays.npz") && error.contains("looked into"),
+        error.contains("arrays.npz") && error.contains("cannot inspect"),
         "{error}"
     );
 }

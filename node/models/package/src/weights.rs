@@ -35,10 +35,10 @@ const CENTRAL_CHECKSUM: u64 = 16;
 #[non_exhaustive]
 pub enum WeightsError {
     /// The file cannot be read or written.
-    #[error("the model's file cannot be read or written")]
+    #[error("cannot read or write the model file")]
     Io(#[from] std::io::Error),
     /// It is no archive of PyTorch.
-    #[error("the model is no TorchScript archive: {0}")]
+    #[error("the model is not a TorchScript archive: {0}")]
     Archive(String),
     /// It has no such parameter, or one that cannot be replaced.
     #[error("parameter '{name}' {problem}")]
@@ -49,7 +49,7 @@ pub enum WeightsError {
         problem: String,
     },
     /// No part of the module has this name.
-    #[error("the model has no part '{part}' that can be trained; it has {}", known.join(", "))]
+    #[error("the model has no trainable part '{part}'; available parts: {}", known.join(", "))]
     Part {
         /// The name asked for.
         part: String,
@@ -57,7 +57,7 @@ pub enum WeightsError {
         known: Vec<String>,
     },
     /// The numbers are not as many as the parameters hold.
-    #[error("{found} numbers for parameters of {expected}")]
+    #[error("expected {expected} parameter values, found {found}")]
     Length {
         /// Numbers that the parameters hold.
         expected: usize,
@@ -121,7 +121,7 @@ pub fn parameters(file: &mut (impl Read + Seek), part: &str) -> Result<Vec<Strin
     Err(WeightsError::Part {
         part: part.to_owned(),
         known: known
-            .map(|(name, numbers)| format!("{name} ({numbers} numbers)"))
+            .map(|(name, numbers)| format!("{name} ({numbers} parameters)"))
             .collect(),
     })
 }
@@ -152,10 +152,10 @@ impl Weights {
             };
             let (_, tensor) = (all.iter())
                 .find(|(known, _)| known == name)
-                .ok_or_else(|| refused("is not in the model".to_owned()))?;
+                .ok_or_else(|| refused("was not found in the model".to_owned()))?;
             let sharing = all.iter().filter(|(_, other)| other.key == tensor.key).count();
             if sharing > 1 || !taken.insert(tensor.key.clone()) {
-                return Err(refused("shares its memory with another".to_owned()));
+                return Err(refused("shares its storage with another parameter".to_owned()));
             }
             let (first, numbers) = dense(tensor).map_err(refused)?;
             let entry = archive.by_name(&format!("{root}/data/{}", tensor.key))?;
@@ -165,11 +165,11 @@ impl Weights {
             let start = start.ok_or_else(|| refused("is stored compressed".to_owned()))?;
             let end = first.saturating_add(numbers).saturating_mul(BYTES);
             if end > entry.size() {
-                return Err(refused("is longer than what is stored of it".to_owned()));
+                return Err(refused("is larger than its storage".to_owned()));
             }
             Ok(ParameterRange {
                 start: start + first * BYTES,
-                numbers: usize::try_from(numbers).map_err(|_| refused("is too long".to_owned()))?,
+                numbers: usize::try_from(numbers).map_err(|_| refused("is too large".to_owned()))?,
                 entry: (start, entry.size()),
                 local_header: entry.header_start(),
                 central_header: entry.central_header_start(),
@@ -269,16 +269,16 @@ fn checksum(file: &mut (impl Read + Seek), start: u64, length: u64) -> Result<u3
 /// Where a parameter begins in its storage, and how many numbers it has, if they lie there in order.
 fn dense(tensor: &Described) -> Result<(u64, u64), String> {
     if tensor.storage != "FloatStorage" {
-        return Err("holds no single-precision numbers".to_owned());
+        return Err("is not FP32".to_owned());
     }
     let mut numbers = 1_i64;
     for (size, stride) in tensor.shape.iter().zip(&tensor.strides).rev() {
         if *size > 1 && *stride != numbers {
-            return Err("does not lie in order; save the model after calling contiguous() on it".to_owned());
+            return Err("is not contiguous; call contiguous() on it before saving the model".to_owned());
         }
-        numbers = numbers.checked_mul(*size).ok_or("is too long")?;
+        numbers = numbers.checked_mul(*size).ok_or("is too large")?;
     }
-    let unsigned = |value: i64| u64::try_from(value).map_err(|_| "is described wrongly".to_owned());
+    let unsigned = |value: i64| u64::try_from(value).map_err(|_| "has invalid metadata".to_owned());
     Ok((unsigned(tensor.offset)?, unsigned(numbers)?))
 }
 
@@ -328,7 +328,7 @@ mod tests {
         );
         assert_eq!(parameters(&mut file, "head.bias").unwrap(), names(&["head.bias"]));
         let unknown = parameters(&mut file, "hea").unwrap_err().to_string();
-        assert!(unknown.contains("head (195 numbers)"), "{unknown}");
+        assert!(unknown.contains("head (195 parameters)"), "{unknown}");
         assert!(!unknown.contains("running"), "{unknown}");
     }
 
@@ -336,14 +336,14 @@ mod tests {
     fn what_cannot_be_replaced_is_named() {
         let mut file = Cursor::new(archive());
         let mut refused = |name: &str| Weights::find(&mut file, &names(&[name])).unwrap_err().to_string();
-        assert!(refused("head.scale").contains("'head.scale' is not in the model"));
-        assert!(refused("norm.num_batches_tracked").contains("no single-precision"));
+        assert!(refused("head.scale").contains("'head.scale' was not found in the model"));
+        assert!(refused("norm.num_batches_tracked").contains("is not FP32"));
         let twice = Weights::find(&mut file, &names(&["head.bias", "head.bias"])).unwrap_err();
         assert!(twice.to_string().contains("shares"));
         let none = Weights::find(&mut Cursor::new(b"PK"), &[]).unwrap_err();
         assert!(matches!(none, WeightsError::Archive(_)));
         let weights = Weights::find(&mut file, &names(&["head.bias"])).unwrap();
         let short = weights.write(&mut file, &[0.0]).unwrap_err();
-        assert_eq!(short.to_string(), "1 numbers for parameters of 3");
+        assert_eq!(short.to_string(), "expected 3 parameter values, found 1");
     }
 }

@@ -56,7 +56,7 @@ impl fmt::Display for Device {
 
 /// A text names no device.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no device: auto, cpu, or cuda:N, amd:N or intel:N with N from 0 to 63")]
+#[error("invalid device {0:?}; expected auto, cpu, cuda:N, amd:N or intel:N, with N from 0 to 63")]
 pub struct NoDevice(String);
 
 impl FromStr for Device {

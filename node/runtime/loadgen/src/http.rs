@@ -21,7 +21,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(60);
 #[non_exhaustive]
 pub enum HttpError {
     /// No address of the form `http://HOST:PORT/PATH`.
-    #[error("'{0}' is not an address of the form http://HOST:PORT/PATH")]
+    #[error("'{0}' is not a URL of the form http://HOST:PORT/PATH")]
     Address(String),
 }
 
@@ -74,7 +74,7 @@ impl HttpSystem {
         let answer = tokio::time::timeout(self.answer_max, self.exchange()).await;
         answer.unwrap_or_else(|_| {
             let seconds = self.answer_max.as_secs_f64();
-            Err(format!("{}: no answer within {seconds} s", self.address))
+            Err(format!("{}: no response within {seconds} s", self.address))
         })
     }
 
@@ -178,6 +178,6 @@ mod tests {
         let mut system = system(&format!("http://{}/x", listener.local_addr().unwrap())).unwrap();
         system.answer_max = Duration::from_millis(50);
         let refused = system.ask().await.unwrap_err();
-        assert!(refused.contains("no answer within 0.05 s"), "{refused}");
+        assert!(refused.contains("no response within 0.05 s"), "{refused}");
     }
 }

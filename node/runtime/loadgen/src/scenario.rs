@@ -103,12 +103,12 @@ pub async fn run<S: System>(scenario: Scenario, system: &Arc<S>, options: &Optio
     match scenario {
         Scenario::SingleStream => {
             let tally = closed(system, 1, 1, options.length).await;
-            let figure = latency_figure("p90 of latency", &tally, 90.0);
+            let figure = latency_figure("p90 latency", &tally, 90.0);
             report(scenario, options, 1, figure, &tally)
         }
         Scenario::MultiStream => {
             let tally = closed(system, 1, MULTI_STREAM_SAMPLES, options.length).await;
-            let figure = latency_figure("p99 of latency", &tally, 99.0);
+            let figure = latency_figure("p99 latency", &tally, 99.0);
             report(scenario, options, MULTI_STREAM_SAMPLES, figure, &tally)
         }
         Scenario::Offline => {
@@ -230,7 +230,7 @@ async fn open<S: System>(system: &Arc<S>, rate: f64, options: &Options, length: 
         if tasks.len() >= UNDER_WAY_MAX || behind.load(Ordering::Relaxed) {
             all.take(
                 Duration::ZERO,
-                Err("the system fell behind and the rate was given up".to_owned()),
+                Err("the system fell behind, so this rate was abandoned".to_owned()),
             );
             break;
         }
@@ -280,7 +280,7 @@ async fn server<S: System>(system: &Arc<S>, options: &Options) -> Report {
     let bound_ms = options.bound.as_secs_f64() * 1e3;
     let done = |value: Option<f64>, note: Option<String>, tally: &Tally| {
         let figure = Figure {
-            name: format!("queries a second with 99% within {bound_ms} ms"),
+            name: format!("queries per second with p99 latency within {bound_ms} ms"),
             value,
             unit: "queries/s",
             note,
@@ -299,7 +299,7 @@ async fn server<S: System>(system: &Arc<S>, options: &Options) -> Report {
     }
     let usual = alone.latency.percentile_ms(50.0);
     if usual > bound_ms {
-        let note = format!("a query takes {usual:.3} ms when it is alone: no rate can be kept");
+        let note = format!("a single query takes {usual:.3} ms without load, so no rate can meet the latency bound");
         return done(Some(0.0), Some(note), &alone);
     }
     let (mut low, mut high) = (0.0, None);
@@ -320,8 +320,8 @@ async fn server<S: System>(system: &Arc<S>, options: &Options) -> Report {
         rate = high.map_or(rate * 2.0, |high| f64::midpoint(low, high));
     }
     let note = match high {
-        None => Some("at least: every rate that was tried was kept".to_owned()),
-        Some(_) if low == 0.0 => Some("no rate that was tried was kept".to_owned()),
+        None => Some("lower bound: every tested rate was sustained".to_owned()),
+        Some(_) if low == 0.0 => Some("no tested rate was sustained".to_owned()),
         Some(_) => None,
     };
     done(Some(low), note, &best)
@@ -464,7 +464,7 @@ mod tests {
         };
         let found = run(Scenario::Server, &Slow::new(20, false), &bounded).await;
         assert_eq!(found.figure.value, Some(0.0));
-        assert!(found.figure.note.is_some_and(|note| note.contains("alone")));
+        assert!(found.figure.note.is_some_and(|note| note.contains("without load")));
     }
 
     /// Answers any number at a time.
@@ -481,7 +481,7 @@ mod tests {
     async fn a_search_that_found_no_end_says_so() {
         let found = run(Scenario::Server, &Arc::new(Wide), &options(800)).await;
         assert!(found.figure.value > Some(40.0), "{found:?}");
-        assert!(found.figure.note.is_some_and(|note| note.contains("at least")));
+        assert!(found.figure.note.is_some_and(|note| note.contains("lower bound")));
     }
 
     #[tokio::test]

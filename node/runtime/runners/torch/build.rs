@@ -31,8 +31,8 @@ fn main() {
     let headers = root.join("include");
     if !headers.join("torch/csrc/api/include/torch/torch.h").is_file() {
         println!(
-            "cargo::error=libtorch is not in {}; `pip install --target ~/.cargo/lib/fieldmark torch==2.11.0` installs it, and \
-             LIBTORCH=~/.cargo/lib/fieldmark/torch names its place",
+            "cargo::error=libtorch not found in {}; install it with `pip install --target ~/.cargo/lib/fieldmark \
+             torch==2.11.0`, and set LIBTORCH=~/.cargo/lib/fieldmark/torch",
             root.display()
         );
         return;

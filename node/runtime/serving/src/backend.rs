@@ -43,7 +43,7 @@ pub trait Instance: fmt::Debug + Send + Sync {
     /// Runs a language model once, with somebody who hears the answer while it is made. Default: refused.
     fn tell(&self, _inputs: Vec<Tensor>, _listener: Listener) -> Doing<'_, Result<Vec<Tensor>, Refusal>> {
         Box::pin(std::future::ready(Err(Refusal {
-            failure: Failure::invalid("this is no language model"),
+            failure: Failure::invalid("not a language model"),
             remedy: Remedy::Nothing,
         })))
     }
@@ -94,7 +94,8 @@ impl Backend for Processes {
         match Arena::new(Arena::BYTES_DEFAULT) {
             Ok(arena) => Some(arena),
             Err(error) => {
-                tracing::warn!(release = %self.spec.name, %error, "no shared memory; large tensors travel in frames");
+                tracing::warn!(release = %self.spec.name, %error, "shared memory is unavailable; large tensors are sent over \
+                    the socket");
                 None
             }
         }

@@ -154,7 +154,7 @@ impl Failure {
     pub(crate) fn queue_full(model: &str, waiting: usize) -> Self {
         Self {
             kind: Kind::QueueFull,
-            message: format!("model '{model}': {waiting} requests wait already; try again later"),
+            message: format!("model '{model}': the queue is full ({waiting} requests waiting); try again later"),
             retry_after: Some(QUEUE_PAUSE),
         }
     }
@@ -162,7 +162,7 @@ impl Failure {
     pub(crate) fn too_large(found: impl fmt::Display, limit: usize) -> Self {
         Self::new(
             Kind::TooLarge,
-            format!("the request has {found} bytes, {limit} are taken; send fewer records at once"),
+            format!("the request is {found} bytes, but the limit is {limit}; send fewer records per request"),
         )
     }
 

@@ -45,7 +45,7 @@ pub fn face(repository: &Repository, options: &ServerOptions, stop: &Stop) -> Fa
     let router = axum::Router::new()
         .route_service("/inference.GRPCInferenceService/{method}", service)
         .fallback(|| async {
-            tonic::Status::unimplemented("there is no such service here").into_http::<axum::body::Body>()
+            tonic::Status::unimplemented("unknown service").into_http::<axum::body::Body>()
         })
         .layer(middleware::from_fn_with_state(shared, metered::meter))
         .layer(middleware::from_fn_with_state(guard, check));

@@ -61,18 +61,18 @@ impl Guard {
             Denial::Host(host) => {
                 let shown: String = host.chars().take(HOST_SHOWN_MAX).collect();
                 let message = format!(
-                    "the Host header '{shown}' does not name this machine; use 127.0.0.1 or localhost. Behind a proxy, have it \
-                     send the backend's own name as Host, or start the server with --token, which accepts any Host"
+                    "the Host header '{shown}' does not refer to this machine; use 127.0.0.1 or localhost. Behind a proxy, \
+                     configure the proxy to send the backend's host name, or start the server with --token, which accepts any Host"
                 );
                 Failure::new(Kind::Forbidden, message)
             }
             Denial::Origin => Failure::new(
                 Kind::Forbidden,
-                "the request comes from a web page of another origin; --allow-origin lets a chat page use /v1",
+                "cross-origin request rejected; use --allow-origin to let a chat page access /v1",
             ),
             Denial::Token => Failure::new(
                 Kind::Unauthorized,
-                "the token is missing or wrong; send 'Authorization: Bearer TOKEN' with this server's token",
+                "missing or invalid token; send 'Authorization: Bearer TOKEN' with this server's token",
             ),
         })
     }

@@ -98,7 +98,7 @@ pub async fn serve(listener: TcpListener, face: Face, options: &ServerOptions, s
                 tasks.spawn(async move { converse(stream, face, &options, &stop, opened).await });
             }
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
@@ -109,7 +109,7 @@ pub async fn serve(listener: TcpListener, face: Face, options: &ServerOptions, s
     if tokio::time::timeout(drain, ended).await.is_err() {
         tracing::warn!(
             left = tasks.len(),
-            "connections were still open when the time to drain ended"
+            "connections were still open at the drain timeout"
         );
         tasks.shutdown().await;
     }

@@ -55,7 +55,7 @@ impl Reservation {
             let more = Arc::clone(&self.memory.pages)
                 .try_acquire_many_owned(more)
                 .map_err(|_| {
-                    let message = "other requests take all memory that this server gives to their bodies";
+                    let message = "the server's memory for request bodies is in use by other requests";
                     Failure::unavailable(message, FULL_PAUSE)
                 })?;
             match &mut self.held {

@@ -76,7 +76,7 @@ impl Model {
         if !self.is_language_model() {
             let name = &self.servable.name;
             return Err(Failure::invalid(format_args!(
-                "model '{name}' is no language model; ask it at /v2/models/{name}/infer"
+                "model '{name}' is not a language model; use /v2/models/{name}/infer"
             )));
         }
         let request = Request {
@@ -141,11 +141,11 @@ impl Model {
                 let waited = limit.as_secs_f32();
                 let cause = match self.is_language_model() {
                     true => {
-                        "requests wait, or the answer is long: ask for fewer tokens, or allow more with --timeout"
+                        "requests are queued, or the response is long: request fewer tokens, or increase --timeout"
                     }
-                    false => "requests wait, or it hangs",
+                    false => "requests are queued, or the model is hanging",
                 };
-                let message = format!("release {title}: no answer after {waited} s; {cause}");
+                let message = format!("release {title}: timed out after {waited} s; {cause}");
                 return Err(Failure::new(Kind::TimedOut, message));
             }
         };
@@ -159,7 +159,7 @@ impl Model {
             // Scores are sorted where that holds up nobody.
             let servable = Arc::clone(servable);
             let selected = tokio::task::spawn_blocking(move || select(&servable, ran.outputs, &wanted)).await;
-            selected.map_err(|_| Failure::new(Kind::Internal, "the work was interrupted"))??
+            selected.map_err(|_| Failure::new(Kind::Internal, "the request was interrupted"))??
         } else {
             select(servable, ran.outputs, &wanted)?
         };
@@ -231,10 +231,10 @@ impl Drop for Leaving<'_> {
 /// something else than is meant.
 fn time_left(servable: &Servable, parameters: &Parameters, arrived: Instant) -> Result<Duration, Failure> {
     if parameters.contains_key("sequence_id") {
-        let message = "sequences are not offered: every request stands alone; leave sequence_id away";
+        let message = "sequences are not supported: requests are stateless; omit sequence_id";
         return Err(Failure::invalid(message));
     }
-    let wrong = || Failure::invalid("the parameter timeout is no number of microseconds");
+    let wrong = || Failure::invalid("the timeout parameter must be a number of microseconds");
     let asked = match parameters.get("timeout") {
         None => None,
         Some(asked) => Some(asked.as_u64().ok_or_else(wrong)?),

@@ -78,8 +78,7 @@ impl Shared {
         if self.options.control {
             return Ok(());
         }
-        let message = "models of this server are loaded and unloaded by its owner alone; give it a token to do so \
-                       from elsewhere";
+        let message = "only the server's owner can load and unload models; start the server with a token to do so remotely";
         Err(Failure::new(crate::Kind::Forbidden, message))
     }
 }

@@ -173,7 +173,7 @@ async fn warm_up(servable: &Servable, instance: &dyn Instance) -> Result<(), Fai
         let title = servable.title();
         Failure::new(
             crate::Kind::Internal,
-            format!("release {title}: its run on the sample failed: {cause}"),
+            format!("release {title}: failed on its sample input: {cause}"),
         )
     };
     let outputs = instance.ask(servable.options.warm_up.clone()).await;

@@ -118,7 +118,7 @@ impl Repository {
     /// [`Failure`] of kind not found, or unavailable while it is loaded or the server stops.
     pub fn lease(&self, name: &str, version: Option<&str>) -> Result<Lease, Failure> {
         if self.is_stopping() {
-            return Err(Failure::unavailable("the server is stopping", STOPPING_PAUSE));
+            return Err(Failure::unavailable("the server is shutting down", STOPPING_PAUSE));
         }
         let models = self.read();
         let loaded = find(&models, name, version.filter(|version| !version.is_empty()))?;
@@ -226,13 +226,13 @@ fn find(
     };
     let Some(versions) = models.get(name) else {
         return Err(Failure::not_found(format!(
-            "there is no model '{}' here",
+            "model '{}' not found",
             shown(name)
         )));
     };
     let entry = match version {
         Some(version) => versions.get(version).ok_or_else(|| {
-            let message = format!("model '{}' has no version '{}' here", shown(name), shown(version));
+            let message = format!("model '{}' has no version '{}'", shown(name), shown(version));
             Failure::not_found(message)
         })?,
         None => version::newest(versions).ok_or_else(|| {

@@ -58,7 +58,7 @@ pub(crate) fn arrange(servable: &Servable, given: Vec<Tensor>) -> Result<Vec<Ten
         let shown = shown(&tensor.name);
         let Some(place) = specs.iter().position(|spec| spec.name == tensor.name) else {
             return Err(wrong(format!(
-                "there is no input '{shown}'; inputs are {}",
+                "unknown input '{shown}'; inputs are {}",
                 names()
             )));
         };
@@ -87,14 +87,14 @@ pub(crate) fn arrange(servable: &Servable, given: Vec<Tensor>) -> Result<Vec<Ten
 fn check(spec: &TensorSpec, tensor: &Tensor) -> Result<(), String> {
     if tensor.datatype.name() != spec.datatype {
         return Err(format!(
-            "input '{}' is {}, {} is expected",
+            "input '{}' is {}, expected {}",
             spec.name, tensor.datatype, spec.datatype
         ));
     }
     tensor.check().map_err(|error| error.to_string())?;
     if !fits(&spec.shape, &tensor.shape) {
         return Err(format!(
-            "input '{}' has shape {:?}, {:?} is expected (-1 is any size)",
+            "input '{}' has shape {:?}, expected {:?} (-1 is any size)",
             spec.name, tensor.shape, spec.shape
         ));
     }
@@ -122,7 +122,7 @@ pub(crate) fn declared(servable: &Servable, mut outputs: Vec<Tensor>) -> Result<
         let output = outputs.swap_remove(place);
         if output.datatype.name() != spec.datatype || !fits(&spec.shape, &output.shape) {
             return Err(wrong(format!(
-                "output '{}' is {} of shape {:?}, its manifest says {} of {:?}",
+                "output '{}' is {} with shape {:?}, but the manifest declares {} with shape {:?}",
                 spec.name, output.datatype, output.shape, spec.datatype, spec.shape
             )));
         }
@@ -141,7 +141,7 @@ pub(crate) fn check_wanted(servable: &Servable, wanted: &[Wanted]) -> Result<(),
         if !servable.outputs.iter().any(|spec| spec.name == output.name) {
             let names: Vec<&str> = servable.outputs.iter().map(|spec| spec.name.as_str()).collect();
             return Err(Failure::invalid(format_args!(
-                "model '{}': there is no output '{shown}'; outputs are {}",
+                "model '{}': unknown output '{shown}'; outputs are {}",
                 servable.name,
                 names.join(", ")
             )));
@@ -152,7 +152,7 @@ pub(crate) fn check_wanted(servable: &Servable, wanted: &[Wanted]) -> Result<(),
             .any(|earlier| earlier.name == output.name)
         {
             return Err(Failure::invalid(format_args!(
-                "output '{shown}' is asked for twice"
+                "output '{shown}' is requested twice"
             )));
         }
     }
@@ -175,7 +175,7 @@ pub(crate) fn select(
     for output in wanted {
         let found = outputs.iter().find(|found| found.name == output.name);
         let found = found
-            .ok_or_else(|| Failure::invalid(format_args!("there is no output '{}'", shown(&output.name))))?;
+            .ok_or_else(|| Failure::invalid(format_args!("unknown output '{}'", shown(&output.name))))?;
         selected.push(match output.classification {
             0 => found.clone(),
             count => classes(found, count, &servable.labels)?,
@@ -187,7 +187,7 @@ pub(crate) fn select(
 /// The highest scores of each record as texts `score:index` or `score:index:label`.
 fn classes(scores: &Tensor, count: u64, labels: &[String]) -> Result<Tensor, Failure> {
     let none = || {
-        let message = "is no row of FP32 or FP64 scores for each record, so it has no classes";
+        let message = "does not support classification: expected one row of FP32 or FP64 scores per record";
         Failure::invalid(format_args!("output '{}' {message}", scores.name))
     };
     if !matches!(scores.datatype, Datatype::Fp32 | Datatype::Fp64) {
@@ -202,7 +202,7 @@ fn classes(scores: &Tensor, count: u64, labels: &[String]) -> Result<Tensor, Fai
     let kept = usize::try_from(count).unwrap_or(usize::MAX).min(width);
     if values.len() / width * kept > TEXTS_MAX {
         return Err(Failure::invalid(format_args!(
-            "output '{}' has more than {TEXTS_MAX} classes of that many for each record; ask for fewer",
+            "output '{}' would return more than {TEXTS_MAX} classes across all records; request fewer",
             scores.name
         )));
     }

@@ -35,7 +35,7 @@ pub fn face(repository: &Repository, options: &ServerOptions) -> Face {
     }
     let router = routes
         .fallback(async |uri: Uri| {
-            let failure = Failure::not_found("there is nothing under this path; see /v2/openapi.json");
+            let failure = Failure::not_found("path not found; see /v2/openapi.json");
             openai::refusal_at(uri.path(), failure)
         })
         .layer(middleware::map_response(method_not_allowed))
@@ -114,7 +114,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Target {
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Failure> {
         let Path(named) = Path::<Vec<(String, String)>>::from_request_parts(parts, state)
             .await
-            .map_err(|_| Failure::invalid("the path cannot be read; names are UTF-8, percent-encoded"))?;
+            .map_err(|_| Failure::invalid("invalid path; names must be percent-encoded UTF-8"))?;
         let mut target = Self {
             model: String::new(),
             version: None,
@@ -135,7 +135,7 @@ async fn method_not_allowed(response: Response) -> Response {
         return response;
     }
     let allow = response.headers().get(header::ALLOW).cloned();
-    let message = "this path does not take the method; the header Allow says which it takes";
+    let message = "method not allowed; see the Allow header for the supported methods";
     let mut answer = Failure::new(Kind::Method, message).into_response();
     if let Some(allow) = allow {
         answer.headers_mut().insert(header::ALLOW, allow);

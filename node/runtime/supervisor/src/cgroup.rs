@@ -40,7 +40,7 @@ impl Hierarchy {
         let own = fs::read_to_string("/proc/self/cgroup").map_err(|error| error.to_string())?;
         let found = places(&own);
         let found = found.into_iter().find(|place| place.folder.is_dir());
-        let place = found.ok_or("no hierarchy with memory limits is mounted")?;
+        let place = found.ok_or("no cgroup hierarchy with the memory controller is mounted")?;
         place.hand_down()?;
         place.sweep();
         // The only way to know: a group that lives for a moment.
@@ -78,7 +78,7 @@ impl Hierarchy {
         });
         handed.map_err(|error| {
             format!(
-                "{} does not hand the memory controller down: {error}; run the node as a service with Delegate=yes",
+                "{} does not delegate the memory controller: {error}; run the node as a service with Delegate=yes",
                 self.folder.display()
             )
         })

@@ -97,19 +97,19 @@ pub(crate) fn choose(machine: &Machine, spec: &RunnerSpec, limits: &Limits) -> C
         let lacking = room.filter(|room| *room < needed);
         let reason = match lacking {
             _ if !is_for(&spec.runtime, device) => format!("TorchScript does not run on {device}"),
-            _ if !has_library(spec, device) => format!("none of its requirements computes on {device}"),
+            _ if !has_library(spec, device) => format!("none of its requirements supports {device}"),
             _ if gpu.memory == Memory::Shared => {
-                format!("{device} is a part of the processor, and is used only with --device {device}")
+                format!("{device} is an integrated GPU, and is used only with --device {device}")
             }
             Some(room) if !is_divided(&spec.runtime, room) => {
                 format!(
-                    "it takes about {} MiB, and {device} has {} MiB for it",
+                    "it needs about {} MiB, but {device} has {} MiB available",
                     needed >> 20,
                     room >> 20
                 )
             }
             _ => {
-                let rest = lacking.map_or("", |_| " as far as it fits, and the rest on the processor");
+                let rest = lacking.map_or("", |_| " as far as it fits, and the rest on the CPU");
                 choice
                     .gpus
                     .push((device, format!("on {device} ({}){rest}", gpu.name)));

@@ -10,11 +10,12 @@ use std::time::Duration;
 #[non_exhaustive]
 pub enum ConfigError {
     /// The running program's path is unknown.
-    #[error("cannot tell where this program is installed: {source}")]
+    #[error("cannot determine where this binary is installed: {source}")]
     CurrentExe { source: std::io::Error },
     /// A binary is not where it should be.
     #[error(
-        "{program} is not in {}; install it from where fieldmark came, as with `cargo install --git URL {program}`",
+        "{program} not found in {}; install it from the same source as fieldmark, for example with `cargo install --git URL \
+         {program}`",
         list(folders)
     )]
     NotFound {
@@ -30,7 +31,7 @@ pub enum ConfigError {
 #[non_exhaustive]
 pub enum StartError {
     /// The artifact cannot be read.
-    #[error("release {name}: the artifact {} cannot be read: {cause}", path.display())]
+    #[error("release {name}: cannot read the artifact {}: {cause}", path.display())]
     Artifact {
         name: String,
         path: PathBuf,
@@ -38,8 +39,8 @@ pub enum StartError {
     },
     /// The runner that its runtime needs is not installed.
     #[error(
-        "release {name}: {program} is not installed beside fieldmark, and {runtime} releases need it; install it from \
-         where fieldmark came, as with `cargo install --git URL {program}`"
+        "release {name}: {runtime} releases need {program}, which is not installed next to fieldmark; install it from the same \
+         source as fieldmark, for example with `cargo install --git URL {program}`"
     )]
     NoRunner {
         name: String,
@@ -56,7 +57,7 @@ pub enum StartError {
     },
     /// A layer of isolation is missing, so nothing was run.
     #[error(
-        "release {name}: not started, because it could not be isolated: {message}{}",
+        "release {name}: not started, because it could not be sandboxed: {message}{}",
         hint_text(hint)
     )]
     Isolation {
@@ -76,16 +77,16 @@ pub enum StartError {
         message: String,
     },
     /// Loading took too long; the process was killed.
-    #[error("release {name}: not loaded after {} s, so its process was killed", after.as_secs_f32())]
+    #[error("release {name}: loading timed out after {} s, so its process was killed", after.as_secs_f32())]
     TimedOut { name: String, after: Duration },
     /// Loading took too much memory; the process was killed.
     #[error(
-        "release {name}: loading it takes more than the {} MiB of memory allowed; {}",
+        "release {name}: loading exceeded the memory limit of {} MiB; {}",
         limit_bytes >> 20, more_memory(name, *limit_bytes)
     )]
     MemoryExceeded { name: String, limit_bytes: u64 },
     /// The process ended while loading.
-    #[error("release {name}: its process ended while loading: {cause}")]
+    #[error("release {name}: its process exited while loading: {cause}")]
     Crashed {
         name: String,
         /// Exit status or signal, and the last words.
@@ -108,35 +109,35 @@ pub enum InferError {
         message: String,
     },
     /// The request is longer than a frame may be.
-    #[error("release {name}: the request takes {bytes} bytes, {limit} allowed; send fewer records at once")]
+    #[error("release {name}: the request is {bytes} bytes, but the limit is {limit}; send fewer records per request")]
     TooLarge {
         name: String,
         bytes: usize,
         limit: usize,
     },
     /// An input lies in memory that is not shared with this release. A mistake of the caller.
-    #[error("release {name}: input {input} lies in another model's shared memory")]
+    #[error("release {name}: input {input} is in another model's shared memory")]
     ForeignMemory { name: String, input: String },
     /// The process ended during the request. The next request starts a new one.
-    #[error("release {name}: its process ended during the request: {cause}")]
+    #[error("release {name}: its process exited during the request: {cause}")]
     Crashed {
         name: String,
         /// Exit status or signal, and the last words.
         cause: String,
     },
     /// The process was killed because the request took too long. The next request starts a new one.
-    #[error("release {name}: no answer after {} s, so its process was killed", after.as_secs_f32())]
+    #[error("release {name}: the request timed out after {} s, so its process was killed", after.as_secs_f32())]
     TimedOut { name: String, after: Duration },
     /// A language model took too long, and was told to stop. Its other requests go on.
     #[error(
-        "release {name}: its answer was not done after {} s; ask for fewer tokens, or allow more time with --timeout or \
-         request_seconds in config.toml",
+        "release {name}: generation timed out after {} s; request fewer tokens, or increase --timeout or request_seconds in \
+         config.toml",
         after.as_secs_f32()
     )]
     TooSlow { name: String, after: Duration },
     /// The process whose forks answer private records has ended, which no record can cause. Another one would be in another
     /// state, so all records have to be asked about again.
-    #[error("release {name}: the process that answers private records has ended: {cause}")]
+    #[error("release {name}: the process that evaluates private records has exited: {cause}")]
     Gone {
         name: String,
         /// Exit status or signal, and the last words.
@@ -144,19 +145,19 @@ pub enum InferError {
     },
     /// The model asked for more memory than allowed.
     #[error(
-        "release {name}: the request takes more than the {} MiB of memory allowed; {}",
+        "release {name}: the request exceeded the memory limit of {} MiB; {}",
         limit_bytes >> 20, more_memory(name, *limit_bytes)
     )]
     MemoryExceeded { name: String, limit_bytes: u64 },
     /// The process used up its CPU time. The next request starts a new one.
-    #[error("release {name}: its process used up the {limit_seconds} s of CPU time allowed")]
+    #[error("release {name}: its process exceeded the CPU time limit of {limit_seconds} s")]
     CpuExceeded { name: String, limit_seconds: u64 },
     /// The process was gone and a new one did not start.
     #[error("restarting failed: {source}")]
     Restart { source: Box<StartError> },
     /// The process failed several times in a row and is not started again just yet.
     #[error(
-        "release {name}: its process failed {failures} times in a row and is next started in {} s; last: {last}",
+        "release {name}: its process failed {failures} times in a row and will restart in {} s; last error: {last}",
         retry_in.as_secs_f32()
     )]
     BackingOff {
@@ -184,7 +185,7 @@ pub enum ProbeError {
         source: std::io::Error,
     },
     /// The launcher answers something else: another version.
-    #[error("{} answered {line:?}; is it of the same version as this program?", program.display())]
+    #[error("{} returned {line:?}; check that it has the same version as this binary", program.display())]
     Answer {
         program: PathBuf,
         /// What it said.
@@ -208,8 +209,7 @@ fn hint_text(hint: &Option<String>) -> String {
 fn more_memory(name: &str, limit_bytes: u64) -> String {
     let more = limit_bytes >> 19;
     format!(
-        "allow more with --memory {more}MiB, or for a node with memory = \"{more}MiB\" under [limits.\"{name}\"] in its \
-         config.toml"
+        "raise the limit with --memory {more}MiB, or on a node with memory = \"{more}MiB\" under [limits.\"{name}\"] in config.toml"
     )
 }
 

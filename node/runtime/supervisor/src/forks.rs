@@ -91,7 +91,7 @@ impl Process {
         let refused = |code, message: &str| StartError::Rejected {
             name: spec.name.clone(),
             code,
-            message: format!("it fails on its own sample: {message}"),
+            message: format!("it failed on its sample input: {message}"),
         };
         let ended = |cause: &str| StartError::Crashed {
             name: spec.name.clone(),
@@ -101,7 +101,7 @@ impl Process {
             match self.ask(&asked, Instant::now() + limits.request_timeout).await {
                 Ok(Response::Inferred(_)) => {}
                 Ok(Response::Failed(failed)) => return Err(refused(failed.code(), &failed.message)),
-                _ => return Err(ended("it ended on its own sample")),
+                _ => return Err(ended("it exited on its sample input")),
             }
         }
         let fork = frame::encode(Request::Fork(RunnerFork {}));
@@ -115,7 +115,7 @@ impl Process {
                     hint: None,
                 });
             }
-            _ => return Err(ended("it does not fork")),
+            _ => return Err(ended("it does not support forking")),
         }
         let trial = Pace {
             processor: limits.request_timeout,
@@ -124,8 +124,8 @@ impl Process {
         let quickest = self.try_out(&asked, trial).await.map_err(|fault| match fault {
             Ok((code, message)) => refused(code, &message),
             Err(_) => ended(
-                "a copy of its process ends on the release's own sample, which the process itself answers; threads that \
-                 libraries have started are missing in copies",
+                "a forked process exited on the release's sample input, although the parent process handles it; threads \
+                 started by libraries do not survive a fork",
             ),
         })?;
         let noticed = if spec.python.is_some() { TICK } else { LOOK };
@@ -172,7 +172,7 @@ impl Process {
 
     async fn exchange(&self, request: &[u8], pace: Pace) -> Result<Response, Fault> {
         let unmade =
-            |error: std::io::Error| Fault::Unasked(format!("there is no socket for a record: {error}"));
+            |error: std::io::Error| Fault::Unasked(format!("cannot create a socket for a record: {error}"));
         let (ours, theirs) = std::os::unix::net::UnixStream::pair().map_err(unmade)?;
         ours.set_nonblocking(true).map_err(unmade)?;
         let mut record = Channel::new(UnixStream::from_std(ours).map_err(unmade)?, ANSWER_BYTES_MAX);
@@ -200,7 +200,7 @@ impl Process {
         let order = [micros(pace.processor), micros(pace.whole)].concat();
         let sockets = [socket.as_fd()];
         let unasked =
-            |error: std::io::Error| Fault::Unasked(format!("a record was not handed over: {error}"));
+            |error: std::io::Error| Fault::Unasked(format!("cannot send a record to the runner: {error}"));
         loop {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
             let mut passed = SendAncillaryBuffer::new(&mut space);

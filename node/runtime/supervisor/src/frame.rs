@@ -143,7 +143,7 @@ pub(crate) fn split(received: &mut BytesMut, limit: u32) -> Result<Option<Respon
     let bytes = u32::from_le_bytes(*length);
     if bytes > limit {
         return Err(Broken::Nonsense(format!(
-            "it announced a response of {bytes} bytes, {limit} allowed"
+            "it announced a response of {bytes} bytes, but the limit is {limit}"
         )));
     }
     let whole = usize::try_from(bytes)
@@ -155,11 +155,11 @@ pub(crate) fn split(received: &mut BytesMut, limit: u32) -> Result<Option<Respon
     let mut frame = received.split_to(whole);
     frame.advance(LENGTH_BYTES);
     let unreadable =
-        |error: &dyn std::fmt::Display| Broken::Nonsense(format!("its response cannot be read: {error}"));
+        |error: &dyn std::fmt::Display| Broken::Nonsense(format!("its response is invalid: {error}"));
     let decoded = decoded_bytes(&frame, Inside::Response, &field_size).map_err(|error| unreadable(&error))?;
     if decoded > DECODED_BYTES_MIN.max(frame.len().saturating_mul(DECODED_FACTOR)) {
         return Err(Broken::Nonsense(format!(
-            "its response of {bytes} bytes would take {decoded} bytes of memory"
+            "its response of {bytes} bytes would need {decoded} bytes of memory"
         )));
     }
     let decoded = RunnerResponse::decode(frame.freeze()).map_err(|error| unreadable(&error))?;

@@ -97,12 +97,12 @@ pub struct LlamaServer {
 pub enum NoLlamaServer {
     /// Nowhere.
     #[error(
-        "models in GGUF are run by {PROGRAM}, which is not on the PATH; install llama.cpp (`conda install -c conda-forge \
-         llama.cpp`, or your system's package), or name the program in {VARIABLE}"
+        "GGUF models need {PROGRAM}, which is not on the PATH; install llama.cpp (`conda install -c conda-forge llama.cpp`, or \
+         your system's package), or set {VARIABLE} to the path of the binary"
     )]
     NotInstalled,
     /// Not where the user says.
-    #[error("{VARIABLE} names {}, which is no file; it is for the path of {PROGRAM}", .0.display())]
+    #[error("{VARIABLE} is set to {}, which is not a file; set it to the path of {PROGRAM}", .0.display())]
     NotThere(PathBuf),
 }
 

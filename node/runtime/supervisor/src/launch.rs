@@ -68,14 +68,14 @@ impl Facts {
     /// How it ended, for a person.
     pub(crate) fn cause(&self) -> String {
         let end = match &self.end {
-            Some(End::Exited(code)) => format!("it left with status {code}"),
+            Some(End::Exited(code)) => format!("it exited with status {code}"),
             Some(End::Signal(9)) => {
-                "it was killed (signal 9): by another process, or by the kernel for want of memory or CPU time"
+                "it was killed (signal 9) by another process, or by the kernel for exceeding memory or CPU time"
                     .to_owned()
             }
             Some(End::Signal(signal)) => format!("it crashed (signal {signal}{})", signal_name(*signal)),
             Some(End::Layer { layer, message }) => format!("{layer}: {message}"),
-            Some(End::Unknown) | None => "the launcher is gone".to_owned(),
+            Some(End::Unknown) | None => "the launcher has exited".to_owned(),
         };
         let last = self.last_words.lines().rfind(|line| !line.trim().is_empty());
         // llama-server says why first, and then several times that it ends.
@@ -88,10 +88,10 @@ impl Facts {
         let is_unloaded = self.end == Some(End::Exited(LOADER_FAILED));
         match last {
             Some(line) if is_unloaded && line.contains("libtorch") => {
-                "models of TorchScript need libtorch, which is not here: `pip install torch==2.11.0`"
+                "TorchScript models need libtorch, which was not found; run `pip install torch==2.11.0`"
                     .to_owned()
             }
-            Some(line) => format!("{end}; its last words: {}", line.trim()),
+            Some(line) => format!("{end}; last output: {}", line.trim()),
             None => end,
         }
     }
@@ -104,7 +104,7 @@ fn signal_name(signal: i32) -> &'static str {
         7 => ", bus error",
         8 => ", arithmetic error",
         11 => ", invalid memory access or abort",
-        24 => ", CPU time used up",
+        24 => ", CPU time limit exceeded",
         _ => "",
     }
 }
@@ -207,7 +207,7 @@ fn control_group(config: &SupervisorConfig, spec: &RunnerSpec, limits: &Limits) 
     }
     let hierarchy = HIERARCHY.get_or_init(|| {
         Hierarchy::find()
-            .inspect_err(|cause| tracing::info!(%cause, "runners get no control group"))
+            .inspect_err(|cause| tracing::info!(%cause, "runners will run without a control group"))
             .ok()
     });
     // A fork never makes the kernel end the process that it comes from: there is room for both.
@@ -269,7 +269,7 @@ async fn read_report(report: impl AsyncRead + Unpin, facts: &watch::Sender<Facts
         facts.send_modify(|facts| match word {
             "runner" => facts.pid = rest.parse().ok(),
             "uncontrolled" => {
-                tracing::warn!(cause = rest, "a runner could not be put into its control group");
+                tracing::warn!(cause = rest, "failed to add a runner to its control group");
                 facts.control_group = None;
             }
             "exit" => facts.end = rest.parse().ok().map(End::Exited),
@@ -318,7 +318,7 @@ mod tests {
         };
         assert!(facts.cause().contains("pip install torch==2.11.0"));
         facts.end = Some(End::Exited(1));
-        assert!(facts.cause().contains("its last words: error while loading"));
+        assert!(facts.cause().contains("last output: error while loading"));
     }
 
     #[tokio::test]

@@ -31,8 +31,8 @@ pub(crate) fn hint(layer: &str) -> Option<&'static str> {
         "landlock" => Some("use Linux 5.13 or later with landlock in the boot parameter lsm="),
         "seccomp" => Some("use a kernel with CONFIG_SECCOMP_FILTER"),
         "cgroup" => Some(
-            "optional: memory is then limited by the kernel's resource limit for private memory, and the rest \
-             is watched by the supervisor, ten times a second",
+            "optional: without it, the kernel's resource limit caps private memory, and the supervisor checks the rest ten \
+             times per second",
         ),
         _ => None,
     }

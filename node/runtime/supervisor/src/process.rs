@@ -120,7 +120,7 @@ impl Process {
                 Err(refused(spec, limits, failed))
             }
             Ok(_) => {
-                let fault = Fault::Nonsense("it answered something else than asked".to_owned());
+                let fault = Fault::Nonsense("it sent an unexpected reply".to_owned());
                 Err(process.start_error(spec, limits, fault).await)
             }
             Err(fault) => Err(process.start_error(spec, limits, fault).await),
@@ -278,10 +278,10 @@ impl Process {
             chunk.clear();
             let read = artifact.read_buf(&mut chunk).await;
             let read =
-                read.map_err(|error| Broken::Nonsense(format!("the artifact cannot be read: {error}")))?;
+                read.map_err(|error| Broken::Nonsense(format!("cannot read the artifact: {error}")))?;
             if read == 0 {
                 return Err(Broken::Nonsense(
-                    "the artifact became shorter while it was read".to_owned(),
+                    "the artifact was truncated while it was being read".to_owned(),
                 ));
             }
             self.channel.write(&chunk).await?;
@@ -360,7 +360,7 @@ impl Process {
             Ok(Ok(facts)) => facts.clone(),
             Ok(Err(_)) | Err(_) => {
                 tracing::warn!(
-                    "a runner was told to end and did not within {} s",
+                    "a runner did not exit within {} s of being stopped",
                     END_WITHIN.as_secs()
                 );
                 Facts::default()
@@ -404,7 +404,7 @@ fn runner<'a>(config: &'a SupervisorConfig, spec: &RunnerSpec) -> Result<&'a Pat
         message,
     };
     let facts = spec.runtime.facts();
-    let facts = facts.ok_or_else(|| rejected(format!("the runtime '{}' is not known", spec.runtime)))?;
+    let facts = facts.ok_or_else(|| rejected(format!("unknown runtime '{}'", spec.runtime)))?;
     if spec.training.is_some() && !facts.has_gradients {
         return Err(rejected("only TorchScript releases can be trained".to_owned()));
     }
@@ -431,7 +431,7 @@ async fn open_artifact(spec: &RunnerSpec) -> Result<Option<(File, u64)>, StartEr
         .map_err(|error| fail(error.to_string()))?;
     let metadata = file.metadata().await.map_err(|error| fail(error.to_string()))?;
     if !metadata.is_file() {
-        return Err(fail("it is not a file".to_owned()));
+        return Err(fail("not a file".to_owned()));
     }
     Ok(Some((file, metadata.len())))
 }
@@ -453,7 +453,7 @@ async fn read_tokenizer(spec: &RunnerSpec) -> Result<Vec<u8>, StartError> {
     let read = file.take(TOKENIZER_BYTES_MAX + 1).read_to_end(&mut bytes).await;
     read.map_err(|error| fail(error.to_string()))?;
     if bytes.len() as u64 > TOKENIZER_BYTES_MAX {
-        return Err(fail(format!("more than {TOKENIZER_BYTES_MAX} bytes")));
+        return Err(fail(format!("larger than {TOKENIZER_BYTES_MAX} bytes")));
     }
     Ok(bytes)
 }

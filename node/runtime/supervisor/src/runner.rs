@@ -82,7 +82,7 @@ impl Runner {
         let release = self.shared.as_ref().ok_or_else(|| InferError::Rejected {
             name: self.status().name,
             code: FailureCode::Input,
-            message: "it is no language model".to_owned(),
+            message: "not a language model".to_owned(),
         })?;
         Box::pin(self.beside_others(release, inputs, Some(listener))).await
     }

@@ -184,7 +184,7 @@ impl Watch {
         } else {
             return Verdict::Fine;
         };
-        tracing::warn!(?verdict, memory_bytes = sample.memory_bytes, cpu = ?sample.cpu, "a runner is ended");
+        tracing::warn!(?verdict, memory_bytes = sample.memory_bytes, cpu = ?sample.cpu, "terminating a runner");
         self.signs.condemn(verdict);
         if let Some(socket) = self.socket.upgrade() {
             // The launcher sees the hang-up, kills and reaps.
@@ -216,7 +216,7 @@ impl Watch {
 
 /// What is said of a process that ended between requests.
 pub(crate) fn idle_end(name: &str, cause: &str) -> String {
-    format!("release {name}: its process ended while idle: {cause}")
+    format!("release {name}: its process exited while idle: {cause}")
 }
 
 #[cfg(test)]

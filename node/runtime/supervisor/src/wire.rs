@@ -44,7 +44,7 @@ pub(crate) fn from_wire(wire: v1::Tensor, window: Option<&Region>) -> Result<Ten
         Unfit::Tensor(TensorError::Datatype {
             name: wire.name.clone(),
             found: wire.datatype.chars().take(40).collect(),
-            problem: "not one of the protocol's",
+            problem: "not supported by the protocol",
         })
     });
     let elements = match (

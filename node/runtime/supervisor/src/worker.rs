@@ -137,7 +137,7 @@ impl Worker {
                         code: FailureCode::Output,
                         message: error.to_string(),
                     }),
-                    Err(Unfit::Place) => Err(self.nonsense("it put an output where none belongs").await),
+                    Err(Unfit::Place) => Err(self.nonsense("it wrote an output outside the output region").await),
                 }
             }
             Response::Failed(failed) if failed.id == id => {
@@ -149,7 +149,7 @@ impl Worker {
                 }
                 Err(error)
             }
-            _ => Err(self.nonsense("it answered something else than asked").await),
+            _ => Err(self.nonsense("it sent an unexpected reply").await),
         }
     }
 
@@ -159,7 +159,7 @@ impl Worker {
             return Err(InferError::Rejected {
                 name: self.spec.name.clone(),
                 code: FailureCode::Protocol,
-                message: "llama-server has no test of its isolation".to_owned(),
+                message: "llama-server has no sandbox self test".to_owned(),
             });
         }
         match self.ask(Request::SelfTest(RunnerSelfTest {})).await? {
@@ -178,7 +178,7 @@ impl Worker {
                 self.discard().await;
                 Err(error)
             }
-            _ => Err(self.nonsense("it answered something else than asked").await),
+            _ => Err(self.nonsense("it sent an unexpected reply").await),
         }
     }
 
@@ -239,7 +239,7 @@ impl Worker {
     async fn ask_fork(&mut self, request: &[u8]) -> Result<Response, InferError> {
         let name = self.spec.name.clone();
         let Some((process, pace)) = self.process.as_ref().and_then(|held| Some((held, held.pace()?))) else {
-            let cause = "it was ended before".to_owned();
+            let cause = "it was already terminated".to_owned();
             return Err(InferError::Gone { name, cause });
         };
         self.shared_status.update(|status| status.requests += 1);
@@ -261,7 +261,7 @@ impl Worker {
             }),
             Err(_) => Err(InferError::Crashed {
                 name,
-                cause: "it gave no answer in the time that one may take".to_owned(),
+                cause: "it exceeded the time limit per record".to_owned(),
             }),
         }
     }

@@ -50,7 +50,7 @@ unsafe impl Sync for Mapping {}
 
 /// Bytes outside a region were asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{bytes} bytes at {at} are outside a region of {region_bytes} bytes")]
+#[error("{bytes} bytes at offset {at} are outside a region of {region_bytes} bytes")]
 pub struct OutsideRegion {
     /// Where they would start.
     pub at: usize,

@@ -17,20 +17,20 @@ pub enum BinaryError {
     #[error("{0}")]
     Shape(#[from] ShapeError),
     /// More or fewer bytes than the shape says.
-    #[error("has {found} bytes of binary data, its shape takes {expected}")]
+    #[error("has {found} bytes of binary data, but its shape needs {expected}")]
     Length {
         found: usize,
         /// Bytes that the shape takes.
         expected: usize,
     },
     /// More BYTES elements than [`TEXTS_MAX`].
-    #[error("has {found} elements, at most {TEXTS_MAX} are taken of BYTES")]
+    #[error("has {found} elements; the limit for BYTES is {TEXTS_MAX}")]
     TooMany {
         /// Elements that the shape says.
         found: usize,
     },
     /// An element's length points beyond the end, or bytes are left over.
-    #[error("ends inside element {element}, or goes on after its {expected} elements")]
+    #[error("is truncated in element {element}, or has trailing data after its {expected} elements")]
     Texts {
         /// The element that could not be read.
         element: usize,

@@ -12,13 +12,13 @@ use crate::{Datatype, Tensor};
 #[non_exhaustive]
 pub enum PackedError {
     /// They end early, or go on after the last tensor.
-    #[error("the tensors have another length than they say")]
+    #[error("the tensor data does not match its declared length")]
     Length,
     /// The description of the tensors is no such JSON.
-    #[error("the description of the tensors cannot be read")]
+    #[error("cannot read the tensor header")]
     Head(#[from] serde_json::Error),
     /// A datatype that there is not.
-    #[error("tensor '{name}' has the datatype '{found}', which is not known")]
+    #[error("tensor '{name}' has unknown datatype '{found}'")]
     Datatype { name: String, found: String },
     /// Elements that are not what the description says.
     #[error("tensor '{name}' {source}")]

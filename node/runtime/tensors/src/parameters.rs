@@ -61,7 +61,7 @@ impl<'de> Deserialize<'de> for Parameter {
         impl Visitor<'_> for Value {
             type Value = Parameter;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a parameter: a text, a number, true or false")
+                f.write_str("a parameter: a string, a number, true or false")
             }
             fn visit_bool<E: Error>(self, value: bool) -> Result<Parameter, E> {
                 Ok(Parameter::Bool(value))

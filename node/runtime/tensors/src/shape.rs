@@ -10,17 +10,17 @@ pub const RANK_MAX: usize = 32;
 #[non_exhaustive]
 pub enum ShapeError {
     /// More dimensions than [`RANK_MAX`].
-    #[error("has {found} dimensions, at most {RANK_MAX} are taken")]
+    #[error("has {found} dimensions; the limit is {RANK_MAX}")]
     Rank { found: usize },
     /// A size below 0.
-    #[error("has the size {size} in its shape {shape:?}; sizes are 0 or more")]
+    #[error("has dimension {size} in its shape {shape:?}; dimensions must be 0 or more")]
     Negative {
         size: i64,
         /// The whole shape.
         shape: Vec<i64>,
     },
     /// More elements or bytes than can be counted.
-    #[error("has the shape {shape:?}, which is more than this machine can address")]
+    #[error("has shape {shape:?}, which is too large for this machine to address")]
     Overflow { shape: Vec<i64> },
 }
 

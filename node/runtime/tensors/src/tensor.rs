@@ -44,7 +44,7 @@ pub enum TensorError {
         source: ShapeError,
     },
     /// More or fewer elements than the shape says.
-    #[error("tensor '{name}' has {found} {unit}, its shape {shape:?} takes {expected}")]
+    #[error("tensor '{name}' has {found} {unit}, but its shape {shape:?} needs {expected}")]
     Length {
         name: String,
         /// `bytes` or `elements`.
@@ -56,19 +56,18 @@ pub enum TensorError {
         shape: Vec<i64>,
     },
     /// A datatype that the protocol does not have, or elements of another kind.
-    #[error("tensor '{name}' has the datatype {found}, which is {problem}")]
+    #[error("tensor '{name}' has datatype {found}, which is {problem}")]
     Datatype {
         name: String,
         found: String,
         problem: &'static str,
     },
     /// Tensors that cannot be put together.
-    #[error("tensors of '{name}' differ in more than their first size")]
+    #[error("tensors of '{name}' differ in more than their first dimension")]
     Unequal { name: String },
     /// Too many elements to make up.
     #[error(
-        "tensor '{name}' of shape {shape:?} is too large to fill with zeros: all inputs together may take \
-         {bytes_max} bytes"
+        "tensor '{name}' of shape {shape:?} is too large to fill with zeros: the limit for all inputs together is {bytes_max} bytes"
     )]
     Zeros {
         name: String,
@@ -195,7 +194,7 @@ impl Tensor {
                 return Err(TensorError::Datatype {
                     name: self.name.clone(),
                     found: self.datatype.to_string(),
-                    problem: "not what its elements are",
+                    problem: "not the type of its elements",
                 });
             }
         };
@@ -242,7 +241,7 @@ mod tests {
     fn lengths_and_kinds_are_compared_with_the_shape() {
         let short = Tensor::fp32("x", [3, 2], &[0.0; 4]);
         let said = short.check().unwrap_err().to_string();
-        assert!(said.contains("16 bytes, its shape [3, 2] takes 24"), "{said}");
+        assert!(said.contains("16 bytes, but its shape [3, 2] needs 24"), "{said}");
         let kind = Tensor {
             datatype: Datatype::Bytes,
             ..Tensor::fp32("x", [1], &[0.0])

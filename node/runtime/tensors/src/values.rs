@@ -11,10 +11,10 @@ use crate::{Datatype, Elements, Tensor, TensorSpec, element_count, fits, numbers
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ValueError {
-    #[error("this is not JSON: {0}")]
+    #[error("invalid JSON: {0}")]
     Json(String),
     /// Not an object of inputs by name.
-    #[error("an object with one value per input is expected, such as {{\"image\": [[0.0, …]]}}")]
+    #[error("expected an object with one value per input, such as {{\"image\": [[0.0, …]]}}")]
     NoObject,
     /// An input is missing or not known.
     #[error("input '{name}' is {problem}; inputs are {}", known.join(", "))]
@@ -26,7 +26,7 @@ pub enum ValueError {
         known: Vec<String>,
     },
     /// A shape that does not fit.
-    #[error("input '{name}' has shape {found:?}, {expected:?} is expected (-1 is any size)")]
+    #[error("input '{name}' has shape {found:?}, expected {expected:?} (-1 is any size)")]
     Shape {
         name: String,
         found: Vec<i64>,
@@ -34,7 +34,7 @@ pub enum ValueError {
         expected: Vec<i64>,
     },
     /// Another datatype than the model's.
-    #[error("input '{name}' is {found}, {expected} is expected")]
+    #[error("input '{name}' is {found}, expected {expected}")]
     Datatype {
         name: String,
         found: String,
@@ -49,7 +49,7 @@ pub enum ValueError {
         problem: String,
     },
     /// An output that JSON cannot carry.
-    #[error("output '{name}' holds bytes that are no UTF-8 text")]
+    #[error("output '{name}' is not valid UTF-8")]
     Text { name: String },
 }
 
@@ -99,14 +99,14 @@ fn of_protocol(value: &Value, inputs: &[TensorSpec]) -> Result<Tensor, ValueErro
     {
         return Err(ValueError::Datatype {
             name: spec.name.clone(),
-            found: datatype.as_str().unwrap_or("no text").chars().take(40).collect(),
+            found: datatype.as_str().unwrap_or("not a string").chars().take(40).collect(),
             expected: spec.datatype.clone(),
         });
     }
     let sizes = |shape: &Value| shape.as_array()?.iter().map(Value::as_i64).collect::<Option<_>>();
     let shape = match value.get("shape") {
         None => None,
-        Some(shape) => Some(sizes(shape).ok_or_else(|| wrong("its shape is no array of sizes"))?),
+        Some(shape) => Some(sizes(shape).ok_or_else(|| wrong("its shape must be an array of integers"))?),
     };
     tensor(
         spec,
@@ -117,7 +117,7 @@ fn of_protocol(value: &Value, inputs: &[TensorSpec]) -> Result<Tensor, ValueErro
 
 fn named<'a>(name: &str, inputs: &'a [TensorSpec]) -> Result<&'a TensorSpec, ValueError> {
     let spec = inputs.iter().find(|spec| spec.name == name);
-    spec.ok_or_else(|| unfit(name, "not known", inputs))
+    spec.ok_or_else(|| unfit(name, "unknown", inputs))
 }
 
 fn unfit(name: &str, problem: &'static str, inputs: &[TensorSpec]) -> ValueError {
@@ -136,7 +136,7 @@ fn tensor(spec: &TensorSpec, value: &Value, shape: Option<Vec<i64>>) -> Result<T
     };
     let datatype = Datatype::parse(&spec.datatype).ok_or_else(|| {
         let (found, known) = (&spec.datatype, Datatype::ALL.map(Datatype::name).join(", "));
-        wrong(format!("{found} is no datatype; {known} are"))
+        wrong(format!("invalid datatype {found}; expected one of {known}"))
     })?;
     let collector = Collector::of(datatype, value).map_err(|error| wrong(error.to_string()))?;
     let shape = shape.unwrap_or_else(|| collector.shape());
@@ -237,23 +237,23 @@ mod tests {
         for (value, sign) in [
             (json!(1), "an object with one value per input"),
             (json!({}), "input 'x' is missing; inputs are x"),
-            (json!({"x": [[1, 2]], "y": 1}), "input 'y' is not known"),
+            (json!({"x": [[1, 2]], "y": 1}), "input 'y' is unknown"),
             (json!({"x": [[1, 2], [3]]}), "different lengths"),
             (json!({"x": [1, []]}), "mixes arrays and elements"),
-            (json!({"x": [[1, 2, 3]]}), "has shape [1, 3], [-1, 2] is expected"),
-            (json!({"x": [[1, "a"]]}), "\"a\" is no FP32"),
-            (json!({"x": [[1, 1e300]]}), "is no FP32"),
+            (json!({"x": [[1, 2, 3]]}), "has shape [1, 3], expected [-1, 2]"),
+            (json!({"x": [[1, "a"]]}), "\"a\" is not a valid FP32"),
+            (json!({"x": [[1, 1e300]]}), "is not a valid FP32"),
             (
                 json!({"x": [[1, null]]}),
-                "numbers are finite in JSON; binary data carries NaN",
+                "JSON numbers must be finite; use binary data to send NaN",
             ),
             (
                 json!([{"name": "x", "data": [1, 2], "shape": [2, 2]}]),
-                "has 2 elements, its shape [2, 2] takes 4",
+                "has 2 elements, but its shape [2, 2] needs 4",
             ),
             (
                 json!([{"name": "x", "data": [1, 2], "datatype": "INT8"}]),
-                "is INT8, FP32 is expected",
+                "is INT8, expected FP32",
             ),
             (json!([{"name": "x"}]), "no data"),
         ] {
@@ -262,7 +262,7 @@ mod tests {
         }
         let said = parse("{\"x\": [[1, NaN]]}").unwrap_err().to_string();
         assert!(
-            said.contains("NaN at line 1 column 12: numbers are finite"),
+            said.contains("NaN at line 1 column 12: JSON numbers must be finite"),
             "{said}"
         );
     }

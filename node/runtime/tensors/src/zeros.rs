@@ -17,7 +17,7 @@ pub fn zeros(specs: &[TensorSpec]) -> Result<Vec<Tensor>, TensorError> {
         let datatype = Datatype::parse(&spec.datatype).ok_or_else(|| TensorError::Datatype {
             name: spec.name.clone(),
             found: spec.datatype.chars().take(40).collect(),
-            problem: "not one of the protocol's",
+            problem: "not supported by the protocol",
         })?;
         let shape: Vec<i64> = spec
             .shape

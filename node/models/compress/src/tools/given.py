@@ -26,7 +26,7 @@ def run(work: Callable[[], None]) -> NoReturn:
     try:
         work()
     except MemoryError:
-        sys.exit("it needs more memory than it may use; allow more with --memory")
+        sys.exit("the memory limit was exceeded; raise it with --memory")
     except Exception as error:
         sys.exit(f"{type(error).__name__}: {' '.join(str(error).split())[:1000]}")
     sys.exit(0)

@@ -40,7 +40,7 @@ def prepared() -> onnx.ModelProto:
         try:
             return onnx.version_converter.convert_version(model, PER_CHANNEL_OPSET)
         except Exception as error:
-            print(f"one scale for each tensor, as the operators stay older: {error}")
+            print(f"using per-tensor scales, because the opset could not be upgraded: {error}")
     return model
 
 

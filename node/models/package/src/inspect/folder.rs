@@ -39,8 +39,8 @@ impl Folder {
                 let source = foreign::file(&model).map_or(InspectError::Unknown, Into::into);
                 return Err(fail(&model, source));
             }
-            let detail = "it holds neither predict.py nor a single .onnx file; name a .pt, .onnx or .gguf file, export the weights \
-                          to one, or write predict.py with predict(model, inputs)";
+            let detail = "the directory contains neither predict.py nor exactly one .onnx file; pass a .pt, .onnx or .gguf \
+                file, export the weights to one, or write predict.py with predict(model, inputs)";
             return Err(fail(folder, InspectError::Refused(detail.to_owned())));
         }
         let mut facts = Vec::new();
@@ -52,7 +52,7 @@ impl Folder {
         }
         let code = files::read_text(&entry)?;
         if code.len() as u64 > CODE_BYTES_MAX || !code.contains("def predict(") {
-            let detail = "it has no function predict(model, inputs)".to_owned();
+            let detail = "function predict(model, inputs) not found".to_owned();
             return Err(fail(&entry, InspectError::Refused(detail)));
         }
         let finding = Finding {
@@ -93,7 +93,7 @@ fn fact(path: &Path, file: &str) -> Result<Option<String>, PackageError> {
             })?
         }
         "skops" => "a scikit-learn model without pickles (skops)".to_owned(),
-        "npz" | "npy" => "arrays of NumPy".to_owned(),
+        "npz" | "npy" => "NumPy arrays".to_owned(),
         "onnx" => {
             // predict.py opens it itself, with weights beside it or in a version that no runtime here takes.
             let found = super::look(path)

@@ -49,7 +49,7 @@ pub(crate) struct Foreign {
 impl From<Foreign> for InspectError {
     fn from(found: Foreign) -> Self {
         Self::Refused(format!(
-            "this is {}, which no runtime here takes: {}",
+            "this is {}, which no runtime supports: {}",
             found.what, found.fix
         ))
     }
@@ -145,16 +145,16 @@ fn format(path: &Path) -> Option<Format> {
 impl Format {
     fn what(self) -> &'static str {
         match self {
-            Self::CatBoost => "a model of CatBoost",
-            Self::Keras => "a model of Keras",
-            Self::LightGbm | Self::PickledLightGbm => "a model of LightGBM",
-            Self::Network => "a network as Hugging Face's libraries save it",
-            Self::SavedModel => "a SavedModel of TensorFlow",
-            Self::ScikitLearn => "a model of scikit-learn",
-            Self::TfLite => "a model of TensorFlow Lite",
-            Self::Training => "a file of a training's settings, without a model",
-            Self::Weights => "a file of weights without their network",
-            Self::XgBoost | Self::PickledXgBoost => "a model of XGBoost",
+            Self::CatBoost => "a CatBoost model",
+            Self::Keras => "a Keras model",
+            Self::LightGbm | Self::PickledLightGbm => "a LightGBM model",
+            Self::Network => "a Hugging Face checkpoint",
+            Self::SavedModel => "a TensorFlow SavedModel",
+            Self::ScikitLearn => "a scikit-learn model",
+            Self::TfLite => "a TensorFlow Lite model",
+            Self::Training => "a file of training arguments without a model",
+            Self::Weights => "a weights file without the model architecture",
+            Self::XgBoost | Self::PickledXgBoost => "an XGBoost model",
         }
     }
 
@@ -162,57 +162,58 @@ impl Format {
     const fn recipe(self) -> (&'static str, &'static str) {
         match self {
             Self::ScikitLearn => (
-                "`pip install joblib skl2onnx`, then this makes INTO of it (a model of words or texts needs a row of its own data for x)",
+                "run `pip install joblib skl2onnx`, then convert it to INTO (if the model takes strings, set x to a row of its \
+                 own data)",
                 "python -c \"import joblib, numpy, skl2onnx; m = joblib.load('FROM'); x = numpy.zeros((1, m.n_features_in_), 'float32'); \
                  open('INTO', 'wb').write(skl2onnx.to_onnx(m, x).SerializeToString())\"",
             ),
             Self::XgBoost => (
-                "`pip install xgboost onnxmltools`, then this makes INTO of it",
+                "run `pip install xgboost onnxmltools`, then convert it to INTO",
                 "python -c \"import xgboost, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
                  m = xgboost.Booster(model_file='FROM'); \
                  o.utils.save_model(o.convert_xgboost(m, initial_types=[('features', F([None, m.num_features()]))]), 'INTO')\"",
             ),
             Self::PickledXgBoost => (
-                "`pip install joblib xgboost onnxmltools`, then this makes INTO of it",
+                "run `pip install joblib xgboost onnxmltools`, then convert it to INTO",
                 "python -c \"import joblib, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
                  m = joblib.load('FROM'); \
                  o.utils.save_model(o.convert_xgboost(m, initial_types=[('features', F([None, m.n_features_in_]))]), 'INTO')\"",
             ),
             Self::LightGbm => (
-                "`pip install lightgbm onnxmltools`, then this makes INTO of it",
+                "run `pip install lightgbm onnxmltools`, then convert it to INTO",
                 "python -c \"import lightgbm, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
                  m = lightgbm.Booster(model_file='FROM'); \
                  o.utils.save_model(o.convert_lightgbm(m, initial_types=[('features', F([None, m.num_feature()]))]), 'INTO')\"",
             ),
             Self::PickledLightGbm => (
-                "`pip install joblib lightgbm onnxmltools`, then this makes INTO of it",
+                "run `pip install joblib lightgbm onnxmltools`, then convert it to INTO",
                 "python -c \"import joblib, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
                  m = joblib.load('FROM'); \
                  o.utils.save_model(o.convert_lightgbm(m, initial_types=[('features', F([None, m.n_features_in_]))]), 'INTO')\"",
             ),
             Self::CatBoost => (
-                "`pip install catboost`, then this makes INTO of it",
+                "run `pip install catboost`, then convert it to INTO",
                 "python -c \"import catboost; m = catboost.CatBoost(); m.load_model('FROM'); m.save_model('INTO', format='onnx')\"",
             ),
             Self::Keras => (
-                "`pip install tensorflow tf2onnx`, then this makes INTO of it",
+                "run `pip install tensorflow tf2onnx`, then convert it to INTO",
                 "python -c \"import keras; keras.saving.load_model('FROM').export('INTO', format='onnx')\"",
             ),
             Self::SavedModel => (
-                "`pip install tensorflow tf2onnx`, then this makes INTO of it",
+                "run `pip install tensorflow tf2onnx`, then convert it to INTO",
                 "python -m tf2onnx.convert --saved-model 'FROM' --output 'INTO'",
             ),
             Self::TfLite => (
-                "`pip install tensorflow tf2onnx`, then this makes INTO of it",
+                "run `pip install tensorflow tf2onnx`, then convert it to INTO",
                 "python -m tf2onnx.convert --tflite 'FROM' --output 'INTO'",
             ),
             Self::Network | Self::Training => (
-                "convert_hf_to_gguf.py of llama.cpp converts a language model that writes; for others \
-                 `pip install \"optimum-onnx[onnxruntime]\"`, then this exports the model in its folder, which can be named after that",
+                "convert a text generation model with llama.cpp's convert_hf_to_gguf.py; for other models, run `pip install \
+                 \"optimum-onnx[onnxruntime]\"`, export the model with this command, then pass the exported directory",
                 "optimum-cli export onnx --model 'FROM' 'INTO'",
             ),
             Self::Weights => (
-                "load them in the program that makes the network, and save both in one file",
+                "load the weights in the code that defines the model, and save both in one file",
                 "torch.jit.trace(model.eval(), example).save('INTO')",
             ),
         }

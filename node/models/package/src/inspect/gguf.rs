@@ -109,7 +109,7 @@ pub fn read(path: &Path) -> Result<Header, PackageError> {
 pub fn parse(source: impl Read + Seek, bytes: u64) -> Result<Header, InspectError> {
     let mut reader = Reader::new(source, bytes);
     if bytes < 4 || reader.array::<4>()? != MAGIC {
-        return Err(malformed("it does not begin with 'GGUF'".to_owned()));
+        return Err(malformed("the file does not start with 'GGUF'".to_owned()));
     }
     check_version(reader.u32()?)?;
     let (tensors, keys) = (reader.u64()?, reader.u64()?);
@@ -189,11 +189,11 @@ impl Header {
 fn check_version(version: u32) -> Result<(), InspectError> {
     let problem = match version {
         2 | 3 => return Ok(()),
-        1 => "it is of GGUF's version 1, which llama.cpp no longer reads; convert the model again".to_owned(),
+        1 => "the file uses GGUF version 1, which llama.cpp no longer reads; convert the model again".to_owned(),
         _ if matches!(version.swap_bytes(), 1..=3) => {
-            "it was written for big-endian processors; take the usual, little-endian file".to_owned()
+            "the file is big-endian; use the standard little-endian file".to_owned()
         }
-        _ => format!("it is of GGUF's version {version}, and 2 and 3 are known; update fieldmark"),
+        _ => format!("unsupported GGUF version {version} (supported: 2 and 3); update fieldmark"),
     };
     Err(InspectError::Refused(problem))
 }

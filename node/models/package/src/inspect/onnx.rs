@@ -91,15 +91,15 @@ impl Mend {
         let outside = self
             .outside
             .as_ref()
-            .map(|_| "weights from other files were put into this one".to_owned());
+            .map(|_| "external weights were embedded in this file".to_owned());
         let ir = self
             .ir_version
-            .map(|found| format!("IR version {found} was written as {IR_VERSION_MAX}"));
+            .map(|found| format!("IR version {found} was rewritten as {IR_VERSION_MAX}"));
         let maps =
-            (!self.maps.is_empty()).then(|| "maps of probabilities were written as a tensor".to_owned());
+            (!self.maps.is_empty()).then(|| "probability maps (ZipMap) were converted to a tensor".to_owned());
         let pooled = self.pooled.as_ref().map(|pooled| match pooled.is_one() {
-            true => "a text gets one vector, made of those of its tokens".to_owned(),
-            false => "a text gets a vector for each token, and zeros behind its end".to_owned(),
+            true => "token embeddings are pooled into one embedding per text".to_owned(),
+            false => "the output has one embedding per token, padded with zeros".to_owned(),
         });
         outside.into_iter().chain(ir).chain(maps).chain(pooled).collect()
     }
@@ -112,20 +112,20 @@ impl Mend {
         let found = if let Some(Outside { weights, file }) = &self.outside {
             let file = file.as_deref().map_or("another file".to_owned(), plain);
             format!(
-                "the weights '{}' lie in {file}, and a runner gets one file",
+                "the weights '{}' are stored in {file}, but a runner loads only one file",
                 plain(weights)
             )
         } else if let Some(found) = self.ir_version {
-            format!("it has IR version {found}, ONNX Runtime 1.23 loads up to {IR_VERSION_MAX}")
+            format!("the model has IR version {found}, but ONNX Runtime 1.23 supports up to {IR_VERSION_MAX}")
         } else if !self.maps.is_empty() {
-            "its probabilities are maps, which no protocol carries (for scikit-learn: convert with \
-             options={'zipmap': False})"
+            "the model returns probabilities as maps, which the inference protocol does not support (for scikit-learn, convert \
+             with options={'zipmap': False})"
                 .to_owned()
         } else {
             return Ok(());
         };
         Err(InspectError::Refused(format!(
-            "{found}: `fieldmark import --from` this file writes a package with one that is taken"
+            "{found}: run `fieldmark import --from` on this file to create a package with a compatible copy"
         )))
     }
 }
@@ -143,9 +143,9 @@ pub(super) fn inspect(model: impl Read + Seek) -> Result<(Finding, Mend), Inspec
     let graph = model
         .graph
         .as_ref()
-        .ok_or_else(|| format("it has no graph".to_owned()))?;
+        .ok_or_else(|| format("the file contains no graph".to_owned()))?;
     if model.ir_version <= 0 || model.opsets.is_empty() {
-        return Err(format("it states no IR version or no operator set".to_owned()));
+        return Err(format("the IR version or the opset is missing".to_owned()));
     }
     check_opsets(&model.opsets)?;
     let mend = Mend {
@@ -174,7 +174,7 @@ pub(super) fn inspect(model: impl Read + Seek) -> Result<(Finding, Mend), Inspec
     for (what, slots) in [("inputs", &inputs), ("outputs", &outputs)] {
         if slots.is_empty() || slots.len() > TENSORS_MAX {
             let detail = format!(
-                "the graph has {} {what}, 1 to {TENSORS_MAX} are taken",
+                "the graph has {} {what}; expected 1 to {TENSORS_MAX}",
                 slots.len()
             );
             return Err(InspectError::Refused(detail));
@@ -228,7 +228,7 @@ fn decode(model: impl Read + Seek) -> Result<(Model, Option<Outside>), InspectEr
 
 fn too_large(bytes: u64) -> InspectError {
     format(format!(
-        "its structure alone would take {bytes} bytes of memory, at most {DECODED_BYTES_MAX} are taken"
+        "the graph structure alone would need {bytes} bytes of memory; the limit is {DECODED_BYTES_MAX}"
     ))
 }
 
@@ -267,12 +267,12 @@ fn check_opsets(opsets: &[Opset]) -> Result<(), InspectError> {
             format!("convert it again with target_opset={{'': 23, 'ai.onnx.ml': {max}}}")
         } else {
             format!(
-                "export it again with opset_version={max}, or save what onnx.version_converter.convert_version(model, \
-                 {max}) returns"
+                "export it again with opset_version={max}, or save the result of onnx.version_converter.convert_version(model, \
+                 {max})"
             )
         };
         return Err(InspectError::Refused(format!(
-            "it uses version {version} of the operator set {}, ONNX Runtime 1.23 takes up to {max}: {fix}",
+            "the model uses version {version} of operator set {}, but ONNX Runtime 1.23 supports up to {max}: {fix}",
             domain_name(domain)
         )));
     }
@@ -304,7 +304,7 @@ fn facts(model: &Model, graph: &Graph) -> Vec<String> {
         format!("IR version: {}", model.ir_version),
     ];
     if !producer.trim().is_empty() {
-        facts.push(format!("written by: {}", producer.trim()));
+        facts.push(format!("producer: {}", producer.trim()));
     }
     let standard = |node: &&Node| !["", "ai.onnx", "ai.onnx.ml"].contains(&node.domain.as_str());
     let named = |node: &Node| plain(&format!("{}.{}", node.domain, node.operator));
@@ -312,7 +312,7 @@ fn facts(model: &Model, graph: &Graph) -> Vec<String> {
     if !foreign.is_empty() {
         let listed: Vec<String> = foreign.into_iter().take(8).collect();
         facts.push(format!(
-            "operators outside the standard sets: {}",
+            "non-standard operators: {}",
             listed.join(", ")
         ));
     }
@@ -334,16 +334,16 @@ fn slot(value: &Value) -> Result<Slot, InspectError> {
     let refused = |what: &str| {
         let name = &value.name;
         InspectError::Refused(format!(
-            "'{name}' {what}; only tensors are served: export the model without it"
+            "'{name}' {what}; only tensors can be served: export the model without it"
         ))
     };
     let kind = value.kind.as_ref().ok_or_else(|| refused("has no type"))?;
     if kind.sequence.is_some() || kind.map.is_some() {
         return Err(refused("is a sequence or a map"));
     }
-    let tensor = kind.tensor.as_ref().ok_or_else(|| refused("is no tensor"))?;
+    let tensor = kind.tensor.as_ref().ok_or_else(|| refused("is not a tensor"))?;
     let datatype =
-        datatype(tensor.datatype).ok_or_else(|| refused("has a datatype that no protocol carries"))?;
+        datatype(tensor.datatype).ok_or_else(|| refused("has a datatype that the inference protocol does not support"))?;
     let sizes = tensor
         .shape
         .as_ref()

@@ -39,11 +39,11 @@ pub(super) fn describe(mut source: impl Read, bytes: u64) -> Result<String, Insp
     let mut length = [0; 8];
     source
         .read_exact(&mut length)
-        .map_err(|_| format("it is shorter than its header".to_owned()))?;
+        .map_err(|_| format("the file is shorter than its header".to_owned()))?;
     let length = u64::from_le_bytes(length);
     let values = bytes.checked_sub(8).and_then(|rest| rest.checked_sub(length));
     let Some(values) = values.filter(|_| length <= HEADER_BYTES_MAX) else {
-        return Err(format(format!("it announces a header of {length} bytes")));
+        return Err(format(format!("the file declares a header of {length} bytes")));
     };
     let mut header = Vec::new();
     source
@@ -62,14 +62,14 @@ pub(super) fn describe(mut source: impl Read, bytes: u64) -> Result<String, Insp
             .iter()
             .try_fold(1_u64, |product, size| product.checked_mul(*size));
         let Some(count) = count.filter(|_| from <= to && to <= values) else {
-            return Err(format(format!("tensor '{name}' lies outside of the file")));
+            return Err(format(format!("tensor '{name}' extends past the end of the file")));
         };
         numbers = numbers.saturating_add(count);
         datatypes.insert(entry.dtype);
     }
     let datatypes: Vec<String> = datatypes.into_iter().take(8).collect();
     Ok(format!(
-        "{} tensors, {numbers} numbers, {}",
+        "{} tensors, {numbers} parameters, {}",
         entries.len(),
         datatypes.join(", ")
     ))
@@ -94,7 +94,7 @@ mod tests {
         let bytes = file(header, 24);
         assert_eq!(
             describe(bytes.as_slice(), bytes.len() as u64).unwrap(),
-            "1 tensors, 6 numbers, F32"
+            "1 tensors, 6 parameters, F32"
         );
         let short = file(header, 23);
         assert!(describe(short.as_slice(), short.len() as u64).is_err());

@@ -36,13 +36,13 @@ pub(super) fn inspect(source: impl Read + Seek) -> Result<Finding, InspectError>
     let root = root(&archive)?;
     let pickle = member(&mut archive, &format!("{root}/data.pkl"))?;
     let (module, class) = class_of(&pickle).ok_or_else(|| {
-        format("data.pkl holds no scripted module; save the model with torch.jit.trace(…).save(…)".to_owned())
+        format("data.pkl contains no TorchScript module; save the model with torch.jit.trace(…).save(…)".to_owned())
     })?;
     let path = format!("{root}/code/{}.py", module.replace('.', "/"));
     let code = member(&mut archive, &path)?;
     let code = String::from_utf8(code).map_err(|_| format(format!("{path} is not text")))?;
     let signature = signature(&code, &class)
-        .ok_or_else(|| InspectError::Refused(format!("class {class} in {path} has no method forward")))?;
+        .ok_or_else(|| InspectError::Refused(format!("class {class} in {path} has no forward method")))?;
     let traced = member(&mut archive, &format!("{root}/traced_inputs.pkl"));
     let traced = traced.map(|pickle| pickled::tensors(&pickle)).unwrap_or_default();
     let mut inputs = inputs(&signature)?;
@@ -95,12 +95,12 @@ fn format(detail: String) -> InspectError {
 /// The folder that holds everything.
 pub(crate) fn root<R: Read + Seek>(archive: &ZipArchive<R>) -> Result<String, InspectError> {
     if archive.len() > MEMBERS_MAX {
-        return Err(format(format!("it has more than {MEMBERS_MAX} members")));
+        return Err(format(format!("the archive has more than {MEMBERS_MAX} members")));
     }
     let mut names = archive.file_names().flatten();
     let root = names.find_map(|name| Some(name.strip_suffix("/data.pkl")?.to_owned()));
     let root = root.filter(|root| !root.is_empty() && !root.contains('/'));
-    root.ok_or_else(|| format("it holds no data.pkl in one folder".to_owned()))
+    root.ok_or_else(|| format("data.pkl not found in a top-level directory of the archive".to_owned()))
 }
 
 pub(crate) fn member<R: Read + Seek>(
@@ -116,7 +116,7 @@ pub(crate) fn member<R: Read + Seek>(
         .read_to_end(&mut content)
         .map_err(|error| format(format!("{name}: {error}")))?;
     if content.len() as u64 > CODE_BYTES_MAX {
-        return Err(format(format!("{name} has more than {CODE_BYTES_MAX} bytes")));
+        return Err(format(format!("{name} is larger than {CODE_BYTES_MAX} bytes")));
     }
     Ok(content)
 }
@@ -203,15 +203,15 @@ fn inputs(signature: &Signature) -> Result<Vec<Slot>, InspectError> {
     let count = signature.arguments.len();
     if count == 0 || count > TENSORS_MAX {
         return Err(InspectError::Refused(format!(
-            "forward takes {count} inputs, 1 to {TENSORS_MAX} are served"
+            "forward takes {count} inputs; expected 1 to {TENSORS_MAX}"
         )));
     }
     let slot = |(name, kind): &(String, String)| match kind.as_str() {
         "Tensor" | "Optional[Tensor]" => Ok(Slot::open(name.clone())),
         "List[str]" => Ok(texts(name.clone())),
         other => Err(InspectError::Refused(format!(
-            "forward's argument '{name}' is {other}; tensors and List[str] are served: wrap the model in one that \
-             takes these"
+            "argument '{name}' of forward is {other}, but only tensors and List[str] are supported; wrap the model in a module \
+             that takes those"
         ))),
     };
     signature.arguments.iter().map(slot).collect()

@@ -86,10 +86,10 @@ pub enum EnvironmentError {
         program: PathBuf,
         cause: String,
     },
-    #[error("the environment was not built: {0}")]
+    #[error("building the environment failed: {0}")]
     Pip(String),
     /// It took too long.
-    #[error("the environment was not built within {} minutes; try again, nothing is left of this try", BUILD_MAX.as_secs() / 60)]
+    #[error("building the environment timed out after {} minutes; the partial build was removed, so try again", BUILD_MAX.as_secs() / 60)]
     TimedOut,
 }
 
@@ -234,7 +234,7 @@ fn command(
         .get(program)
         .ok_or_else(|| EnvironmentError::Start {
             program: program.into(),
-            cause: "it is not there; install it beside fieldmark".to_owned(),
+            cause: "not found; install it next to fieldmark".to_owned(),
         })?;
     let spawned = Command::new(&config.launcher)
         .args(["run", isolation, "--network=host", "--"])
@@ -299,7 +299,7 @@ async fn watch(
     let words = match (errors.is_empty(), last.is_empty()) {
         (false, _) => errors.join("; "),
         (true, false) => last,
-        (true, true) => format!("its process ended with {status}"),
+        (true, true) => format!("the process exited with {status}"),
     };
     Ok((status, words))
 }

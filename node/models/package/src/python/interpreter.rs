@@ -29,14 +29,14 @@ print(json.dumps({
 #[non_exhaustive]
 pub enum InterpreterError {
     /// It cannot be executed.
-    #[error("cannot run {}: {cause}; install Python 3.{MINOR_MIN} or later, or name one with --python", path.display())]
+    #[error("cannot run {}: {cause}; install Python 3.{MINOR_MIN} or later, or specify an interpreter with --python", path.display())]
     Start {
         path: PathBuf,
         /// What the system said.
         cause: String,
     },
     /// It answers something else.
-    #[error("{} is no Python 3.{MINOR_MIN} or later: {detail}; name another with --python", path.display())]
+    #[error("{} is not Python 3.{MINOR_MIN} or later: {detail}; specify another interpreter with --python", path.display())]
     Answer {
         path: PathBuf,
         /// What it said.
@@ -44,8 +44,8 @@ pub enum InterpreterError {
     },
     /// The package wants another version.
     #[error(
-        "the package wants Python {wanted}, {} is {found}; name one that fits with --python, or change 'python' in \
-         fieldmark.toml if the model runs on {found} too",
+        "the package requires Python {wanted}, but {} is {found}; specify a matching interpreter with --python, or change \
+         'python' in fieldmark.toml if the model also runs on {found}",
         path.display()
     )]
     Version {
@@ -99,7 +99,7 @@ impl Interpreter {
             .collect();
         match numbers.as_slice() {
             [3, minor, _] if *minor >= MINOR_MIN && found.executable.is_absolute() => Ok(found),
-            _ => Err(answer(format!("it says it is {}", found.version))),
+            _ => Err(answer(format!("it reports version {}", found.version))),
         }
     }
 

@@ -16,7 +16,7 @@ const HASHES_MAX: usize = 1000;
 const TEXT_BYTES_MAX: usize = 512;
 /// Hash algorithms that pip takes, with the length of their digests in hexadecimal.
 const ALGORITHMS: [(&str, usize); 3] = [("sha256", 64), ("sha384", 96), ("sha512", 128)];
-const FIX: &str = "write the file with `pip-compile --generate-hashes --no-emit-options` or `uv pip compile --generate-hashes`";
+const FIX: &str = "generate the file with `pip-compile --generate-hashes --no-emit-options` or `uv pip compile --generate-hashes`";
 
 /// A line that does not lock a package.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -61,7 +61,7 @@ impl Lock {
                 .iter()
                 .any(|r: &Requirement| r.name == requirement.name && r.marker == requirement.marker);
             let problem = match () {
-                () if twice => format!("{} is required twice", requirement.name),
+                () if twice => format!("duplicate requirement {}", requirement.name),
                 () if requirements.len() >= REQUIREMENTS_MAX => {
                     format!("more than {REQUIREMENTS_MAX} packages are required")
                 }
@@ -158,16 +158,16 @@ fn requirement(line: &str) -> Result<Requirement, String> {
     let (pinned, marker) = head.split_once(';').map_or((head, ""), |(p, m)| (p, m.trim()));
     let pinned: String = pinned.split_whitespace().collect();
     let Some((name, version)) = pinned.split_once("==") else {
-        return Err(format!("'{}' names no version with ==", shown(&pinned)));
+        return Err(format!("'{}' is not pinned with ==", shown(&pinned)));
     };
     let (name, extras) = split_extras(name)?;
     let plain = |c: char| c.is_ascii_alphanumeric() || "._-+!".contains(c);
     if version.is_empty() || version.len() > TEXT_BYTES_MAX || !version.chars().all(plain) {
-        return Err(format!("'{}' is no exact version", shown(version)));
+        return Err(format!("'{}' is not an exact version", shown(version)));
     }
     let fits = |c: char| c.is_ascii_alphanumeric() || " ._-+!<>=~()'\"".contains(c);
     if marker.len() > TEXT_BYTES_MAX || !marker.chars().all(fits) {
-        return Err(format!("'{}' is no environment marker", shown(marker)));
+        return Err(format!("'{}' is not a valid environment marker", shown(marker)));
     }
     let marker = marker.split_whitespace().collect::<Vec<_>>().join(" ");
     let hashes = options
@@ -176,7 +176,7 @@ fn requirement(line: &str) -> Result<Requirement, String> {
         .collect::<Result<BTreeSet<_>, _>>()?;
     if hashes.is_empty() || hashes.len() > HASHES_MAX {
         return Err(format!(
-            "{name} has {} hashes, 1 to {HASHES_MAX} are expected",
+            "{name} has {} hashes, expected 1 to {HASHES_MAX}",
             hashes.len()
         ));
     }
@@ -193,16 +193,16 @@ fn requirement(line: &str) -> Result<Requirement, String> {
 fn refuse_other_sources(line: &str) -> Result<(), String> {
     let first = line.split([' ', '=']).next().unwrap_or_default();
     let problem = match first {
-        "-e" | "--editable" => "an editable install runs code of its folder, so it is refused",
-        "-r" | "--requirement" | "-c" | "--constraint" => "other files are not followed",
+        "-e" | "--editable" => "editable installs are not allowed, because they run code from their directory",
+        "-r" | "--requirement" | "-c" | "--constraint" => "references to other files are not allowed",
         _ if first.starts_with('-') => {
-            "options are refused: which index is used is for whoever runs the model to say"
+            "options are not allowed: whoever runs the model chooses the package index"
         }
         _ if line.contains("://") || line.contains(" @ ") || line.starts_with("git+") => {
-            "addresses and repositories are refused; only packages of the index are taken, as wheels"
+            "URLs and repositories are not allowed; only wheels from the package index are supported"
         }
         _ if first.starts_with(['.', '/']) || first.ends_with(".whl") || first.ends_with(".tar.gz") => {
-            "files are refused; only packages of the index are taken, as wheels"
+            "local files are not allowed; only wheels from the package index are supported"
         }
         _ => return Ok(()),
     };
@@ -215,7 +215,7 @@ fn split_extras(name: &str) -> Result<(String, BTreeSet<String>), String> {
         Some((name, rest)) => {
             let inner = rest
                 .strip_suffix(']')
-                .ok_or_else(|| format!("'{}' has no ]", shown(rest)))?;
+                .ok_or_else(|| format!("'{}' is missing a closing ]", shown(rest)))?;
             (name, inner)
         }
     };
@@ -233,7 +233,7 @@ fn normal_name(name: &str) -> Result<String, String> {
         || !ends(name.chars().next())
         || !ends(name.chars().last())
     {
-        return Err(format!("'{}' is no name of a package", shown(name)));
+        return Err(format!("'{}' is not a valid package name", shown(name)));
     }
     let parts: Vec<&str> = name.split(separator).filter(|part| !part.is_empty()).collect();
     Ok(parts.join("-").to_ascii_lowercase())
@@ -242,7 +242,7 @@ fn normal_name(name: &str) -> Result<String, String> {
 fn hash(option: &str) -> Result<String, String> {
     let Some(hash) = option.strip_prefix("--hash=") else {
         return Err(format!(
-            "'{}' is refused; a requirement has hashes and no other options",
+            "'{}' is not allowed; --hash is the only option a requirement may have",
             shown(option)
         ));
     };
@@ -254,7 +254,7 @@ fn hash(option: &str) -> Result<String, String> {
         Ok(hash)
     } else {
         Err(format!(
-            "'{}' is no hash of sha256, sha384 or sha512",
+            "'{}' is not a valid sha256, sha384 or sha512 hash",
             shown(option)
         ))
     }
@@ -309,21 +309,21 @@ mod tests {
             (
                 format!("numpy @ https://example.org/n.whl --hash={a}"),
                 1,
-                "addresses",
+                "URLs",
             ),
-            (format!("git+https://example.org/n --hash={a}"), 1, "addresses"),
+            (format!("git+https://example.org/n --hash={a}"), 1, "URLs"),
             (format!("./numpy.whl --hash={a}"), 1, "files"),
             (
                 format!("numpy==2.1.0 --hash=md5:{}", "a".repeat(32)),
                 1,
-                "no hash",
+                "not a valid sha256",
             ),
             (
                 format!("numpy==2.1.0 --hash={a} --global-option=x"),
                 1,
-                "no other options",
+                "the only option",
             ),
-            (format!("numpy==1 --hash={a}\nnumpy==2 --hash={a}"), 2, "twice"),
+            (format!("numpy==1 --hash={a}\nnumpy==2 --hash={a}"), 2, "duplicate"),
             (format!("numpy==1;`x` --hash={a}"), 1, "marker"),
         ] {
             let error = Lock::parse(&text).unwrap_err();

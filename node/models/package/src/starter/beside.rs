@@ -102,7 +102,7 @@ impl Beside {
         self.picture = self.describe(PREPROCESSOR_FILE, picture::from_preprocessor(file, model_type));
         if let Some(name) = picture::unknown_processor(file).filter(|_| self.picture.is_some()) {
             self.unused.push(format!(
-                "{PREPROCESSOR_FILE}: {name}; pictures are prepared by the keys that most processors have"
+                "{PREPROCESSOR_FILE}: {name}; images are preprocessed using only the keys common to most image processors"
             ));
         }
     }
@@ -153,7 +153,7 @@ impl Beside {
             return Ok(None);
         };
         let read = serde_json::from_str(&files::read_text(&path)?);
-        Ok(self.describe(name, read.map_err(|error| format!("it is no JSON ({error})"))))
+        Ok(self.describe(name, read.map_err(|error| format!("invalid JSON ({error})"))))
     }
 }
 

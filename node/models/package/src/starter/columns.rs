@@ -104,7 +104,7 @@ pub(super) fn assign(inputs: &mut [Input], columns: &[Column]) -> Result<Vec<Str
             for input in several {
                 let column = find(&input.name, columns).ok_or_else(|| {
                     format!(
-                        "the model takes '{}', and no column has that name ({})",
+                        "the model takes '{}', but no column has that name ({})",
                         input.name,
                         listed(columns)
                     )
@@ -150,10 +150,10 @@ fn whole(input: &mut Input, columns: &[Column]) -> Result<Vec<String>, String> {
         (taken, _) => {
             let taken = taken.map_or_else(
                 || format!("values of shape {:?}", input.shape),
-                |taken| format!("{taken} numbers"),
+                |taken| format!("{taken} values"),
             );
             return Err(format!(
-                "input '{}' takes {taken} of a record, and there are {} columns: {}",
+                "input '{}' takes {taken} per record, but there are {} columns: {}",
                 input.name,
                 columns.len(),
                 listed(columns)
@@ -169,13 +169,13 @@ fn whole(input: &mut Input, columns: &[Column]) -> Result<Vec<String>, String> {
         of_words.map(|c| (c.name.clone(), c.words.clone())).collect();
     if let Some((name, _)) = categories.iter().find(|(_, words)| words.len() > WORDS_MAX) {
         return Err(format!(
-            "column '{name}' holds texts, and input '{}' takes numbers",
+            "column '{name}' contains text, but input '{}' is numeric",
             input.name
         ));
     }
     let check = |name: &String| {
         format!(
-            "the numbers of the words of column '{name}', which are taken to be 0, 1, … in the order of the alphabet"
+            "the category codes of column '{name}', which are assumed to be 0, 1, … in alphabetical order"
         )
     };
     let guessed = columns
@@ -245,7 +245,7 @@ mod tests {
         );
         let wrong = assign(&mut [input("x", "FP32", &[-1, 3])], &columns).unwrap_err();
         assert!(
-            wrong.contains("3 numbers") && wrong.contains("age, region"),
+            wrong.contains("3 values") && wrong.contains("age, region"),
             "{wrong}"
         );
     }

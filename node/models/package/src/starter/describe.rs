@@ -67,8 +67,8 @@ fn other_size(input: &Input, picture: &Picture) -> Option<String> {
     }
     let told = |[height, width]: [i64; 2]| format!("{height} × {width}");
     Some(format!(
-        "{MANIFEST_FILE}: input '{}' takes {} pixels, and the files beside the model make {}; how pictures of its size are made \
-         goes into [input.picture]",
+        "{MANIFEST_FILE}: input '{}' takes {} pixels, but the model's preprocessing files produce {}; set the preprocessing \
+         for its size in [input.picture]",
         input.name,
         told(taken),
         told(made)
@@ -82,13 +82,13 @@ impl Draft {
             beside
                 .unused
                 .iter()
-                .map(|unused| format!("what was not understood of {unused}")),
+                .map(|unused| format!("unsupported settings in {unused}")),
         );
         self.take_labels(&beside);
         self.take_roles(beside.is_exclusive);
         if !beside.is_exclusive && !self.labels.is_empty() {
             self.notes
-                .push("labels: any number of them may hold at once".to_owned());
+                .push("labels: multi-label (any number can apply to a record)".to_owned());
         }
         if self.take_tokenizer(&beside) {
             return Ok(());
@@ -150,8 +150,9 @@ impl Draft {
             .find(|input| !TOKENS.contains(&input.name.as_str()));
         let Some(tokenizer) = beside.tokenizer.as_ref().filter(|_| other.is_none()) else {
             let problem = other.map_or_else(
-                || format!("{TOKENIZER_FILE}, which is not beside the model: without it, it takes tokens and no texts"),
-                |other| format!("input '{}', which no tokenizer fills: the model takes tokens and no texts", other.name),
+                || format!("{TOKENIZER_FILE}, which was not found next to the model: without it, the model takes token IDs \
+                    instead of text"),
+                |other| format!("input '{}', which is not a tokenizer output: the model takes token IDs instead of text", other.name),
             );
             self.open.push(problem);
             return false;
@@ -173,9 +174,9 @@ impl Draft {
             .collect();
         self.sampled = true;
         self.notes
-            .push(format!("texts: become tokens by {TOKENIZER_FILE}"));
+            .push(format!("text: tokenized with {TOKENIZER_FILE}"));
         if beside.compares_two {
-            let note = "two texts are read together: 'text', such as a question or premise, and 'text_pair'";
+            let note = "the model takes a text pair: 'text', such as a question or premise, and 'text_pair'";
             self.notes.push(note.to_owned());
         }
         if self
@@ -183,8 +184,8 @@ impl Draft {
             .iter()
             .any(|output| output.name == "token_embeddings")
         {
-            let open = "it gives a vector for each token, and nothing says how they become one for a text: put \
-                        1_Pooling/config.json of the model beside it, if it has one";
+            let open = "the model returns one embedding per token, and no pooling is configured: if it has a \
+                1_Pooling/config.json, put that next to the model";
             self.open.push(open.to_owned());
         }
         true
@@ -198,7 +199,7 @@ impl Draft {
             input.picture = picture.cloned();
             if let Some(picture) = picture {
                 self.notes.push(format!(
-                    "pictures: input '{}' as the files beside the model say",
+                    "images: input '{}' is preprocessed according to the files next to the model",
                     input.name
                 ));
                 self.open.extend(other_size(input, picture));
@@ -211,7 +212,7 @@ impl Draft {
                 });
                 let name = &input.name;
                 self.notes.push(format!(
-                    "pictures: input '{name}' takes values from 0 to 255, which the graph scales"
+                    "images: input '{name}' takes values from 0 to 255, which the graph rescales"
                 ));
                 continue;
             }
@@ -221,8 +222,8 @@ impl Draft {
                 "0 to 255"
             };
             self.open.push(format!(
-                "{MANIFEST_FILE}: input '{}' is taken for pictures of values from {range}, red before green and blue, resized \
-                 to its size; if the model was trained on others, state them in [input.picture]",
+                "{MANIFEST_FILE}: input '{}' is assumed to take RGB images with values from {range}, resized to the input \
+                 size; if the model was trained with other preprocessing, set it in [input.picture]",
                 input.name
             ));
         }
@@ -264,8 +265,8 @@ impl Draft {
             && columns::taken(one) != Some(1)
         {
             self.open.push(format!(
-                "{MANIFEST_FILE}: the columns of input '{}' in its order, if it takes a table (`--columns-of FILE.csv` reads them \
-                 from a sample); without them a table's are taken in the order of its file",
+                "{MANIFEST_FILE}: the columns of input '{}', in order, if it takes tabular data (`--columns-of FILE.csv` reads \
+                 them from a sample file); by default, columns are used in file order",
                 one.name
             ));
         }

@@ -91,7 +91,7 @@ impl Artifact {
             .parent()
             .filter(|folder| folder.join(PYTHON_ENTRY).is_file())?;
         Some(format!(
-            "{PYTHON_ENTRY} lies beside this file; if it is a part of that model, name the folder {}",
+            "{PYTHON_ENTRY} is next to this file; if the file is part of that model, pass the directory {}",
             folder.display()
         ))
     }

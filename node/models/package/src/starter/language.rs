@@ -84,7 +84,7 @@ fn only_model(folder: &Path) -> Result<Option<PathBuf>, PackageError> {
             Err(PackageError::File {
                 path: folder.to_owned(),
                 detail: format!(
-                    "it holds {} GGUF models; name one of them, such as {named}",
+                    "the directory contains {} GGUF models; pass one of them, such as {named}",
                     several.len()
                 ),
             })
@@ -118,7 +118,7 @@ fn weights(model: &Model, start: &Start, name: &str) -> Result<Vec<(PathBuf, Str
         };
         if weights.iter().any(|(_, taken)| *taken == inside) {
             let detail = format!(
-                "the package has a file '{inside}' already; name each adapter once, or rename this one"
+                "the package already has a file '{inside}'; pass each adapter only once, or rename this one"
             );
             let path = path.clone();
             return Err(PackageError::File { path, detail });
@@ -131,13 +131,13 @@ fn weights(model: &Model, start: &Start, name: &str) -> Result<Vec<(PathBuf, Str
 fn draft(start: &Start, model: &Model, name: String, weights: &[(PathBuf, String)]) -> Result<Draft, String> {
     let header = &model.header;
     if start.columns_of.is_some() {
-        return Err("a language model takes texts, not columns; leave out --columns-of".to_owned());
+        return Err("a language model takes text, not columns; omit --columns-of".to_owned());
     }
     let labels = labels(&start.labels)?;
     let (output, datatype, shape, role) = match header.kind {
         Kind::Embedder(_) if !labels.is_empty() || start.instruction.is_some() => {
             return Err(
-                "this model answers with vectors; --labels and --instruction are for one that writes"
+                "this is an embedding model; --labels and --instruction apply only to text generation models"
                     .to_owned(),
             );
         }
@@ -156,7 +156,8 @@ fn draft(start: &Start, model: &Model, name: String, weights: &[(PathBuf, String
     };
     let mut names = weights.iter().map(|(_, name)| name.clone());
     let is_base = header.kind == Kind::Writer && !header.has_template;
-    let base = "it has no template for conversations, so it was probably trained to continue texts, not to answer them";
+    let base = "the model has no chat template, so it is probably a base model that continues text instead of following \
+        instructions";
     Ok(Draft {
         runtime: Runtime::Gguf,
         entry: names.next().unwrap_or_default(),
@@ -187,7 +188,7 @@ fn labels(given: &[String]) -> Result<Vec<String>, String> {
     let different: BTreeSet<&String> = labels.iter().filter(|label| !label.is_empty()).collect();
     if labels.len() == 1 || different.len() != labels.len() {
         return Err(format!(
-            "--labels takes two or more different words, such as --labels spam,ham; given: {labels:?}"
+            "--labels expects two or more distinct labels, such as --labels spam,ham; found {labels:?}"
         ));
     }
     Ok(labels)

@@ -27,7 +27,7 @@ pub(super) fn from_preprocessor(file: &Value, model_type: Option<&str>) -> Resul
     let config = &completed(file, usual.unwrap_or_else(|| most_do(file, &kind)));
     let is_asked = |key: &&&str| config.get(**key).is_some_and(|value| *value != json!(false));
     if let Some(key) = UNSAID.iter().find(is_asked) {
-        return Err(format!("it asks for {key}, which no manifest can say"));
+        return Err(format!("it uses {key}, which manifests do not support"));
     }
     let (resize, crop) = sizes(config, &kind)?;
     let (mut mean, mut deviation) = normalised(config);
@@ -93,13 +93,13 @@ pub(super) fn from_timm(config: &Value) -> Result<Picture, String> {
         Some([_, height, width]) => side(height).zip(side(width)),
         _ => None,
     };
-    let (height, width) = sides.ok_or("its input_size is not understood")?;
+    let (height, width) = sides.ok_or("its input_size is not recognised")?;
     let part = number(config, "crop_pct").unwrap_or(1.0);
     let resize = match config.get("crop_mode").and_then(Value::as_str) {
         Some("squash") => Resize::Exactly([shrunk(height, part), shrunk(width, part)]),
-        Some("border") => return Err("it adds a border (crop_mode), which no manifest can say".to_owned()),
+        Some("border") => return Err("it adds a border (crop_mode), which manifests do not support".to_owned()),
         _ if height == width => Resize::ShorterSide(shrunk(height, part)),
-        _ => return Err("it crops to an input that is not square, which no manifest can say".to_owned()),
+        _ => return Err("it crops to a non-square input, which manifests do not support".to_owned()),
     };
     Ok(Picture {
         resize: Some(resize),
@@ -157,7 +157,7 @@ fn sizes(config: &Value, kind: &str) -> Result<(Option<Resize>, Option<[u32; 2]>
         .and_then(Value::as_u64)
         .is_some_and(|divisor| divisor > 1)
     {
-        return Err("it rounds sizes to a multiple (size_divisor), which no manifest can say".to_owned());
+        return Err("it rounds sizes to a multiple (size_divisor), which manifests do not support".to_owned());
     }
     let crop = config
         .get("crop_size")
@@ -174,7 +174,7 @@ fn sizes(config: &Value, kind: &str) -> Result<(Option<Resize>, Option<[u32; 2]>
     let part = number(config, "crop_pct");
     Ok(match (kind, size, part) {
         ("perceiver", ..) if crop.is_some() => {
-            return Err("it cuts out the middle before it resizes, which no manifest can say".to_owned());
+            return Err("it centre-crops before resizing, which manifests do not support".to_owned());
         }
         ("levit", Resize::ShorterSide(side), _) => (Some(Resize::ShorterSide(shrunk(side, 0.875))), crop),
         ("poolformer", Resize::ShorterSide(side) | Resize::Exactly([side, _]), Some(part)) => {
@@ -246,7 +246,7 @@ fn scale(config: &Value) -> Option<f64> {
 fn resized(size: &Value, is_square: bool) -> Result<Resize, String> {
     if let Some(shorter) = size.get("shortest_edge").and_then(side) {
         if size.get("longest_edge").is_some_and(|longest| !longest.is_null()) {
-            return Err("it bounds the longer side as well, which no manifest can say".to_owned());
+            return Err("it also limits the longer side, which manifests do not support".to_owned());
         }
         return Ok(Resize::ShorterSide(shorter));
     }
@@ -258,7 +258,7 @@ fn resized(size: &Value, is_square: bool) -> Result<Resize, String> {
         (Some(one), _) if !is_square => Ok(Resize::ShorterSide(one)),
         (Some(one), _) => Ok(Resize::Exactly([one; 2])),
         (None, Some(sides)) => Ok(Resize::Exactly(sides)),
-        (None, None) => Err(format!("its size {size} is not understood")),
+        (None, None) => Err(format!("its size {size} is not recognised")),
     }
 }
 
@@ -305,7 +305,7 @@ fn filter(value: Option<&Value>) -> Result<Filter, String> {
         (Some(3), _) | (_, Some("bicubic")) => Ok(Filter::Bicubic),
         (Some(4), _) | (_, Some("box")) => Ok(Filter::Box),
         (Some(5), _) | (_, Some("hamming")) => Ok(Filter::Hamming),
-        _ => Err(format!("its filter {value} is not known")),
+        _ => Err(format!("its resampling filter {value} is not recognised")),
     }
 }
 

@@ -52,11 +52,11 @@ pub(super) fn vector(modules: Option<&Value>, pooling: &Value) -> Result<TextVec
     let known = ["Transformer", "Pooling", "Normalize"];
     if let Some(other) = all.iter().map(kind_of).find(|kind| !known.contains(kind)) {
         return Err(format!(
-            "a text's vector goes through a layer '{other}', which the graph lacks"
+            "the embedding passes through a '{other}' layer, which is missing from the graph"
         ));
     }
     if pooling.get("include_prompt") == Some(&Value::Bool(false)) {
-        return Err("its vectors leave out the tokens of a prompt, which is not done here".to_owned());
+        return Err("it excludes prompt tokens from pooling, which is not supported".to_owned());
     }
     let stated = |(key, name, _): &&(&str, &str, Pooling)| {
         let mode = pooling.get("pooling_mode");
@@ -68,7 +68,7 @@ pub(super) fn vector(modules: Option<&Value>, pooling: &Value) -> Result<TextVec
     };
     let parts: Vec<Pooling> = POOLING.iter().filter(stated).map(|(.., part)| *part).collect();
     if parts.is_empty() {
-        return Err("it names no way of pooling that is known".to_owned());
+        return Err("it specifies no supported pooling mode".to_owned());
     }
     Ok(TextVector {
         parts,
@@ -95,7 +95,7 @@ pub(super) fn prompts(config: &Value) -> (String, Option<String>) {
         .collect();
     let told = (!others.is_empty()).then(|| {
         format!(
-            "its texts may need a prefix: {}; state it as prefix in [tokenizer], or write it into the texts",
+            "input texts may need a prefix: {}; set prefix in [tokenizer], or prepend it to the texts",
             others.join(", ")
         )
     });

@@ -28,11 +28,11 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
         text.push_str(&format!("labels = {}\n", list(&draft.labels)));
     } else if draft.language.is_none() {
         text.push_str(
-            "# What its answers count, in order, if it tells classes:\n# labels = [\"no\", \"yes\"]\n",
+            "# Class labels in output order, if the model is a classifier:\n# labels = [\"no\", \"yes\"]\n",
         );
     }
     if draft.runtime == Runtime::Python {
-        text.push_str("# The version of Python it was made for:\n# python = \"3.11\"\n");
+        text.push_str("# The Python version that the model requires:\n# python = \"3.11\"\n");
     }
     // What is open of a language model concerns its card.
     let open = if draft.language.is_some() {
@@ -41,10 +41,10 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
         draft.open.as_slice()
     };
     for open in open {
-        text.push_str(&format!("\n# To fill in or to check: {}", plain(open)));
+        text.push_str(&format!("\n# Fill in or check: {}", plain(open)));
     }
     if !open.is_empty() {
-        text.push_str("\n# Sizes: -1 is chosen by the caller, others are fixed.\n");
+        text.push_str("\n# In a shape, -1 is a variable dimension; all others are fixed.\n");
     }
     if let Some(tokenizer) = &draft.tokenizer {
         text.push_str(&format!("\n[tokenizer]\nfile = {}\n", quoted(&tokenizer.file)));
@@ -109,8 +109,8 @@ fn input(input: &Input, text: &mut String) {
     match &input.picture {
         Some(one) => picture(one, text),
         None if is_picture(&input.name, &input.datatype, &input.shape) => text.push_str(
-            "# Other values than those above are stated like this, here ImageNet's:\n# [input.picture]\n\
-             # mean = [0.485, 0.456, 0.406]\n# deviation = [0.229, 0.224, 0.225]\n",
+            "# To use other preprocessing than the above, set it like this (ImageNet normalisation):\n# [input.picture]\n# \
+             mean = [0.485, 0.456, 0.406]\n# deviation = [0.229, 0.224, 0.225]\n",
         ),
         None => {}
     }
@@ -162,10 +162,9 @@ pub(super) fn card(draft: &Draft) -> String {
     let license = draft.license.as_deref();
     let license = license.map_or_else(|| format!("other\nlicense_name: {UNSTATED}"), yaml);
     let mut text = format!(
-        "---\n# Under which terms others may use it, such as apache-2.0 or mit:\nlicense: {license}\n\
-         library_name: {runtime}\ntags: []\n# One of Hugging Face's tasks:\n# pipeline_tag: image-classification\n\
-         # The model this one was made from, as AUTHOR/NAME:\n# base_model: author/name\n---\n\n# {name}\n\n\
-         {PURPOSE}\n\n## Input and output\n\n",
+        "---\n# The model's licence, such as apache-2.0 or mit:\nlicense: {license}\nlibrary_name: {runtime}\ntags: []\n# A \
+         Hugging Face task:\n# pipeline_tag: image-classification\n# The base model, as AUTHOR/NAME:\n# base_model: \
+         author/name\n---\n\n# {name}\n\n{PURPOSE}\n\n## Input and output\n\n",
         runtime = draft.runtime,
         name = plain(&draft.name),
     );

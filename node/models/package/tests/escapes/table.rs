@@ -124,19 +124,19 @@ impl Denial {
     fn words(self) -> &'static str {
         match self {
             Self::Seccomp => "denied by seccomp",
-            Self::Files => "denied by the root folder and Landlock",
-            Self::Descriptors => "stopped by the limit on descriptors",
-            Self::Threads => "stopped by the limit on threads",
-            Self::Closed => "the launcher passes on none but its own",
-            Self::Memory => "ended by the memory limit",
-            Self::Time => "killed by the time limit",
-            Self::Output => "refused by the check of outputs",
-            Self::Sample => "refused when packed, by the run on the sample",
-            Self::Crash => "its own process ends, one request fails",
-            Self::Nonsense => "killed by the supervisor, which reads bounded frames",
-            Self::PassedOn => "passed on as NaN, in JSON as null",
-            Self::NoCore => "none is written: limit 0",
-            Self::Impossible => "the format has no way to",
+            Self::Files => "denied by the root directory and Landlock",
+            Self::Descriptors => "stopped by the file descriptor limit",
+            Self::Threads => "stopped by the thread limit",
+            Self::Closed => "the launcher passes on only its own",
+            Self::Memory => "killed by the memory limit",
+            Self::Time => "killed by the timeout",
+            Self::Output => "rejected by output validation",
+            Self::Sample => "rejected at packaging, by the run on the sample input",
+            Self::Crash => "only its process exits; one request fails",
+            Self::Nonsense => "killed by the supervisor, which limits frame size",
+            Self::PassedOn => "returned as NaN (null in JSON)",
+            Self::NoCore => "none is written (limit 0)",
+            Self::Impossible => "not possible in this format",
         }
     }
 }

@@ -55,7 +55,7 @@ pub(crate) fn reach(options: &Options, program: &Path) -> Result<Use, Failure> {
         });
     }
     let broken =
-        |cause: String| Failure::new(FailureCode::Device, format!("{device} is not reached: {cause}"));
+        |cause: String| Failure::new(FailureCode::Device, format!("{device} is unavailable: {cause}"));
     let (list, loaded) = list(program, &reach.variables).map_err(broken)?;
     let listed: Vec<Listed<'_>> = list.lines().filter_map(Listed::parse).collect();
     let chosen = choose(device, &listed).ok_or_else(|| broken(unlisted(device, program)))?;
@@ -98,7 +98,7 @@ fn list(program: &Path, variables: &[(String, String)]) -> Result<(String, Strin
     );
     let said = asked
         .output()
-        .map_err(|cause| format!("{} cannot be executed: {cause}", program.display()))?;
+        .map_err(|cause| format!("cannot execute {}: {cause}", program.display()))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     Ok((text(&said.stdout), text(&said.stderr)))
 }
@@ -164,7 +164,7 @@ fn unlisted(device: Device, program: &Path) -> String {
         _ => "for Vulkan with Mesa's drivers (mesa-vulkan-drivers)",
     };
     format!(
-        "`{} --list-devices` does not list it; install a build of llama.cpp {builds}",
+        "`{} --list-devices` does not list it; install a llama.cpp build {builds}",
         program.display()
     )
 }

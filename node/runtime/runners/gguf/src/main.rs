@@ -76,7 +76,7 @@ fn main() -> ExitCode {
             let cause = server.exec();
             let program = arguments.program.display();
             let message =
-                format!("{program} cannot be executed: {cause}; it must be the program itself, not a script");
+                format!("cannot execute {program}: {cause}; it must be the binary itself, not a script");
             Failure::new(FailureCode::Device, message)
         }
         Err(failure) => failure,
@@ -156,7 +156,7 @@ fn named(arguments: &Arguments, folder: &Path) -> (Vec<Grant>, Vec<Grant>) {
 
 fn link(file: &Grant) -> Result<(), Failure> {
     std::os::unix::fs::symlink(&file.outside, &file.inside).map_err(|cause| {
-        let message = format!("{} cannot be made: {cause}", file.inside.display());
+        let message = format!("cannot create {}: {cause}", file.inside.display());
         Failure::new(FailureCode::Artifact, message)
     })
 }
@@ -167,7 +167,7 @@ fn readable_by_all(file: &Grant) -> Result<(), Failure> {
     if found.is_ok_and(|found| found.permissions().mode() & 0o004 == 0) {
         let path = file.outside.display();
         let message =
-            format!("only its owner may read {path}, and models do not run as root: `chmod a+r {path}`");
+            format!("{path} is readable only by its owner, and models do not run as root; run `chmod a+r {path}`");
         return Err(Failure::new(FailureCode::Artifact, message));
     }
     Ok(())

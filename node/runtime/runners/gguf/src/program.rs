@@ -33,7 +33,7 @@ impl Program {
         // A program without libraries runs, and ends at once.
         traced.arg("--version").env("LD_TRACE_LOADED_OBJECTS", "1");
         let listed = traced.stdin(Stdio::null()).output().map_err(|cause| {
-            let message = format!("{} cannot be executed: {cause}", path.display());
+            let message = format!("cannot execute {}: {cause}", path.display());
             Failure::new(FailureCode::Device, message)
         })?;
         Ok(Self {

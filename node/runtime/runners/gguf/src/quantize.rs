@@ -83,7 +83,7 @@ fn execute(arguments: &Arguments) -> Result<Infallible, String> {
         .args([arguments.quantize.clone(), arguments.options.threads.to_string()])
         .exec();
     Err(format!(
-        "{} cannot be executed: {cause}",
+        "cannot execute {}: {cause}",
         arguments.program.display()
     ))
 }

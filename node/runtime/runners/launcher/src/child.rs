@@ -62,9 +62,9 @@ pub(crate) fn become_runner(
 
 fn prepare(isolation: Isolation, memory: Option<OwnedFd>) -> Result<(), LayerFailure> {
     set_parent_process_death_signal(Some(Signal::KILL))
-        .map_err(|error| LayerFailure::new("parent-death-signal", "asking for it", error))?;
+        .map_err(|error| LayerFailure::new("parent-death-signal", "requesting it", error))?;
     // A session of its own: signals to a process group cannot reach the supervisor's.
-    setsid().map_err(|error| LayerFailure::new("session", "starting one", error))?;
+    setsid().map_err(|error| LayerFailure::new("session", "starting a new session", error))?;
     setrlimit(
         Resource::Core,
         Rlimit {
@@ -72,15 +72,15 @@ fn prepare(isolation: Isolation, memory: Option<OwnedFd>) -> Result<(), LayerFai
             maximum: Some(0),
         },
     )
-    .map_err(|error| LayerFailure::new("limits", "forbidding core dumps", error))?;
+    .map_err(|error| LayerFailure::new("limits", "disabling core dumps", error))?;
     if isolation == Isolation::Required {
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
             .map_err(|error| LayerFailure::new("mount-namespace", "making mounts private", error))?;
         keep_mount_capability()
-            .map_err(|error| LayerFailure::new("mount-namespace", "keeping the right to mount", error))?;
+            .map_err(|error| LayerFailure::new("mount-namespace", "keeping the capability to mount", error))?;
     }
     hand_over(memory)
-        .map_err(|error| LayerFailure::new("descriptors", "passing only the socket and memory on", error))
+        .map_err(|error| LayerFailure::new("descriptors", "closing all descriptors except the socket and shared memory", error))
 }
 
 /// Lets an ordinary user's runner keep one capability, in its own namespaces only, over the exec: the runner

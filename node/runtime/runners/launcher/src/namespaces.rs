@@ -61,11 +61,11 @@ pub(crate) fn fork_isolated(network: bool) -> Result<Fork, LayerFailure> {
             .find_map(|namespace| try_alone(namespace).err().map(|e| (namespace, e)));
         match culprit {
             Some((namespace, error)) => {
-                LayerFailure::new(namespace.layer, "the kernel refused to make it", error)
+                LayerFailure::new(namespace.layer, "the kernel refused to create it", error)
             }
             None => LayerFailure::new(
                 "user-namespace",
-                "the kernel refused all namespaces at once",
+                "the kernel refused to create all namespaces together",
                 error,
             ),
         }

@@ -30,7 +30,7 @@ pub(crate) fn run(run: &Run) -> Result<ExitCode, LayerFailure> {
     let (report_read, report_write) = pipe()?;
     // Out of the way of the numbers that the runner's descriptors get.
     let report_write = rustix::io::fcntl_dupfd_cloexec(report_write, LOWEST_OF_OUR_OWN)
-        .map_err(|error| LayerFailure::new("launcher", "making a pipe", error))?;
+        .map_err(|error| LayerFailure::new("launcher", "creating a pipe", error))?;
     let fork = match run.isolation {
         Isolation::Required => namespaces::fork_isolated(run.network)?,
         Isolation::Off => fork_into(0).map_err(|error| LayerFailure::new("launcher", "fork", error))?,
@@ -59,7 +59,7 @@ pub(crate) fn run(run: &Run) -> Result<ExitCode, LayerFailure> {
 /// Takes the memory file off the socket, which the supervisor has sent ahead of everything else.
 fn take_memory() -> Result<OwnedFd, LayerFailure> {
     let fail = |error: &dyn std::fmt::Display| {
-        LayerFailure::new("shared-memory", "taking the memory file off the socket", error)
+        LayerFailure::new("shared-memory", "receiving the shared memory file from the socket", error)
     };
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut message = RecvAncillaryBuffer::new(&mut space);
@@ -113,7 +113,7 @@ fn attend(run: &Run, pid: Pid, mut go: File, mut report: File) -> Result<ExitCod
     let mut failure = String::new();
     report
         .read_to_string(&mut failure)
-        .map_err(|error| LayerFailure::new("launcher", "hearing from the child", error))?;
+        .map_err(|error| LayerFailure::new("launcher", "reading from the child", error))?;
     if let Some((layer, message)) = failure.split_once('\t') {
         return Err(LayerFailure {
             layer: layer.to_owned(),
@@ -174,5 +174,5 @@ fn tell(status: WaitStatus) -> ExitCode {
 
 fn pipe() -> Result<(OwnedFd, OwnedFd), LayerFailure> {
     rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)
-        .map_err(|error| LayerFailure::new("launcher", "making a pipe", error))
+        .map_err(|error| LayerFailure::new("launcher", "creating a pipe", error))
 }

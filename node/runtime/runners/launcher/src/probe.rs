@@ -49,7 +49,7 @@ fn report(layer: &str, required: bool, outcome: Result<String, String>) {
 fn landlock_help(error: std::io::Error) -> String {
     match error.raw_os_error() {
         Some(libc::ENOSYS) => "not built into this kernel".to_owned(),
-        Some(libc::EOPNOTSUPP) => "built in, but switched off at boot".to_owned(),
+        Some(libc::EOPNOTSUPP) => "built in, but disabled at boot".to_owned(),
         _ => error.to_string(),
     }
 }

@@ -45,7 +45,7 @@ pub(crate) fn open(options: &Options, library: &Path) -> Result<Reach, Failure> 
         return Err(failed(
             device,
             &format!(
-                "ONNX Runtime in {} is not built for {maker}'s GPUs",
+                "ONNX Runtime in {} is not built for {maker} GPUs",
                 folder.display()
             ),
         ));
@@ -74,13 +74,13 @@ pub(crate) fn failed(device: Device, cause: &str) -> Failure {
     let fix = match device {
         Device::Amd(_) => "ROCm with MIGraphX in /opt/rocm, and `pip install onnxruntime-migraphx`",
         Device::Intel(_) => {
-            "Intel's driver for OpenCL (intel-opencl-icd), and `pip install onnxruntime-openvino`"
+            "the Intel OpenCL driver (intel-opencl-icd), and `pip install onnxruntime-openvino`"
         }
-        _ => "NVIDIA's driver 580 or later, and `pip install --upgrade 'onnxruntime-gpu[cuda,cudnn]'`",
+        _ => "NVIDIA driver 580 or later, and `pip install --upgrade 'onnxruntime-gpu[cuda,cudnn]'`",
     };
     let cause = cause.split_whitespace().collect::<Vec<_>>().join(" ");
     let message =
-        format!("{device} is not reached: {cause}; ONNX models need {fix} where fieldmark is installed");
+        format!("{device} is unavailable: {cause}; ONNX models need {fix} in the environment where fieldmark is installed");
     Failure::new(FailureCode::Device, message)
 }
 

@@ -51,7 +51,7 @@ pub(crate) fn find(given: Option<&Path>, provider: Option<&str>) -> Result<PathB
             .collect();
         let target = own.map_or_else(|| "DIR".into(), |own| own.with_file_name("lib").join("fieldmark"));
         format!(
-            "{NAME} is not in {}; `pip install --no-deps --target {} onnxruntime==1.23.2` installs it",
+            "{NAME} not found in {}; install it with `pip install --no-deps --target {} onnxruntime==1.23.2`",
             listed.join(" or "),
             target.display()
         )

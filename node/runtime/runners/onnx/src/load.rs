@@ -50,8 +50,8 @@ pub(crate) fn load(
         return Err(Failure::new(
             FailureCode::Artifact,
             format!(
-                "the model keeps weights in another file ({file}), which no runner opens; save it in one file \
-                 with onnx.save_model(model, path, save_as_external_data=False)"
+                "the model stores weights in an external file ({file}), which runners cannot open; save it as one file with \
+                 onnx.save_model(model, path, save_as_external_data=False)"
             ),
         ));
     }
@@ -61,7 +61,7 @@ pub(crate) fn load(
             FailureCode::Artifact => Failure::new(
                 FailureCode::Artifact,
                 format!(
-                    "the artifact is not an ONNX model that this runtime loads: {}",
+                    "the artifact is not an ONNX model that this runtime can load: {}",
                     failure.message
                 ),
             ),
@@ -80,7 +80,7 @@ fn no_model(bytes: &[u8]) -> Option<String> {
     let found = match bytes {
         [] => "it is empty",
         [0x80, ..] => "it looks like a Python pickle, which can run code and is never loaded",
-        [b'P', b'K', 3, 4, ..] => "it is a zip archive; a TorchScript module has the runtime torchscript",
+        [b'P', b'K', 3, 4, ..] => "it is a zip archive; for a TorchScript module, set the runtime to torchscript",
         _ => return None,
     };
     Some(format!("the artifact is not an ONNX model: {found}"))

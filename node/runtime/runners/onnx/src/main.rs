@@ -75,7 +75,7 @@ impl Runtime for Onnx {
         let environment = self
             .environment
             .as_ref()
-            .ok_or_else(|| Failure::new(FailureCode::Protocol, "a model before ONNX Runtime was opened"))?;
+            .ok_or_else(|| Failure::new(FailureCode::Protocol, "received a model before ONNX Runtime was loaded"))?;
         let model = load::load(environment, &self.settings, artifact, request)?;
         Ok(Box::new(model))
     }

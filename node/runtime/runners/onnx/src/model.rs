@@ -39,7 +39,7 @@ impl OnnxModel {
         {
             return Err(Failure::new(
                 FailureCode::Artifact,
-                format!("the model needs an input {name:?} that the manifest does not name"),
+                format!("the model requires input {name:?}, which the manifest does not declare"),
             ));
         }
         check("output", outputs, &mut session.outputs().iter().map(Outlet::name))?;
@@ -54,7 +54,7 @@ impl OnnxModel {
         if outputs.len() > OUTPUTS_MAX {
             return Err(Failure::new(
                 FailureCode::Artifact,
-                format!("the model has {} outputs, {OUTPUTS_MAX} allowed", outputs.len()),
+                format!("the model has {} outputs; the limit is {OUTPUTS_MAX}", outputs.len()),
             ));
         }
         Ok(Self {
@@ -89,7 +89,7 @@ fn check(what: &str, named: &[String], found: &mut dyn Iterator<Item = &str>) ->
         Some(name) => Err(Failure::new(
             FailureCode::Artifact,
             format!(
-                "the manifest names an {what} {name:?}, the model has {}",
+                "the manifest declares an {what} {name:?}, but the model has {}",
                 found.join(", ")
             ),
         )),
@@ -112,7 +112,7 @@ impl Model for OnnxModel {
         for name in &self.outputs {
             let value = results
                 .get(name)
-                .ok_or_else(|| Failure::output(format!("the model gave no output {name:?}")))?;
+                .ok_or_else(|| Failure::output(format!("the model did not return output {name:?}")))?;
             from_onnx(name.clone(), value, outputs)?;
         }
         Ok(forward)
@@ -230,7 +230,7 @@ mod tests {
             shape: vec![4],
             ..matrix(2, &[0.0; 4])
         };
-        for (input, sign) in [(integers, "takes FP32"), (line, "rank")] {
+        for (input, sign) in [(integers, "expects FP32"), (line, "rank")] {
             let failure = testing::run(&mut model, &[input], 1 << 20).unwrap_err();
             assert_eq!(failure.code, FailureCode::Input, "{}", failure.message);
             assert!(failure.message.contains(sign), "{}", failure.message);

@@ -43,7 +43,7 @@ fn element(datatype: Datatype) -> TensorElementType {
 /// The protocol's name of an element type.
 pub(crate) fn name(element: TensorElementType) -> &'static str {
     let found = ELEMENTS.iter().find(|(_, known)| *known == element);
-    found.map_or("a datatype without a name in the protocol", |(datatype, _)| {
+    found.map_or("a datatype that the protocol does not support", |(datatype, _)| {
         datatype.name()
     })
 }
@@ -58,7 +58,7 @@ pub(crate) fn to_onnx<'a>(input: &Input<'a>, expected: &ValueType) -> Result<Ses
     match expected.tensor_type() {
         Some(wanted) if wanted != given => {
             return Err(Failure::input(format!(
-                "input {:?} is {}, the model takes {}",
+                "input {:?} is {}, but the model expects {}",
                 input.name,
                 name(given),
                 name(wanted)
@@ -81,11 +81,11 @@ fn to_texts(input: &Input<'_>, texts: &[Bytes]) -> Result<Tensor<String>, Failur
     let text = |(at, bytes): (usize, &Bytes)| match std::str::from_utf8(bytes) {
         Ok(text) if !bytes.contains(&0) => Ok(text.to_owned()),
         Ok(_) => Err(Failure::input(format!(
-            "input {:?}: text {at} contains the character NUL",
+            "input {:?}: string {at} contains a NUL character",
             input.name
         ))),
         Err(_) => Err(Failure::input(format!(
-            "input {:?}: text {at} is not UTF-8",
+            "input {:?}: string {at} is not valid UTF-8",
             input.name
         ))),
     };
@@ -121,7 +121,7 @@ fn over<'a>(bytes: &'a [u8], shape: &[i64], datatype: Datatype) -> ort::Result<S
         Datatype::Bf16 => of!(bf16),
         Datatype::Fp32 => of!(f32),
         Datatype::Fp64 => of!(f64),
-        Datatype::Bytes => Err(ort::Error::new("texts are no numbers")),
+        Datatype::Bytes => Err(ort::Error::new("expected numbers, found strings")),
     }
 }
 
@@ -141,7 +141,7 @@ pub(crate) fn from_onnx(name: String, value: &DynValue, outputs: &mut Outputs<'_
     let fault = |error: ort::Error| thrown(FailureCode::Output, &error);
     let ValueType::Tensor { ty, shape, .. } = value.dtype() else {
         return Err(Failure::output(format!(
-            "output {name:?} is no tensor; a scikit-learn classifier is exported with options={{'zipmap': False}}"
+            "output {name:?} is not a tensor; export scikit-learn classifiers with options={{'zipmap': False}}"
         )));
     };
     let shape: Vec<i64> = shape.iter().copied().collect();
@@ -151,12 +151,12 @@ pub(crate) fn from_onnx(name: String, value: &DynValue, outputs: &mut Outputs<'_
     }
     let Some((datatype, _)) = ELEMENTS.iter().find(|(_, known)| known == ty) else {
         return Err(Failure::output(format!(
-            "output {name:?} has elements of {ty}, which has no name in the protocol"
+            "output {name:?} has element type {ty}, which the protocol does not support"
         )));
     };
     let tensor = value.view().downcast::<DynTensorValueType>().map_err(fault)?;
     if !tensor.memory_info().is_cpu_accessible() {
-        return Err(Failure::output(format!("output {name:?} is not in main memory")));
+        return Err(Failure::output(format!("output {name:?} is not in host memory")));
     }
     let start = tensor.data_ptr().cast::<u8>();
     outputs.dense(name, *datatype, shape, |target| {

@@ -50,7 +50,7 @@ impl Tokens {
     /// Of a file; `tokens_max` of 0 leaves the length to it.
     pub(crate) fn new(bytes: &[u8], tokens_max: u32, prefix: &str) -> Result<Self, Failure> {
         let wrong = |error: tokenizers::Error| {
-            let message = format!("the tokenizer cannot be used: {error}");
+            let message = format!("cannot load the tokenizer: {error}");
             Failure::new(FailureCode::Artifact, message)
         };
         // The threads are the model's.
@@ -83,7 +83,7 @@ impl Tokens {
         self.names = names.to_vec();
         if let Some((other, _)) = inputs.iter().find(|(name, _)| token_input(name).is_none()) {
             return Err(wrong(format!(
-                "the model takes an input {other:?}, which no tokenizer fills"
+                "the model takes input {other:?}, which is not a tokenizer output"
             )));
         }
         self.is_masked = inputs.iter().any(|(name, _)| name == "attention_mask");
@@ -96,7 +96,7 @@ impl Tokens {
         let set = self.tokenizer.with_truncation(Some(truncation));
         set.map(drop).map_err(|error| {
             wrong(format!(
-                "the tokenizer cannot cut texts to what the model takes: {error}"
+                "the tokenizer cannot truncate to the model's maximum length: {error}"
             ))
         })
     }
@@ -118,8 +118,8 @@ impl Tokens {
         let is_free = expected.iter().any(|(_, kind)| fixed_length(kind).is_none());
         if !self.is_masked && is_free && encoded.iter().any(is_short) {
             return Err(Failure::input(
-                "the model takes no attention_mask, so texts of different lengths are asked one at a time: shape = [1] in the \
-                 manifest's [[input]]",
+                "the model has no attention_mask input, so texts of different lengths cannot be batched; set shape = [1] in \
+                 the manifest's [[input]]",
             ));
         }
         let input = |(name, kind): &'v (String, ValueType)| {
@@ -153,12 +153,12 @@ impl Tokens {
             Content::Texts(texts) => {
                 let read = |(at, text): (usize, &Bytes)| match std::str::from_utf8(text) {
                     Ok(text) => Ok(format!("{prefix}{text}")),
-                    Err(_) => Err(Failure::input(format!("text {at} is not UTF-8"))),
+                    Err(_) => Err(Failure::input(format!("text {at} is not valid UTF-8"))),
                 };
                 texts.iter().enumerate().map(read).collect::<Result<Vec<_>, _>>()
             }
             Content::Dense(_) => Err(Failure::input(format!(
-                "input {:?} takes texts (BYTES)",
+                "input {:?} expects text (BYTES)",
                 input.name
             ))),
         };
@@ -170,16 +170,16 @@ impl Tokens {
             [first, second] => {
                 let (first, second) = (texts(first, &self.prefix)?, texts(second, "")?);
                 if first.len() != second.len() {
-                    let counts = format!("{} texts are to be compared with {}", first.len(), second.len());
+                    let counts = format!("cannot pair {} texts with {} texts", first.len(), second.len());
                     return Err(Failure::input(counts));
                 }
                 first.into_iter().zip(second).map(EncodeInput::from).collect()
             }
-            _ => return Err(Failure::input("the model takes texts, or two for each record")),
+            _ => return Err(Failure::input("the model expects one text or one text pair per record")),
         };
         let encode = |(at, input)| {
             let encoding = self.tokenizer.encode_fast(input, true);
-            encoding.map_err(|error| Failure::input(format!("text {at} cannot be taken apart: {error}")))
+            encoding.map_err(|error| Failure::input(format!("cannot tokenize text {at}: {error}")))
         };
         inputs.into_iter().enumerate().map(encode).collect()
     }
@@ -207,8 +207,8 @@ fn newer(bytes: &[u8]) -> Option<Failure> {
     Some(Failure::new(
         FailureCode::Artifact,
         format!(
-            "the tokenizer has format {version}, and 1.0 is read; take the tokenizer.json with which the model was published, or \
-             save it with a release of `tokenizers` before 1.0"
+            "unsupported tokenizer format {version} (expected 1.0); use the tokenizer.json published with the model, or save \
+             it with a `tokenizers` version before 1.0"
         ),
     ))
 }

@@ -56,7 +56,7 @@ pub(crate) fn open(library: &Path) -> Result<Environment, String> {
 /// Why the library does not open: the loader names what is missing, which ONNX Runtime's crate leaves out.
 fn unopened(library: &Path, error: &str) -> String {
     match Library::open(&library.display().to_string()) {
-        Err(cause) if cause.contains("libstdc++") => format!("{cause}; `apt install libstdc++6` installs it"),
+        Err(cause) if cause.contains("libstdc++") => format!("{cause}; install it with `apt install libstdc++6`"),
         Err(cause) => cause,
         Ok(_) => error.to_owned(),
     }
@@ -73,6 +73,6 @@ pub(crate) fn run(environment: &Environment, settings: &Settings) -> Result<(), 
         .and_then(|value| value.try_extract_tensor::<f32>().ok());
     match product {
         Some((_, [7.0, 10.0, 15.0, 22.0])) => Ok(()),
-        _ => Err("a product came out wrong".to_owned()),
+        _ => Err("the warm-up multiplication returned a wrong result".to_owned()),
     }
 }

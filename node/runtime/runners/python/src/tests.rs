@@ -185,7 +185,7 @@ fn what_goes_wrong_is_one_line_with_the_right_blame_and_service_goes_on() {
                 ..x(&[1.0])
             }],
             RunnerFailureCode::Input,
-            "takes 12 bytes, 4 given",
+            "needs 12 bytes, found 4",
         ),
         (
             vec![Tensor {
@@ -193,7 +193,7 @@ fn what_goes_wrong_is_one_line_with_the_right_blame_and_service_goes_on() {
                 ..x(&[1.0])
             }],
             RunnerFailureCode::Input,
-            "negative extent",
+            "negative dimension",
         ),
         (
             vec![Tensor {
@@ -300,7 +300,7 @@ fn large_tensors_travel_in_shared_memory() {
         panic!("a refusal is expected")
     };
     assert!(
-        failed.message.contains("outside of the shared memory"),
+        failed.message.contains("outside the shared memory"),
         "{}",
         failed.message
     );

@@ -50,14 +50,14 @@ impl Arena {
             .map_err(|error| error.to_string())?
             .st_size;
         if u64::try_from(found) != Ok(bytes) {
-            return Err(format!("it has {found} bytes, {bytes} announced"));
+            return Err(format!("expected {bytes} bytes, found {found}"));
         }
         let bytes = usize::try_from(bytes).map_err(|error| error.to_string())?;
         let rights = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: a new mapping at an address of the kernel's choice, of a file whose size is sealed.
         let start = unsafe { mmap(std::ptr::null_mut(), bytes, rights, MapFlags::SHARED, file, 0) };
         let start = start.map_err(|error| error.to_string())?;
-        let start = NonNull::new(start.cast()).ok_or("the kernel mapped it at 0")?;
+        let start = NonNull::new(start.cast()).ok_or("the kernel mapped it at address 0")?;
         Ok(Self { start, bytes })
     }
 

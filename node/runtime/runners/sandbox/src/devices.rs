@@ -64,7 +64,7 @@ fn last_error(name: &str) -> String {
         let text = libc::dlerror();
         (!text.is_null()).then(|| CStr::from_ptr(text).to_string_lossy().into_owned())
     };
-    text.unwrap_or_else(|| format!("{name} cannot be opened"))
+    text.unwrap_or_else(|| format!("cannot open {name}"))
 }
 
 /// What stays reachable for the device of `options`. Opens the library of NVIDIA's driver, which starts no thread, so that it
@@ -78,13 +78,13 @@ pub fn gpu_reach(options: &Options) -> Result<Reach, Failure> {
         return Ok(Reach::default());
     }
     let broken =
-        |cause: String| Failure::new(FailureCode::Device, format!("{device} is not reached: {cause}"));
+        |cause: String| Failure::new(FailureCode::Device, format!("{device} is unavailable: {cause}"));
     let needs::Needs { nodes, mut files } = needs::of(device, Path::new("/")).map_err(broken)?;
     if let Device::Cuda(_) = device {
         Library::open(DRIVER).map_err(|cause| {
             broken(format!(
-                "the library of NVIDIA's driver cannot be opened: {cause}; install the driver's libraries for CUDA, or \
-                 give them to the container"
+                "cannot load the NVIDIA driver library: {cause}; install the driver's CUDA libraries, or make them available \
+                 to the container"
             ))
         })?;
     } else {
@@ -104,8 +104,7 @@ fn may_open(node: &Path) -> Result<(), String> {
     access(node, Access::READ_OK | Access::WRITE_OK).map_err(|cause| {
         let node = node.display();
         format!(
-            "{node} cannot be opened: {cause}; join its group with `sudo usermod -aG $(stat -c %G {node}) $USER`, and log in \
-             again"
+            "cannot open {node}: {cause}; join its group with `sudo usermod -aG $(stat -c %G {node}) $USER`, and log in again"
         )
     })
 }

@@ -30,7 +30,7 @@ pub(crate) enum FrameError {
     #[error("the socket to the supervisor failed: {0}")]
     Io(#[from] io::Error),
     /// A frame longer than agreed.
-    #[error("a frame of {bytes} bytes, {limit} allowed")]
+    #[error("frame of {bytes} bytes exceeds the limit of {limit}")]
     TooLong {
         /// Announced length.
         bytes: usize,
@@ -38,7 +38,7 @@ pub(crate) enum FrameError {
         limit: usize,
     },
     /// Not a request.
-    #[error("a frame is not a request: {0}")]
+    #[error("frame is not a valid request: {0}")]
     Undecodable(#[from] prost::DecodeError),
 }
 

@@ -27,7 +27,7 @@ pub fn ready(runtime: &str, layers: Vec<String>, options: &Options) -> Result<()
         ..RunnerReady::default()
     };
     say(Response::Ready(ready)).ok_or_else(|| {
-        let message = "nobody listens on descriptor 3; fieldmark-launcher starts this program, not a person";
+        let message = "no supervisor is connected on descriptor 3; this binary must be started by fieldmark-launcher, not run directly";
         Failure::new(FailureCode::Protocol, message)
     })
 }

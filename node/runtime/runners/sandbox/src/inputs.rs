@@ -80,7 +80,7 @@ fn read_one<'a>(tensor: &'a Tensor, arena: Option<&'a Arena>) -> Result<Input<'a
     let datatype = Datatype::parse(&tensor.datatype).ok_or_else(|| {
         let (name, found) = (&tensor.name, &tensor.datatype);
         let known = Datatype::ALL.map(Datatype::name).join(", ");
-        Failure::input(format!("input {name:?}: datatype {found:?} is none of {known}"))
+        Failure::input(format!("input {name:?}: datatype {found:?} is not one of {known}"))
     })?;
     let content = match datatype.width() {
         None => texts(tensor)?,
@@ -97,7 +97,7 @@ fn texts(tensor: &Tensor) -> Result<Content<'_>, Failure> {
     let (name, shape, count) = (&tensor.name, &tensor.shape, tensor.texts.len());
     if element_count(shape) != Ok(count) || !tensor.data.is_empty() || !tensor.shared.is_empty() {
         return Err(Failure::input(format!(
-            "input {name:?}: shape {shape:?} with {count} texts; BYTES has as many texts as its shape says"
+            "input {name:?}: shape {shape:?} does not match the {count} strings given for this BYTES tensor"
         )));
     }
     Ok(Content::Texts(&tensor.texts))
@@ -126,12 +126,12 @@ fn dense<'a>(
     let found = dense.bytes();
     if found != expected || (shared && !tensor.data.is_empty()) {
         return Err(Failure::input(format!(
-            "input {name:?}: shape {shape:?} of {datatype} takes {expected} bytes, {found} given"
+            "input {name:?}: shape {shape:?} of {datatype} needs {expected} bytes, found {found}"
         )));
     }
     if datatype == Datatype::Bool && dense.parts.iter().any(|part| part.iter().any(|byte| *byte > 1)) {
         return Err(Failure::input(format!(
-            "input {name:?}: a BOOL is neither 0 nor 1"
+            "input {name:?}: BOOL values must be 0 or 1"
         )));
     }
     Ok(dense)
@@ -140,11 +140,11 @@ fn dense<'a>(
 fn ranges<'a>(tensor: &'a Tensor, arena: Option<&'a Arena>) -> Result<Vec<&'a [u8]>, Failure> {
     let name = &tensor.name;
     let arena = arena
-        .ok_or_else(|| Failure::input(format!("input {name:?} lies in shared memory, and there is none")))?;
+        .ok_or_else(|| Failure::input(format!("input {name:?} refers to shared memory, but none is configured")))?;
     let range = |range: &'a fieldmark_proto::v1::SharedRange| {
         arena.read(range.offset, range.bytes).ok_or_else(|| {
             Failure::input(format!(
-                "input {name:?}: {} bytes at {} are outside the shared memory of {} bytes",
+                "input {name:?}: {} bytes at offset {} are outside the shared memory of {} bytes",
                 range.bytes,
                 range.offset,
                 arena.bytes()
@@ -180,7 +180,7 @@ pub fn in_order<'a, 'b>(names: &[String], inputs: &'b [Input<'a>]) -> Result<Vec
         Some(name) => {
             let known = names.join(", ");
             Err(Failure::input(format!(
-                "the model has no input {name:?}, only {known}"
+                "the model has no input {name:?}; its inputs are {known}"
             )))
         }
         None => Ok(ordered),
@@ -236,18 +236,18 @@ mod tests {
     #[test]
     fn texts_have_the_number_that_the_shape_says() {
         let mut texts = tensor("BYTES", &[2, 1], 0);
-        assert!(refusal(texts.clone()).contains("0 texts"));
+        assert!(refusal(texts.clone()).contains("0 strings"));
         texts.texts = vec!["a".into(), "b".into()];
         assert!(read(&[texts.clone()], None).is_ok());
         texts.shape = vec![-2];
-        assert!(refusal(texts).contains("2 texts"));
+        assert!(refusal(texts).contains("2 strings"));
     }
 
     #[test]
     fn shared_ranges_without_shared_memory_are_refused() {
         let mut input = tensor("FP32", &[1], 0);
         input.shared = vec![fieldmark_proto::v1::SharedRange { offset: 0, bytes: 4 }];
-        assert!(refusal(input).contains("there is none"));
+        assert!(refusal(input).contains("none is configured"));
     }
 
     #[test]

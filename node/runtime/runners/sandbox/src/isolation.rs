@@ -196,7 +196,7 @@ impl<'a> Plan<'a> {
 
 /// A layer that is not in force.
 #[derive(Debug, thiserror::Error)]
-#[error("isolation layer {layer} is not in force: {step}: {cause}")]
+#[error("isolation layer {layer} is not enforced: {step}: {cause}")]
 pub struct LayerError {
     layer: &'static str,
     step: String,

@@ -61,7 +61,7 @@ impl<'a> Outputs<'a> {
         let bytes = byte_count(datatype, &shape)
             .map_err(|error| Failure::output(format!("output {name:?} {error}")))?
             .ok_or_else(|| {
-                Failure::output(format!("output {name:?} has texts where numbers are expected"))
+                Failure::output(format!("output {name:?} contains strings, expected numbers"))
             })?;
         let mut tensor = Tensor {
             name,
@@ -92,7 +92,7 @@ impl<'a> Outputs<'a> {
         self.count(&name)?;
         if element_count(&shape) != Ok(texts.len()) {
             return Err(Failure::output(format!(
-                "output {name:?} has {} texts, which its shape {shape:?} does not explain",
+                "output {name:?} has {} strings, which does not match its shape {shape:?}",
                 texts.len()
             )));
         }
@@ -119,7 +119,7 @@ impl<'a> Outputs<'a> {
     fn count(&self, name: &str) -> Result<(), Failure> {
         if self.tensors.len() >= OUTPUTS_MAX || name.len() > OVERHEAD_BYTES / 2 {
             return Err(Failure::output(format!(
-                "more than {OUTPUTS_MAX} outputs, or a name of more than {} bytes",
+                "more than {OUTPUTS_MAX} outputs, or an output name longer than {} bytes",
                 OVERHEAD_BYTES / 2
             )));
         }
@@ -131,7 +131,7 @@ impl<'a> Outputs<'a> {
         let left = self.inline_left.checked_sub(needed).ok_or_else(|| {
             let (name, shape, left) = (&tensor.name, &tensor.shape, self.inline_left);
             Failure::output(format!(
-                "output {name:?} of shape {shape:?} takes {bytes} bytes and exceeds the {left} bytes left"
+                "output {name:?} of shape {shape:?} needs {bytes} bytes and exceeds the {left} bytes left"
             ))
         })?;
         self.inline_left = left;

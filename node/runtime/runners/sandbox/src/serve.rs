@@ -70,7 +70,7 @@ pub(crate) fn serve(
                 let filter = match fork::prepare(isolated) {
                     Ok(filter) => filter,
                     Err(error) => {
-                        let cause = format!("no process for each private record: {error}");
+                        let cause = format!("cannot fork a process per private record: {error}");
                         return channel.write(failed(0, Failure::new(FailureCode::Isolation, cause)));
                     }
                 };
@@ -100,7 +100,7 @@ fn infer(
     let window = match request.output_region {
         None => None,
         Some(region) if overlaps(region, request) => {
-            return Err(Failure::input("the region for outputs holds an input"));
+            return Err(Failure::input("the output region overlaps an input"));
         }
         Some(region) => arena.and_then(|arena| arena.window(region)),
     };
@@ -150,6 +150,6 @@ fn load(
 fn out_of_order() -> Failure {
     Failure::new(
         FailureCode::Protocol,
-        "a request out of order: load comes first and once, and the self test needs isolation",
+        "request out of order: load must come first and only once, and the self test requires isolation",
     )
 }

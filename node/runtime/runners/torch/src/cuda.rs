@@ -28,7 +28,8 @@ pub(crate) fn open(options: &Options) -> Result<Reach, Failure> {
         Failure::new(
             FailureCode::Device,
             format!(
-                "libtorch's CUDA libraries cannot be opened: {cause}; the Python package torch for CUDA has them in torch/lib"
+                "cannot load libtorch's CUDA libraries: {cause}; the CUDA build of the torch Python package provides them in \
+                 torch/lib"
             ),
         )
     })?;
@@ -41,8 +42,8 @@ pub(crate) fn settle(number: usize, memory_bytes_max: Option<u64>) -> Result<(),
     let found = tch::Cuda::device_count();
     if !usize::try_from(found).is_ok_and(|found| number < found) {
         return Err(broken(format!(
-            "libtorch sees {found} devices; CUDA 13 needs NVIDIA's driver 580 or later (`nvidia-smi` says which \
-             there is), and sees no device that CUDA_VISIBLE_DEVICES leaves out"
+            "libtorch found {found} devices; CUDA 13 needs NVIDIA driver 580 or later (check with `nvidia-smi`), and devices \
+             excluded by CUDA_VISIBLE_DEVICES are hidden"
         )));
     }
     if let Some(bytes) = memory_bytes_max {
@@ -55,7 +56,7 @@ pub(crate) fn settle(number: usize, memory_bytes_max: Option<u64>) -> Result<(),
         .map_err(|error| thrown(FailureCode::Device, &error))?;
     match ones.double_value(&[]) {
         4096.0 => Ok(()),
-        wrong => Err(broken(format!("16 · 16 · 16 came out as {wrong}"))),
+        wrong => Err(broken(format!("the warm-up computation 16 · 16 · 16 returned {wrong}"))),
     }
 }
 
@@ -89,7 +90,7 @@ fn total(number: usize) -> Result<usize, String> {
         library.symbol(c"cudaMemGetInfo"),
     );
     if set.is_null() || info.is_null() {
-        return Err("CUDA's runtime library lacks what asks for the size of the memory".to_owned());
+        return Err("the CUDA runtime library has no function to query the memory size".to_owned());
     }
     // SAFETY: these are the runtime library's functions of these names, whose signatures these are.
     let (set, info) = unsafe {
@@ -108,6 +109,6 @@ fn total(number: usize) -> Result<usize, String> {
     };
     match status {
         0 if total > 0 => Ok(total),
-        status => Err(format!("CUDA's runtime library answered error {status}")),
+        status => Err(format!("the CUDA runtime library returned error {status}")),
     }
 }

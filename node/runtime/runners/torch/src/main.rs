@@ -50,7 +50,7 @@ impl Runtime for Torch {
             self.reach = cuda::open(options)?;
         } else if options.device != Device::Cpu {
             let message = format!(
-                "{} is not reached: TorchScript runs on NVIDIA's GPUs only; export the model to ONNX",
+                "{} is unavailable: TorchScript supports only NVIDIA GPUs; export the model to ONNX",
                 options.device
             );
             return Err(Failure::new(FailureCode::Device, message));

@@ -87,7 +87,7 @@ impl TorchModel {
         }
         if values.len() != expected {
             return Err(Failure::output(format!(
-                "the model returned {found} outputs, its manifest names {expected}"
+                "the model returned {found} outputs, but its manifest declares {expected}"
             )));
         }
         is_answer(self.output_names.iter().cloned().zip(values).collect())
@@ -98,7 +98,7 @@ impl TorchModel {
         let named = entries.into_iter().map(|(key, value)| match key {
             IValue::String(name) if name.len() <= NAME_BYTES_MAX => Ok((name, output(value)?)),
             _ => Err(Failure::output(
-                "the model returned a dictionary whose keys are no short names",
+                "the model returned a dictionary whose keys are not short strings",
             )),
         });
         let named = named.collect::<Result<Vec<_>, Failure>>()?;
@@ -117,7 +117,7 @@ fn check_count(found: usize) -> Result<(), Failure> {
         return Ok(());
     }
     Err(Failure::output(format!(
-        "the model returned {found} outputs, {OUTPUTS_MAX} allowed"
+        "the model returned {found} outputs; the limit is {OUTPUTS_MAX}"
     )))
 }
 
@@ -169,14 +169,14 @@ fn output(value: IValue) -> Result<Output, Failure> {
             let text = |value| match value {
                 IValue::String(text) => Ok(text),
                 _ => Err(Failure::output(
-                    "the model returned a list in an output that holds neither texts nor numbers",
+                    "the model returned a list output that contains neither strings nor numbers",
                 )),
             };
             let texts = values.into_iter().map(text).collect::<Result<_, _>>()?;
             Ok(Output::Texts(texts))
         }
         _ => Err(Failure::output(
-            "the model returned something other than tensors, numbers and texts",
+            "the model returned something other than tensors, numbers or strings",
         )),
     }
 }

@@ -31,7 +31,7 @@ pub(crate) fn to_torch(input: &Input<'_>, dense: &Dense<'_>, device: Device) -> 
     let (name, datatype) = (input.name, dense.datatype);
     let Some((_, kind)) = KINDS.iter().find(|(known, _)| *known == datatype) else {
         return Err(Failure::input(format!(
-            "input {name:?}: TorchScript has no {datatype}; use a wider signed datatype"
+            "input {name:?}: TorchScript does not support {datatype}; use a wider signed datatype"
         )));
     };
     let wrong = |error: tch::TchError| thrown(FailureCode::Input, &error);
@@ -92,7 +92,7 @@ pub(crate) fn from_torch(
     let kind = tensor.f_kind().map_err(fault)?;
     let Some((datatype, _)) = KINDS.iter().find(|(_, known)| *known == kind) else {
         return Err(Failure::output(format!(
-            "output {name:?} has elements of kind {kind:?}, which has no name"
+            "output {name:?} has unsupported element type {kind:?}"
         )));
     };
     outputs.dense(name, *datatype, tensor.size(), |target| {

@@ -11,15 +11,15 @@ pub(crate) fn to_list(input: &Input<'_>, texts: &[Bytes]) -> Result<Vec<String>,
     let (name, shape, count) = (input.name, input.shape, texts.len());
     if shape.len() != 1 {
         return Err(Failure::input(format!(
-            "input {name:?}: shape {shape:?} with {count} texts; a list of texts has the shape [{count}]"
+            "input {name:?}: shape {shape:?} with {count} strings; a list of strings must have shape [{count}]"
         )));
     }
     let text = |(at, bytes): (usize, &Bytes)| match std::str::from_utf8(bytes) {
         Ok(text) if !bytes.contains(&0) => Ok(text.to_owned()),
         Ok(_) => Err(Failure::input(format!(
-            "input {name:?}: text {at} contains the character NUL"
+            "input {name:?}: string {at} contains a NUL character"
         ))),
-        Err(_) => Err(Failure::input(format!("input {name:?}: text {at} is not UTF-8"))),
+        Err(_) => Err(Failure::input(format!("input {name:?}: string {at} is not valid UTF-8"))),
     };
     texts.iter().enumerate().map(text).collect()
 }
@@ -58,7 +58,7 @@ mod tests {
     fn what_is_no_list_of_texts_is_refused() {
         for (shape, texts, sign) in [
             (&[2_i64, 1][..], &[&b"a"[..], b"b"][..], "[2]"),
-            (&[1], &[&[0xff]], "not UTF-8"),
+            (&[1], &[&[0xff]], "not valid UTF-8"),
             (&[1], &[b"a\0b"], "NUL"),
         ] {
             let message = list(shape, texts).unwrap_err().message;

@@ -40,13 +40,13 @@ impl Trainer {
         for (name, parameter) in training.parameters.iter().zip(&parameters) {
             if parameter.kind() != Kind::Float {
                 return Err(refused(format!(
-                    "its parameter {name:?} holds no single-precision numbers, the only ones that are trained"
+                    "parameter {name:?} is not FP32; only FP32 parameters can be trained"
                 )));
             }
             let _ = parameter.set_requires_grad(true);
         }
         match training.loss() {
-            RunnerLoss::Unspecified => Err(refused("it is to be trained by no known loss".to_owned())),
+            RunnerLoss::Unspecified => Err(refused("unknown loss function".to_owned())),
             loss => Ok(Self {
                 module,
                 input_names,
@@ -62,7 +62,7 @@ impl Trainer {
         let expected: usize = self.parameters.iter().map(Tensor::numel).sum();
         if weights.numel() != expected || weights.kind() != Kind::Float {
             return Err(Failure::input(format!(
-                "{} weights of {:?} for parameters of {expected} FP32 numbers",
+                "found {} weights of {:?}, expected {expected} FP32 values",
                 weights.numel(),
                 weights.kind()
             )));
@@ -127,7 +127,8 @@ fn find(module: &CModule, names: &[String]) -> Result<Vec<Tensor>, Failure> {
     let refused = |message: String| Err(Failure::new(FailureCode::Artifact, message));
     if all.is_empty() {
         return refused(
-            "its weights are constants, which cannot be trained; trace it in Python with torch.jit.trace(model.eval(), sample)"
+            "the model's weights are constants, which cannot be trained; trace it in Python with torch.jit.trace(model.eval(), \
+             sample)"
                 .to_owned(),
         );
     }
@@ -138,7 +139,7 @@ fn find(module: &CModule, names: &[String]) -> Result<Vec<Tensor>, Failure> {
             None => {
                 let known: Vec<&str> = all.iter().take(20).map(|(known, _)| known.as_str()).collect();
                 return refused(format!(
-                    "it has no parameter {name:?}; it has {}",
+                    "the model has no parameter {name:?}; available parameters: {}",
                     known.join(", ")
                 ));
             }
@@ -151,7 +152,7 @@ fn dense(input: &Input<'_>) -> Result<Tensor, Failure> {
     match &input.content {
         Content::Dense(dense) => to_torch(input, dense, Device::Cpu),
         Content::Texts(_) => Err(Failure::input(format!(
-            "input {:?} holds texts, not numbers",
+            "input {:?} contains strings, expected numbers",
             input.name
         ))),
     }
@@ -167,7 +168,7 @@ fn first(value: IValue) -> Result<Tensor, Failure> {
             first(values.into_iter().next().unwrap_or(IValue::None))
         }
         _ => Err(Failure::output(
-            "its first output is no tensor, so it has no loss",
+            "cannot compute the loss: the model's first output is not a tensor",
         )),
     }
 }
@@ -178,7 +179,7 @@ impl Model for Trainer {
         let Some((own, [weights, truths])) =
             inputs.len().checked_sub(FURTHER).map(|own| inputs.split_at(own))
         else {
-            return Err(Failure::input("weights and truths are missing"));
+            return Err(Failure::input("weights and labels are missing"));
         };
         self.set(&dense(weights)?)?;
         let truths = dense(truths)?.to_device(self.device);

@@ -107,7 +107,7 @@ fn check_size(message: &[u8]) -> Result<(), Failure> {
     let most = DECODED_BYTES_MIN.max(message.len().saturating_mul(DECODED_FACTOR));
     if decoded > most {
         let message = format!(
-            "the request of {} bytes would take {decoded} bytes of memory; send tensors in raw_input_contents",
+            "the request of {} bytes would need {decoded} bytes of memory; send tensors in raw_input_contents",
             message.len()
         );
         return Err(Failure::new(Kind::TooLarge, message));

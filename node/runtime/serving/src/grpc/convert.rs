@@ -68,7 +68,7 @@ pub(super) fn request(message: proto::ModelInferRequest) -> Result<Request, Fail
 fn bounded(what: &str, found: usize, limit: usize) -> Result<(), Failure> {
     if found > limit {
         return Err(Failure::invalid(format_args!(
-            "the request has {found} {what}, at most {limit} are taken"
+            "the request has {found} {what}; the limit is {limit}"
         )));
     }
     Ok(())
@@ -81,7 +81,7 @@ fn wanted(output: proto::model_infer_request::InferRequestedOutputTensor) -> Res
         None => 0,
         Some(count) => count
             .as_u64()
-            .ok_or_else(|| Failure::invalid("classification of a requested output is no number"))?,
+            .ok_or_else(|| Failure::invalid("the classification parameter of a requested output is not a number"))?,
     };
     Ok(Wanted {
         name: output.name,
@@ -95,7 +95,7 @@ fn refuse_shared_memory(name: &str, parameters: &Parameters) -> Result<(), Failu
     }
     let shown: String = name.chars().filter(|c| !c.is_control()).take(80).collect();
     let message =
-        format_args!("'{shown}' asks for shared memory of the client, which is not offered; send the data");
+        format_args!("'{shown}' uses client shared memory, which is not supported; send the data in the request");
     Err(Failure::invalid(message))
 }
 
@@ -133,7 +133,7 @@ fn tensor(
     let shown: String = input.name.chars().filter(|c| !c.is_control()).take(80).collect();
     let wrong = |problem: &dyn std::fmt::Display| Failure::invalid(format_args!("input '{shown}' {problem}"));
     let datatype = Datatype::parse(&input.datatype)
-        .ok_or_else(|| wrong(&"has a datatype that is not the protocol's"))?;
+        .ok_or_else(|| wrong(&"has an unknown datatype"))?;
     refuse_shared_memory(&input.name, &parameters(input.parameters)?)?;
     let elements = match (raw, input.contents) {
         (Some(_), Some(contents)) if contents != proto::InferTensorContents::default() => {
@@ -203,13 +203,13 @@ fn listed(datatype: Datatype, mut contents: proto::InferTensorContents) -> Resul
             Some(Elements::Texts(texts))
         }
         Datatype::Fp16 | Datatype::Bf16 => {
-            return Err(format!("is {datatype}, which only raw_input_contents can carry"));
+            return Err(format!("is {datatype}, which must be sent in raw_input_contents"));
         }
     };
-    let elements = elements.ok_or_else(|| format!("has an element that is no {datatype}"))?;
+    let elements = elements.ok_or_else(|| format!("has an element that is not a valid {datatype}"))?;
     if contents != proto::InferTensorContents::default() {
         return Err(format!(
-            "has contents of another kind than its datatype {datatype}"
+            "has contents that do not match its datatype {datatype}"
         ));
     }
     Ok(elements)

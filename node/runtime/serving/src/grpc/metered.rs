@@ -170,7 +170,7 @@ impl http_body::Body for Metered {
                 Poll::Ready(Some(counted.map(|()| frame).map_err(Into::into)))
             }
             Poll::Ready(Some(Err(error))) => Poll::Ready(Some(Err(Failure::invalid(format_args!(
-                "the body broke off: {error}"
+                "the request body was interrupted: {error}"
             ))
             .into()))),
             Poll::Ready(None) => Poll::Ready(None),
@@ -182,7 +182,7 @@ impl http_body::Body for Metered {
                     .waiting
                     .get_or_insert_with(|| (Instant::now(), Box::pin(sleep(left))));
                 until.as_mut().poll(context).map(|()| {
-                    let failure = Failure::new(Kind::Slow, "the request did not arrive in time");
+                    let failure = Failure::new(Kind::Slow, "timed out waiting for the request");
                     Some(Err(failure.into()))
                 })
             }

@@ -82,9 +82,9 @@ impl Incoming {
         };
         let message = tokio::select! {
             biased;
-            () = self.service.stop.wait() => return Err(Status::unavailable("the server is stopping")),
+            () = self.service.stop.wait() => return Err(Status::unavailable("the server is shutting down")),
             message = self.messages.message() => message?,
-            () = idle => return Err(Status::unavailable("nothing was asked for a while; open another stream")),
+            () = idle => return Err(Status::unavailable("the stream was idle for too long; open a new stream")),
         };
         let Some(message) = message else { return Ok(None) };
         self.largest = self.largest.max(message.encoded_len());
@@ -285,7 +285,7 @@ impl GrpcInferenceService for Service {
         self.shared.controlled()?;
         let request = request.into_inner();
         if !request.parameters.is_empty() {
-            let message = "loading takes no parameters: a package says all there is to say";
+            let message = "load requests take no parameters: the package contains all configuration";
             return Err(Failure::invalid(message).into());
         }
         self.shared.repository.reload(&request.model_name).await?;

@@ -57,7 +57,7 @@ impl Queue {
         {
             let mut inner = self.lock();
             if inner.closed {
-                let message = format!("model '{}' was unloaded; ask again", self.model);
+                let message = format!("model '{}' was unloaded; retry the request", self.model);
                 return Err(Failure::unavailable(message, CLOSED_PAUSE));
             }
             if inner.pending.len() >= self.limit {

@@ -145,8 +145,8 @@ impl Replica {
             let title = self.servable.title();
             let all = rows.iter().sum::<usize>();
             let message = format!(
-                "release {title}: it did not return {all} records for {all}, so its requests cannot be put \
-                 together; serve it with at most 1 record at once"
+                "release {title}: the model did not return {all} records for a batch of {all}, so its requests cannot be \
+                 batched; serve it with a maximum batch size of 1"
             );
             return fail_all(requests, &Failure::new(Kind::Internal, message));
         };

@@ -39,7 +39,7 @@ impl Loaded {
         };
         if tokio::time::timeout(within, returned).await.is_err() {
             let left = self.leases.load(Ordering::Acquire);
-            tracing::warn!(release = %self.model.servable().title(), left, "requests were not done when the time to drain ended");
+            tracing::warn!(release = %self.model.servable().title(), left, "requests were still in flight at the drain timeout");
         }
         self.model.close().await;
     }

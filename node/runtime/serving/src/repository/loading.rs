@@ -60,7 +60,7 @@ impl Repository {
     /// served before is served on.
     pub async fn reload(&self, name: &str) -> Result<(), Failure> {
         let Some(catalog) = self.inner.catalog.clone() else {
-            let message = "this server loads what it was started with, nothing by name";
+            let message = "this server only serves the models it was started with, and cannot load models by name";
             return Err(Failure::invalid(message));
         };
         let (repository, name) = (self.clone(), name.to_owned());
@@ -88,7 +88,7 @@ impl Repository {
         let _change = change.lock().await;
         if !self.read().contains_key(name) {
             let shown: String = name.chars().filter(|c| !c.is_control()).take(80).collect();
-            return Err(Failure::not_found(format!("there is no model '{shown}' here")));
+            return Err(Failure::not_found(format!("model '{shown}' not found")));
         }
         futures::future::join_all(self.retire(name, &[])).await;
         Ok(())
@@ -124,7 +124,7 @@ impl Repository {
         let draining = self.inner.draining.load(Ordering::Acquire);
         if Arc::strong_count(change) > WAITING_MAX || draining >= DRAINING_MAX {
             let message =
-                "other changes of the model are under way, or old versions still answer; try again later";
+                "another update of this model is in progress, or old versions are still serving requests; try again later";
             return Err(Failure::unavailable(message, CHANGES_PAUSE));
         }
         Ok(Arc::clone(change))
@@ -163,7 +163,7 @@ impl Repository {
             Installed::TooLate(loaded) => {
                 loaded.drain(Duration::ZERO).await;
                 return Err(Failure::unavailable(
-                    "the server is stopping",
+                    "the server is shutting down",
                     super::STOPPING_PAUSE,
                 ));
             }
@@ -252,7 +252,7 @@ impl Repository {
 async fn to_the_end(
     change: impl Future<Output = Result<(), Failure>> + Send + 'static,
 ) -> Result<(), Failure> {
-    let interrupted = |_| Failure::new(crate::Kind::Internal, "the change was interrupted");
+    let interrupted = |_| Failure::new(crate::Kind::Internal, "the update was interrupted");
     tokio::spawn(change).await.map_err(interrupted)?
 }
 

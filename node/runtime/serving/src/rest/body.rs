@@ -53,7 +53,7 @@ impl Reader {
             Some(length) => {
                 let length = length.to_str().ok().and_then(|length| length.parse::<u64>().ok());
                 let length =
-                    length.ok_or_else(|| Failure::invalid("Content-Length is no number of bytes"))?;
+                    length.ok_or_else(|| Failure::invalid("Content-Length is not a valid byte count"))?;
                 let bytes = usize::try_from(length).ok().filter(|bytes| *bytes <= limit);
                 Some(bytes.ok_or_else(|| Failure::too_large(length, limit))?)
             }
@@ -63,7 +63,7 @@ impl Reader {
             Some(b"gzip") => Packing::Gzip,
             Some(b"deflate") => Packing::Deflate,
             Some(_) => {
-                let message = "the body's Content-Encoding is not taken; identity, gzip and deflate are";
+                let message = "unsupported Content-Encoding; use identity, gzip or deflate";
                 return Err(Failure::new(Kind::MediaType, message));
             }
         };
@@ -102,7 +102,7 @@ impl Reader {
                 })?;
             let Some(frame) = frame else { return Ok(None) };
             let frame =
-                frame.map_err(|error| Failure::invalid(format_args!("the body broke off: {error}")))?;
+                frame.map_err(|error| Failure::invalid(format_args!("the request body was interrupted: {error}")))?;
             let Ok(data) = frame.into_data() else { continue };
             self.read = self.read.saturating_add(data.len());
             if self.read > self.limit {
@@ -168,7 +168,7 @@ impl Reader {
         while left > 0 {
             if self.buffered.is_empty() {
                 self.buffered = self.piece().await?.ok_or_else(|| {
-                    Failure::invalid(format_args!("ends {left} bytes before its binary data does"))
+                    Failure::invalid(format_args!("is missing the last {left} bytes of its binary data"))
                 })?;
                 continue;
             }
@@ -187,7 +187,7 @@ impl Reader {
             left += piece.len();
         }
         if left > 0 {
-            let message = format_args!("{left} bytes follow the binary data that the inputs name");
+            let message = format_args!("{left} unexpected bytes follow the binary data of the inputs");
             return Err(Failure::invalid(message));
         }
         Ok(())
@@ -234,7 +234,7 @@ fn unpacking(error: &std::io::Error, limit: usize) -> Failure {
     if error.kind() == std::io::ErrorKind::FileTooLarge {
         return Failure::too_large("more", limit);
     }
-    Failure::invalid(format_args!("the body cannot be unpacked: {error}"))
+    Failure::invalid(format_args!("cannot decompress the body: {error}"))
 }
 
 /// What came out of a compressed body, at most so much.
@@ -280,6 +280,6 @@ pub(super) fn check_type(headers: &HeaderMap, taken: &[&str]) -> Result<(), Fail
     if taken.iter().any(|taken| bare.eq_ignore_ascii_case(taken)) {
         return Ok(());
     }
-    let message = format!("the Content-Type is not taken; send {}", taken.join(" or "));
+    let message = format!("unsupported Content-Type; send {}", taken.join(" or "));
     Err(Failure::new(Kind::MediaType, message))
 }

@@ -54,7 +54,7 @@ pub(super) async fn infer(State(shared): State<Shared>, target: Target, request:
     );
     let answered = Box::pin(answer(shared, target, request).instrument(span.clone())).await;
     let response = answered.unwrap_or_else(|failure| {
-        span.in_scope(|| tracing::debug!(%failure, "not answered"));
+        span.in_scope(|| tracing::debug!(%failure, "request failed"));
         failure.into_response()
     });
     span.record("status", response.status().as_u16());
@@ -110,7 +110,7 @@ pub(super) async fn off_thread<T: Send + 'static>(
         return Ok(work());
     }
     let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_| Failure::new(crate::Kind::Internal, "the work was interrupted"))
+    done.map_err(|_| Failure::new(crate::Kind::Internal, "the request was interrupted"))
 }
 
 fn head_length(headers: &HeaderMap) -> Result<Option<usize>, Failure> {
@@ -119,7 +119,7 @@ fn head_length(headers: &HeaderMap) -> Result<Option<usize>, Failure> {
     };
     let bytes = given.to_str().ok().and_then(|given| given.parse().ok());
     let bytes =
-        bytes.ok_or_else(|| Failure::invalid("Inference-Header-Content-Length is no number of bytes"))?;
+        bytes.ok_or_else(|| Failure::invalid("Inference-Header-Content-Length is not a valid byte count"))?;
     Ok(Some(bytes))
 }
 
@@ -128,7 +128,7 @@ fn forms(parsed: &InferRequest) -> Result<Forms, Failure> {
         None => false,
         Some(value) => value
             .as_bool()
-            .ok_or_else(|| Failure::invalid("the parameter binary_data_output is neither true nor false"))?,
+            .ok_or_else(|| Failure::invalid("the binary_data_output parameter must be true or false"))?,
     };
     let named = parsed
         .outputs
@@ -159,8 +159,8 @@ async fn with_data(
             Source::Json(elements) => elements,
             Source::Binary(_) if !binary => {
                 return Err(Failure::invalid(format_args!(
-                    "input '{name}' has a binary_data_size, but Inference-Header-Content-Length does not say where \
-                     the binary data begins"
+                    "input '{name}' has a binary_data_size, but no Inference-Header-Content-Length header marks the start of \
+                     the binary data"
                 )));
             }
             Source::Binary(bytes) => {
@@ -200,7 +200,7 @@ async fn binary_data(
 ) -> Result<Elements, Failure> {
     let expected = byte_count(datatype, shape).map_err(Failure::invalid)?;
     if let Some(expected) = expected.filter(|expected| *expected != bytes) {
-        let problem = format_args!("has {bytes} bytes of binary data, its shape takes {expected}");
+        let problem = format_args!("has {bytes} bytes of binary data, but its shape needs {expected}");
         return Err(Failure::invalid(problem));
     }
     let room = arena.filter(|_| expected.is_some() && bytes >= SHARED_BYTES_MIN);

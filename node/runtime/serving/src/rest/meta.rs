@@ -36,7 +36,7 @@ pub(super) async fn ready(State(shared): State<Shared>) -> Result<Json<Value>, F
         return Ok(Json(json!({ "ready": true })));
     }
     let message = match shared.repository.is_stopping() {
-        true => "the server is stopping",
+        true => "the server is shutting down",
         false => "not every model is ready",
     };
     Err(Failure::unavailable(message, READY_PAUSE))
@@ -205,7 +205,8 @@ pub(super) async fn load(
     if let Some(name) = asked.parameters.keys().next() {
         let shown: String = name.chars().filter(|c| !c.is_control()).take(40).collect();
         let message =
-            format_args!("loading takes no parameters such as '{shown}': a package says all there is to say");
+            format_args!("unexpected parameter '{shown}': load requests take no parameters, because the package contains all \
+                configuration");
         return Err(Failure::invalid(message));
     }
     shared.repository.reload(&target.model).await?;
@@ -246,5 +247,5 @@ async fn small<T: for<'de> Deserialize<'de>>(
 }
 
 fn unreadable(error: serde_json::Error) -> Failure {
-    Failure::invalid(format_args!("the request cannot be read: {error}"))
+    Failure::invalid(format_args!("invalid request: {error}"))
 }

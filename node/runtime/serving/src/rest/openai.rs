@@ -95,7 +95,7 @@ async fn answer(shared: Shared, endpoint: Endpoint, request: Request) -> Result<
     let json = body.clone();
     let asked = off_thread(json.len(), move || serde_json::from_slice::<Asked>(&json)).await?;
     let asked =
-        asked.map_err(|error| Failure::invalid(format_args!("the request cannot be read: {error}")))?;
+        asked.map_err(|error| Failure::invalid(format_args!("invalid request: {error}")))?;
     let lease = lease(&shared.repository, asked.model.as_deref())?;
     let servable = lease.model().servable();
     let question = servable.observer.as_ref().map(|_| question(&body));
@@ -137,7 +137,7 @@ async fn streamed(
     tokio::spawn(task);
     let Some(first) = pieces.recv().await else {
         outcome.await?;
-        return Err(Failure::new(Kind::Internal, "the model's server answered with nothing").into());
+        return Err(Failure::new(Kind::Internal, "the model's server returned an empty response").into());
     };
     let last = |outcome: Result<(), Failure>| {
         let event = outcome
@@ -166,7 +166,7 @@ fn lease(repository: &Repository, named: Option<&str>) -> Result<Lease, Failure>
             Err(all) if all.is_empty() => return Err(Failure::not_found(known(repository))),
             Err(_) => {
                 return Err(Failure::invalid(format_args!(
-                    "say in \"model\" which is meant; {}",
+                    "specify a model in \"model\"; {}",
                     known(repository)
                 )));
             }
@@ -182,7 +182,7 @@ fn lease(repository: &Repository, named: Option<&str>) -> Result<Lease, Failure>
                     .filter(|c| !c.is_control())
                     .take(NAME_SHOWN_MAX)
                     .collect();
-                Failure::not_found(format!("no model '{shown}' is loaded; {}", known(repository)))
+                Failure::not_found(format!("model '{shown}' is not loaded; {}", known(repository)))
             }
             _ => failure,
         })
@@ -200,7 +200,7 @@ fn names(repository: &Repository) -> Vec<String> {
 fn known(repository: &Repository) -> String {
     match names(repository).as_slice() {
         [] => "this server has no language model".to_owned(),
-        names => format!("the language models here are {}", names.join(", ")),
+        names => format!("available language models: {}", names.join(", ")),
     }
 }
 

@@ -56,7 +56,7 @@ async fn a_gigabyte_is_refused_before_it_is_sent() {
     let head = "POST /v2/models/net/infer HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1073741824\r\n\r\n";
     let answer = exchange(listening.address, head.as_bytes()).await;
     assert!(
-        answer.starts_with("HTTP/1.1 413") && answer.contains("67108864 are taken"),
+        answer.starts_with("HTTP/1.1 413") && answer.contains("the limit is 67108864"),
         "{answer}"
     );
     let head = "POST /v2/models/net/infer HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999999999999999999999\r\n\r\n";

@@ -81,7 +81,7 @@ async fn a_full_queue_refuses_and_the_hanging_process_is_replaced() {
     );
     for (_, headers, answer) in refused {
         assert_eq!(headers["retry-after"], "1");
-        assert!(answer["error"].as_str().unwrap().contains("wait already"));
+        assert!(answer["error"].as_str().unwrap().contains("the queue is full"));
     }
     assert!(answers.iter().any(|answer| answer.0 == 504));
     let mut pauses = 0;

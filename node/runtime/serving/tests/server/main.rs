@@ -157,8 +157,8 @@ async fn binary_data_goes_both_ways() {
     assert!(f32::from_le_bytes(bytes[json_bytes + 4..].try_into().unwrap()).is_nan());
 
     for (cut, sign) in [
-        (body.len() - 1, "input 'x' ends 1 bytes before"),
-        (body.len() + 3, "3 bytes follow"),
+        (body.len() - 1, "input 'x' is missing the last 1 bytes"),
+        (body.len() + 3, "3 unexpected bytes follow"),
     ] {
         let mut wrong = body.clone();
         wrong.resize(cut, 0);
@@ -220,18 +220,18 @@ async fn a_request_that_does_not_fit_is_refused_with_the_reason() {
     for (inputs, sign) in [
         (
             input("z", "FP32", json!([1, 2]), json!([1, 2])),
-            "no input 'z'; inputs are x",
+            "unknown input 'z'; inputs are x",
         ),
         (
             input("x", "FP64", json!([1, 2]), json!([1, 2])),
-            "is FP64, FP32 is expected",
+            "is FP64, expected FP32",
         ),
         (
             input("x", "FP32", json!([2, 1]), json!([1, 2])),
-            "[-1, 2] is expected",
+            "expected [-1, 2]",
         ),
         (input("x", "FP32", json!([1, 2]), json!([1])), "has 1 elements"),
-        (input("x", "FP32", json!([1, 2]), json!([1, 1e99])), "is no FP32"),
+        (input("x", "FP32", json!([1, 2]), json!([1, 1e99])), "is not a valid FP32"),
         (json!([]), "input 'x' is missing"),
         (twice, "'x' is given twice"),
     ] {
@@ -251,7 +251,7 @@ async fn a_model_that_is_not_what_it_declares_is_not_served() {
     servable.outputs[0].datatype = "INT64".into();
     servable.options.warm_up = fieldmark_tensors::zeros(&servable.inputs).unwrap();
     let failure = repository.load(servable).await.unwrap_err();
-    assert!(failure.message.contains("its manifest says INT64"), "{failure}");
+    assert!(failure.message.contains("the manifest declares INT64"), "{failure}");
     assert!(!repository.is_ready());
     assert_eq!(repository.index()[0].state, "UNAVAILABLE");
 }

@@ -55,8 +55,8 @@ fn the_gpu_with_most_room_is_tried_first_and_the_others_say_why_not() {
         (Device::Intel(0), 0, 0),
     ];
     let (machine, usual) = (machine(&gpus), Limits::default());
-    let built_in = "intel:0 is a part of the processor, and is used only with --device intel:0";
-    let small = "it takes about 5427 MiB, and amd:0 has 4096 MiB for it";
+    let built_in = "intel:0 is an integrated GPU, and is used only with --device intel:0";
+    let small = "it needs about 5427 MiB, but amd:0 has 4096 MiB available";
     assert_eq!(
         said(&machine, Runtime::Onnx, 4, &usual),
         ["on cuda:1 (card)", small, built_in]
@@ -69,12 +69,12 @@ fn the_gpu_with_most_room_is_tried_first_and_the_others_say_why_not() {
         said(&machine, Runtime::TorchScript, 1, &usual)[1],
         "TorchScript does not run on amd:0"
     );
-    assert!(said(&machine, Runtime::Gguf, 20, &usual)[0].ends_with("and the rest on the processor"));
+    assert!(said(&machine, Runtime::Gguf, 20, &usual)[0].ends_with("and the rest on the CPU"));
     let capped = Limits {
         gpu_memory_bytes_max: Some(GIB),
         ..usual
     };
-    assert!(said(&machine, Runtime::Onnx, 1, &capped)[0].ends_with("cuda:1 has 1024 MiB for it"));
+    assert!(said(&machine, Runtime::Onnx, 1, &capped)[0].ends_with("cuda:1 has 1024 MiB available"));
     assert!(said(&Machine::default(), Runtime::Onnx, 1, &capped).is_empty());
 }
 
@@ -92,7 +92,7 @@ fn python_gets_a_gpu_unasked_only_with_a_library_for_it() {
         machine(&[(Device::Cuda(0), 8, 8)]),
     );
     let choice = || choose(&machine, &spec, &Limits::default());
-    assert_eq!(choice().reasons, ["none of its requirements computes on cuda:0"]);
+    assert_eq!(choice().reasons, ["none of its requirements supports cuda:0"]);
     std::fs::create_dir(folder.path().join("cupy")).unwrap();
     assert_eq!(choice().gpus[0].0, Device::Cuda(0));
 }

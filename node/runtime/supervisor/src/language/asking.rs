@@ -57,7 +57,7 @@ impl Prompt {
         let written: Value = serde_json::from_slice(&written).unwrap_or_default();
         let written = written.get("prompt").and_then(Value::as_str).unwrap_or_default();
         let (before, after) = written.split_once(PLACEHOLDER).ok_or_else(|| {
-            let message = "its chat template leaves the question out".to_owned();
+            let message = "its chat template omits the user message".to_owned();
             Trouble::Refused(FailureCode::Artifact, message)
         })?;
         Ok(Self {
@@ -126,7 +126,7 @@ impl Asking<'_> {
             let tensor = Tensor::fp32(self.output, shape, &vectors.concat());
             return match tensor.check() {
                 Ok(()) => Ok(vec![tensor]),
-                Err(_) => Err(Trouble::Nonsense("its vectors differ in length".to_owned())),
+                Err(_) => Err(Trouble::Nonsense("its embeddings differ in length".to_owned())),
             };
         };
         let settings = json!({
@@ -177,7 +177,7 @@ impl Asking<'_> {
         let reply = self.server.post(Endpoint::Embeddings.path(), body).await?;
         let answer = Reading::new(reply, self.status).next().await?;
         let Vectors { data: [vector] } = serde_json::from_slice(&answer.unwrap_or_default())
-            .map_err(|_| Trouble::Nonsense("it answered a text with no vector".to_owned()))?;
+            .map_err(|_| Trouble::Nonsense("it returned no embedding for a text".to_owned()))?;
         Ok(vector.embedding)
     }
 
@@ -189,7 +189,7 @@ impl Asking<'_> {
     ) -> Result<Vec<Tensor>, Trouble> {
         let writes = endpoint != Endpoint::Embeddings;
         if writes && self.release.answers == Answers::Vector {
-            let message = "it writes no text; ask it at /v1/embeddings".to_owned();
+            let message = "it does not generate text; use /v1/embeddings".to_owned();
             return Err(Trouble::Refused(FailureCode::Input, message));
         }
         let mut reading = Reading::new(self.server.post(endpoint.path(), body).await?, self.status);
@@ -202,7 +202,7 @@ impl Asking<'_> {
 }
 
 fn left() -> Trouble {
-    Trouble::Refused(FailureCode::Input, "whoever asked has left".to_owned())
+    Trouble::Refused(FailureCode::Input, "the client disconnected".to_owned())
 }
 
 fn count(number: usize) -> i64 {
@@ -213,7 +213,7 @@ fn texts(inputs: &[Tensor]) -> Result<Vec<String>, Trouble> {
     let texts = inputs.iter().flat_map(Tensor::text_elements);
     let text = |(bytes, number): (&Bytes, usize)| {
         String::from_utf8(bytes.to_vec())
-            .map_err(|_| Trouble::Refused(FailureCode::Input, format!("text {number} is not UTF-8")))
+            .map_err(|_| Trouble::Refused(FailureCode::Input, format!("text {number} is not valid UTF-8")))
     };
     texts.zip(1..).map(text).collect()
 }

@@ -51,7 +51,7 @@ impl Fresh {
             name: spec.name.clone(),
             code: FailureCode::Model,
             message: format!(
-                "it cannot answer private records, each of which needs a server of its own: {why}"
+                "it cannot evaluate private records, which need a new server process per record: {why}"
             ),
         };
         let first = origin.start(Template::Own).await?;
@@ -73,13 +73,13 @@ impl Fresh {
             let (outcome, took) = fresh.ask(origin, sample).await?;
             let (_, processor) = outcome.map_err(|trouble| match trouble {
                 Trouble::TimedOut => refused(format!(
-                    "to start one and answer the sample takes more than the {} s allowed, with one thread of the processor; take \
-                     a smaller model, or allow more with request_seconds under [limits.\"{}\"] in config.toml",
+                    "starting a server and running the sample input on one CPU thread exceeds the timeout of {} s; use a \
+                     smaller model, or increase request_seconds under [limits.\"{}\"] in config.toml",
                     whole.as_secs(),
                     spec.name
                 )),
-                Trouble::Refused(_, why) | Trouble::Nonsense(why) => refused(format!("it fails on its sample: {why}")),
-                Trouble::Broken => refused("the server ends on its sample".to_owned()),
+                Trouble::Refused(_, why) | Trouble::Nonsense(why) => refused(format!("it failed on its sample input: {why}")),
+                Trouble::Broken => refused("the server exited on the sample input".to_owned()),
             })?;
             quickest.processor = quickest.processor.min(processor);
             quickest.whole = quickest.whole.min(took);
@@ -107,7 +107,7 @@ impl Fresh {
             }
             Ok((Err(_), _)) => Err(InferError::Crashed {
                 name,
-                cause: "it gave no answer in the time that one may take".to_owned(),
+                cause: "it exceeded the time limit per record".to_owned(),
             }),
             // No record was sent yet.
             Err(error) => Err(InferError::Gone {

@@ -163,7 +163,7 @@ impl Reply<'_> {
 
 pub(super) fn too_long() -> Trouble {
     let message = format!(
-        "its answer has more than {} MiB; ask for less at once",
+        "its reply is larger than {} MiB; send smaller requests",
         ANSWER_BYTES_MAX >> 20
     );
     Trouble::Refused(FailureCode::Output, message)
@@ -174,7 +174,7 @@ pub(super) fn refusal(status: u16, said: &serde_json::Value) -> Trouble {
     let message = said
         .pointer("/error/message")
         .and_then(|message| message.as_str());
-    let message = message.unwrap_or("it refused without a word").chars();
+    let message = message.unwrap_or("it rejected the request without an error message").chars();
     let message = message.map(|c| if c.is_control() { ' ' } else { c });
     // 501: something that this model cannot do.
     let code = match status {

@@ -72,7 +72,7 @@ impl Process {
                 return Ok(Response::Failed(RunnerFailed {
                     id: 0,
                     code: FailureCode::Artifact.into(),
-                    message: format!("no question can be put to it: {message}"),
+                    message: format!("cannot build a prompt for it: {message}"),
                 }));
             }
             Err(_) => return Err(Broken::Closed),
@@ -130,7 +130,7 @@ fn failure(said: Response) -> Result<Response, Broken> {
     match said {
         Response::Failed(failed) if failed.code() != FailureCode::Isolation => Ok(Response::Failed(failed)),
         _ => Err(Broken::Nonsense(
-            "it said something that no server says".to_owned(),
+            "it sent an unexpected message".to_owned(),
         )),
     }
 }

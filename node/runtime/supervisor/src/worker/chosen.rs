@@ -44,7 +44,7 @@ impl Worker {
         let why = [failures, reasons].concat().join(". ");
         on(
             Device::Cpu,
-            (!why.is_empty()).then(|| format!("on the processor: {why}")),
+            (!why.is_empty()).then(|| format!("on the CPU: {why}")),
         )
         .await
     }
@@ -62,8 +62,8 @@ impl Worker {
             return outcome;
         }
         let choice =
-            format!("on the processor: it was traced there, and makes tensors that are not on {device}");
-        tracing::warn!("{} goes on {choice}", self.spec.name);
+            format!("on the CPU: it was traced on the CPU, and creates tensors that are not on {device}");
+        tracing::warn!("{} now runs {choice}", self.spec.name);
         self.discard().await;
         self.limits.device = Device::Cpu;
         self.shared_status
@@ -77,6 +77,6 @@ fn not_started(device: Device, name: &str, error: &StartError) -> String {
     let cause = told.strip_prefix(&format!("release {name}: ")).unwrap_or(&told);
     match cause.starts_with(&device.to_string()) {
         true => cause.to_owned(),
-        false => format!("{device} was tried, but {cause}"),
+        false => format!("{device} failed: {cause}"),
     }
 }

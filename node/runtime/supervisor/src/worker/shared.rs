@@ -121,7 +121,7 @@ impl Worker {
             .take_if(|process| process.serving().is_some_and(is_lent))
         else {
             let last = self.shared_status.read().last_failure;
-            let cause = last.unwrap_or_else(|| "it was ended".to_owned());
+            let cause = last.unwrap_or_else(|| "it was terminated".to_owned());
             return InferError::Crashed { name, cause };
         };
         if let Some(fault) = process.ends_within(END_WITHIN).await {
@@ -131,7 +131,7 @@ impl Worker {
         InferError::Rejected {
             name,
             code: crate::FailureCode::Output,
-            message: "its server closed the connection without an answer".to_owned(),
+            message: "its server closed the connection without replying".to_owned(),
         }
     }
 

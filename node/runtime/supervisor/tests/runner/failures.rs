@@ -96,7 +96,7 @@ async fn repeated_failures_are_answered_with_a_pause() {
     }
     let line = paused.unwrap();
     assert!(
-        line.contains("times in a row") && line.contains("no answer after"),
+        line.contains("times in a row") && line.contains("timed out after"),
         "{line}"
     );
 }

@@ -285,7 +285,7 @@ async fn a_wrong_request_leaves_the_process_alone() {
     let (_folder, runner) = start(&config(), archive::SQUARE).await;
     let pid = pid_of(&runner);
     let cases = [
-        (vec![Tensor::fp32("x", [3], &[1.0])], "takes 12 bytes, 4 given"),
+        (vec![Tensor::fp32("x", [3], &[1.0])], "needs 12 bytes, found 4"),
         (vec![Tensor::fp32("x", [-1], &[1.0])], "shape"),
         (vec![Tensor::fp32("z", [1], &[1.0])], "\"x\" is missing"),
         (
@@ -293,7 +293,7 @@ async fn a_wrong_request_leaves_the_process_alone() {
                 datatype: Datatype::Bytes,
                 ..Tensor::fp32("x", [1], &[1.0])
             }],
-            "0 texts",
+            "0 strings",
         ),
     ];
     for (inputs, sign) in cases {
@@ -379,9 +379,10 @@ async fn a_missing_layer_is_named_and_nothing_runs() {
     }
 }
 
-/// Started by the next test, in a process of its own.
-#[tokio::test]
-#[ignore = "it hangs, to be killed by another test"]
+/// Set when a test runs itself again in a process of its own.
+const CHILD: &str = "FIELDMARK_TEST_CHILD";
+
+#[tokio::main(flavor = "current_thread")]
 async fn a_supervisor_to_be_killed() {
     let (_folder, runner) = start(&config(), archive::SPIN).await;
     println!("\nhanging {}", runner.status().pid.unwrap());
@@ -390,8 +391,11 @@ async fn a_supervisor_to_be_killed() {
 
 #[test]
 fn a_killed_supervisor_leaves_no_runner() {
+    if std::env::var_os(CHILD).is_some() {
+        return a_supervisor_to_be_killed();
+    }
     let mut supervisor = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "a_supervisor_to_be_killed", "--ignored", "--nocapture"])
+        .args(["--exact", "a_killed_supervisor_leaves_no_runner", "--nocapture"]).env(CHILD, "1")
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -408,9 +412,7 @@ fn a_killed_supervisor_leaves_no_runner() {
     }
 }
 
-/// Started by the next test, in a process of its own.
-#[tokio::test]
-#[ignore = "it expects a removed folder, which another test makes"]
+#[tokio::main(flavor = "current_thread")]
 async fn a_supervisor_whose_folder_is_gone() {
     assert!(std::env::current_dir().is_err());
     let (_folder, runner) = start(&config(), archive::SQUARE).await;
@@ -419,11 +421,14 @@ async fn a_supervisor_whose_folder_is_gone() {
 
 #[test]
 fn the_folder_it_was_started_in_may_be_removed() {
+    if std::env::var_os(CHILD).is_some() {
+        return a_supervisor_whose_folder_is_gone();
+    }
     let folder = tempfile::tempdir().unwrap();
     let supervisor = Command::new("sh")
         .args(["-c", "rmdir \"$PWD\" && exec \"$0\" \"$@\""])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "a_supervisor_whose_folder_is_gone", "--ignored"])
+        .args(["--exact", "the_folder_it_was_started_in_may_be_removed"]).env(CHILD, "1")
         .current_dir(folder.path())
         .output()
         .unwrap();

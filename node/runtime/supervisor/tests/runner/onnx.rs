@@ -83,7 +83,7 @@ async fn an_onnx_model_with_weights_elsewhere_is_refused_with_the_reason() {
     };
     assert_eq!(*code, FailureCode::Artifact);
     assert!(
-        message.contains("/etc/passwd") && message.contains("another file"),
+        message.contains("/etc/passwd") && message.contains("an external file"),
         "{message}"
     );
 }

@@ -11,7 +11,7 @@ use crate::binary::TEXTS_MAX;
 use crate::{Datatype, Elements, RANK_MAX};
 
 /// Said of NaN, infinities and null where a number is meant.
-pub(super) const FINITE: &str = "numbers are finite in JSON; binary data carries NaN";
+pub(super) const FINITE: &str = "JSON numbers must be finite; use binary data to send NaN";
 
 /// Said of `[1, [2]]`.
 const MIXED: &str = "mixes arrays and elements at the same depth";
@@ -85,14 +85,14 @@ impl Collector {
         }
         if self.count != expected {
             return Err(format!(
-                "has {} elements, its shape {shape:?} takes {expected}",
+                "has {} elements, but its shape {shape:?} needs {expected}",
                 self.count
             ));
         }
         if self.leaf.is_some_and(|leaf| leaf > 0) {
             let found = self.shape();
             if found != shape {
-                return Err(format!("is nested as {found:?}, its shape is {shape:?}"));
+                return Err(format!("is nested as {found:?}, but its shape is {shape:?}"));
             }
         }
         Ok(match self.datatype {
@@ -108,7 +108,7 @@ impl Collector {
             Some(_) => return Err(E::custom("arrays at the same depth have different lengths")),
             None => {
                 return Err(E::custom(format_args!(
-                    "data is nested in more than {RANK_MAX} arrays"
+                    "data is nested more than {RANK_MAX} arrays deep"
                 )));
             }
         }
@@ -129,7 +129,7 @@ impl Collector {
     }
 
     fn refuse<E: Error>(&self, found: impl fmt::Display) -> E {
-        E::custom(format_args!("{found} is no {}", self.datatype))
+        E::custom(format_args!("{found} is not a valid {}", self.datatype))
     }
 
     fn bool<E: Error>(&mut self, value: bool) -> Result<(), E> {
@@ -227,7 +227,7 @@ impl Collector {
             return Err(self.refuse(format_args!("\"{shown}\"")));
         }
         if self.texts.len() == TEXTS_MAX {
-            return Err(E::custom(format_args!("more than {TEXTS_MAX} elements of BYTES")));
+            return Err(E::custom(format_args!("more than {TEXTS_MAX} BYTES elements")));
         }
         self.texts.push(Bytes::copy_from_slice(value.as_bytes()));
         Ok(())
@@ -329,7 +329,7 @@ impl<'de> Visitor<'de> for Item<'_> {
         let depth = self.depth + 1;
         if depth == RANK_MAX {
             return Err(A::Error::custom(format_args!(
-                "data is nested in more than {RANK_MAX} arrays"
+                "data is nested more than {RANK_MAX} arrays deep"
             )));
         }
         let collector = self.collector;

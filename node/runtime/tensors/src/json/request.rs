@@ -68,7 +68,7 @@ pub struct RequestedOutput {
 pub fn parse_request(json: &[u8]) -> Result<InferRequest, RequestError> {
     // Members that nobody reads are text too; and what is known to be text is read faster.
     let json = std::str::from_utf8(json)
-        .map_err(|error| RequestError(format!("the request cannot be read: it is no UTF-8: {error}")))?;
+        .map_err(|error| RequestError(format!("invalid request: not UTF-8: {error}")))?;
     if let Some(request) = Apart::new(json).and_then(|apart| of_parts(&apart)) {
         return Ok(request);
     }
@@ -118,7 +118,7 @@ fn parse(json: &str, data: Data<'_>) -> Result<InferRequest, serde_json::Error> 
 }
 
 fn refused(json: &str, error: &serde_json::Error) -> RequestError {
-    RequestError(format!("the request cannot be read: {}", explained(json, error)))
+    RequestError(format!("invalid request: {}", explained(json, error)))
 }
 
 /// What is wrong with a JSON text that could not be read. Many programs write NaN and Infinity into what they call JSON:
@@ -257,7 +257,7 @@ impl<'de> DeserializeSeed<'de> for Named {
         Datatype::parse(&name).ok_or_else(|| {
             let known = Datatype::ALL.map(Datatype::name).join(", ");
             let shown: String = name.chars().take(40).collect();
-            D::Error::custom(format_args!("'{shown}' is no datatype; {known} are"))
+            D::Error::custom(format_args!("invalid datatype '{shown}'; expected one of {known}"))
         })
     }
 }
@@ -323,7 +323,7 @@ impl<'a> Input<'a> {
                 let array = arrays.get(at).filter(|_| at == read.get());
                 read.set(at + 1);
                 let array =
-                    array.ok_or_else(|| A::Error::custom("an array is not where it was taken from"))?;
+                    array.ok_or_else(|| A::Error::custom("an array was not found at its expected position"))?;
                 Ok(Some(Given::Array(array)))
             }
             Data::Within {
@@ -344,7 +344,7 @@ impl<'a> Input<'a> {
                 })?;
                 texts.set(texts.get() + collector.texts());
                 if texts.get() > TEXTS_MAX {
-                    let message = format_args!("more than {TEXTS_MAX} elements of BYTES in all inputs");
+                    let message = format_args!("more than {TEXTS_MAX} BYTES elements across all inputs");
                     return Err(A::Error::custom(message));
                 }
                 Ok(Some(Given::Collected(Box::new(collector))))
@@ -364,7 +364,7 @@ impl<'a> Input<'a> {
         let wrong = |problem: &dyn fmt::Display| E::custom(format_args!("input '{shown}' {problem}"));
         if parameters.contains_key("shared_memory_region") {
             return Err(wrong(
-                &"asks for shared memory of the client, which is not offered; send the data",
+                &"uses client shared memory, which is not supported; send the data in the request",
             ));
         }
         let expected = element_count(shape).map_err(|error| wrong(&error))?;
@@ -376,12 +376,12 @@ impl<'a> Input<'a> {
             }
             (Some(Given::Array(array)), None) => {
                 let elements = apart::elements(array, datatype, shape);
-                elements.map(Source::Json).ok_or_else(|| wrong(&"has other data"))
+                elements.map(Source::Json).ok_or_else(|| wrong(&"has invalid data"))
             }
             (None, Some(bytes)) => {
                 let bytes = bytes.as_u64().and_then(|bytes| usize::try_from(bytes).ok());
                 let bytes =
-                    bytes.ok_or_else(|| wrong(&"has a binary_data_size that is no number of bytes"))?;
+                    bytes.ok_or_else(|| wrong(&"has a binary_data_size that is not a valid byte count"))?;
                 Ok(Source::Binary(bytes))
             }
             (Some(_), Some(_)) => Err(wrong(&"has both data and binary_data_size")),
@@ -423,10 +423,10 @@ impl<'de> Visitor<'de> for Output {
         let name = name.ok_or_else(|| A::Error::missing_field("name"))?;
         let parameters: Parameters = parameters.unwrap_or_default();
         if parameters.contains_key("shared_memory_region") {
-            let message = "a requested output asks for shared memory of the client, which is not offered";
+            let message = "a requested output uses client shared memory, which is not supported";
             return Err(A::Error::custom(message));
         }
-        let wrong = |what| A::Error::custom(format_args!("{what} of a requested output cannot be read"));
+        let wrong = |what| A::Error::custom(format_args!("invalid {what} in a requested output"));
         let binary_data = match parameters.get("binary_data") {
             None => None,
             Some(value) => Some(value.as_bool().ok_or_else(|| wrong("binary_data"))?),

@@ -70,10 +70,10 @@ fn data_is_flat_or_nested_as_the_shape_says() {
         (
             json!([2, 2]),
             json!([1, 2, 3]),
-            "has 3 elements, its shape [2, 2] takes 4",
+            "has 3 elements, but its shape [2, 2] needs 4",
         ),
         (json!([-1]), json!([1]), "-1"),
-        (json!([i64::MAX, 4]), json!([1]), "more than this machine"),
+        (json!([i64::MAX, 4]), json!([1]), "too large for this machine"),
         (json!([1.5]), json!([1]), "1.5"),
     ] {
         let error = one("UINT8", shape, data).unwrap_err();
@@ -84,23 +84,23 @@ fn data_is_flat_or_nested_as_the_shape_says() {
 #[test]
 fn elements_that_do_not_fit_their_datatype_are_named() {
     for (datatype, data, sign) in [
-        ("UINT8", json!([256]), "256 is no UINT8"),
-        ("INT8", json!([-129]), "-129 is no INT8"),
-        ("INT32", json!([1.5]), "1.5 is no INT32"),
-        ("BOOL", json!([1]), "1 is no BOOL"),
-        ("FP32", json!([1e300]), "is no FP32"),
-        ("FP16", json!([70000]), "is no FP16"),
-        ("FP32", json!(["1"]), "\"1\" is no FP32"),
+        ("UINT8", json!([256]), "256 is not a valid UINT8"),
+        ("INT8", json!([-129]), "-129 is not a valid INT8"),
+        ("INT32", json!([1.5]), "1.5 is not a valid INT32"),
+        ("BOOL", json!([1]), "1 is not a valid BOOL"),
+        ("FP32", json!([1e300]), "is not a valid FP32"),
+        ("FP16", json!([70000]), "is not a valid FP16"),
+        ("FP32", json!(["1"]), "\"1\" is not a valid FP32"),
         (
             "FP32",
             json!([null]),
-            "numbers are finite in JSON; binary data carries NaN",
+            "JSON numbers must be finite; use binary data to send NaN",
         ),
-        ("INT64", json!([null]), "null is no INT64"),
+        ("INT64", json!([null]), "null is not a valid INT64"),
         ("FP32", json!([1, []]), "mixes arrays and elements"),
         ("FP32", json!([{}]), "an element of FP32"),
-        ("BYTES", json!([1]), "1 is no BYTES"),
-        ("FP8", json!([1]), "'FP8' is no datatype"),
+        ("BYTES", json!([1]), "1 is not a valid BYTES"),
+        ("FP8", json!([1]), "invalid datatype 'FP8'"),
     ] {
         let error = one(datatype, json!([1]), data).unwrap_err();
         assert!(error.contains(sign) && error.contains("line 1"), "{error}");
@@ -111,7 +111,7 @@ fn elements_that_do_not_fit_their_datatype_are_named() {
             let body =
                 format!(r#"{{"inputs":[{{"name":"x","datatype":"FP32","shape":[3],"data":{data}}}]}}"#);
             let said = parse_request(body.as_bytes()).unwrap_err().to_string();
-            let expected = "numbers are finite in JSON; binary data carries NaN";
+            let expected = "JSON numbers must be finite; use binary data to send NaN";
             assert!(
                 said.contains(&format!("{word} at line")) && said.ends_with(expected),
                 "{said}"
@@ -178,11 +178,11 @@ fn what_is_no_request_is_refused_with_the_reason() {
         (r#"{"inputs":[],"parameters":{"a":[]}}"#, "a parameter"),
         (
             r#"{"inputs":[{"name":"x","datatype":"INT8","shape":[1],"parameters":{"binary_data_size":-1}}]}"#,
-            "no number of bytes",
+            "not a valid byte count",
         ),
         (
             r#"{"inputs":[{"name":"x","datatype":"INT8","shape":[1],"parameters":{"shared_memory_region":"r"}}]}"#,
-            "not offered",
+            "not supported",
         ),
     ] {
         let error = parse_request(body.as_bytes()).unwrap_err().to_string();

@@ -10,7 +10,7 @@ use crate::{Datatype, Elements};
 pub enum WriteError {
     /// BYTES that are no text have no JSON form.
     #[error(
-        "output '{name}' holds bytes that are no UTF-8 text; ask for it as binary data ('binary_data': true)"
+        "output '{name}' is not valid UTF-8; request it as binary data ('binary_data': true)"
     )]
     Text { name: String },
 }

@@ -92,13 +92,13 @@ impl<R: Read + Seek> Reader<R> {
         self.at = at.saturating_add(count);
         if self.at > bytes {
             return Err(InspectError::Refused(format!(
-                "the file is cut off or damaged: its header asks for {count} bytes at byte {at}, and it ends at {bytes}; \
-                 download it again"
+                "the file is truncated or corrupt: the header needs {count} bytes at offset {at}, but the file ends at \
+                 {bytes}; download it again"
             )));
         }
         if self.at > HEADER_BYTES_MAX {
             return Err(malformed(format!(
-                "its header has more than {HEADER_BYTES_MAX} bytes"
+                "the header is larger than {HEADER_BYTES_MAX} bytes"
             )));
         }
         Ok(())
@@ -123,7 +123,7 @@ impl Keys {
     pub(super) fn read(reader: &mut Reader<impl Read + Seek>, count: u64) -> Result<Self, InspectError> {
         if count > KEYS_MAX {
             return Err(malformed(format!(
-                "it claims {count} keys, and {KEYS_MAX} are the most"
+                "the header declares {count} keys; the limit is {KEYS_MAX}"
             )));
         }
         let (mut keys, mut kept_bytes) = (BTreeMap::new(), 0);
@@ -140,7 +140,7 @@ impl Keys {
             };
             kept_bytes += value.bytes() as u64;
             if !key.is_empty() && keys.insert(key.clone(), value).is_some() {
-                return Err(malformed(format!("it has the key {key:?} twice")));
+                return Err(malformed(format!("duplicate key {key:?}")));
             }
         }
         Ok(Self(keys))
@@ -215,7 +215,7 @@ fn numbers(
         10..=12 => 8,
         _ => {
             return Err(malformed(format!(
-                "the key {key:?} has values of the unknown type {of}"
+                "key {key:?} has unknown value type {of}"
             )));
         }
     };
@@ -237,5 +237,5 @@ fn numbers(
 }
 
 fn unread(error: std::io::Error) -> InspectError {
-    InspectError::Refused(format!("its header cannot be read: {error}"))
+    InspectError::Refused(format!("cannot read the header: {error}"))
 }

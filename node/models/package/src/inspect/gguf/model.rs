@@ -36,7 +36,8 @@ impl Model {
         if header.tensors != header.tensors_of_parts {
             let (found, said) = (header.tensors, header.tensors_of_parts);
             let problem = format!(
-                "the parts have {found} tensors, and this one says {said}: they are of different models; download them again"
+                "the parts contain {found} tensors, but this part declares {said}, so they belong to different models; \
+                 download them again"
             );
             return Err(refused(first, problem));
         }
@@ -54,9 +55,10 @@ impl Model {
         let problem = match adapter.kind {
             Kind::Adapter if its == own => return Ok(()),
             Kind::Adapter => format!(
-                "this adapter is for the architecture '{its}', and the model is of '{own}'; take the model that it was trained on"
+                "this adapter is for architecture '{its}', but the model's architecture is '{own}'; use the base model it was \
+                 trained on"
             ),
-            _ => "this is no LoRA adapter; convert_lora_to_gguf.py of llama.cpp makes one of what PEFT saves"
+            _ => "not a LoRA adapter; convert a PEFT adapter with llama.cpp's convert_lora_to_gguf.py"
                 .to_owned(),
         };
         Err(refused(path, problem))
@@ -76,7 +78,7 @@ fn refuse_missing(named: &Path, parts: &[PathBuf]) -> Result<(), PackageError> {
     let more = if missing.len() > NAMED_MAX { ", …" } else { "" };
     let count = parts.len();
     let problem =
-        format!("the model has {count} parts, which belong into one folder; missing: {names}{more}");
+        format!("the model is split into {count} parts, which must be in one directory; missing: {names}{more}");
     Err(refused(named, problem))
 }
 
@@ -92,7 +94,7 @@ fn part(path: &Path, number: u64, count: usize) -> Result<Header, PackageError> 
         1 => "NAME.gguf".to_owned(),
         _ => format!("NAME-{said:05}-of-{of:05}.gguf"),
     };
-    let problem = format!("this is part {said} of {of}, and parts are found by their names; call it {name}");
+    let problem = format!("this is part {said} of {of}, and parts are located by file name; rename it to {name}");
     Err(refused(path, problem))
 }
 
@@ -100,21 +102,21 @@ fn part(path: &Path, number: u64, count: usize) -> Result<Header, PackageError> 
 fn no_model(header: &Header) -> Option<&'static str> {
     Some(match header.kind {
         Kind::Adapter => {
-            "this is a LoRA adapter, which needs its model: `fieldmark import --from MODEL.gguf --lora ADAPTER.gguf`"
+            "this is a LoRA adapter, which needs its base model: `fieldmark import --from MODEL.gguf --lora ADAPTER.gguf`"
         }
         Kind::Projector => {
-            "this is the projector (mmproj) that gives pictures or sound to a model, and GGUF releases take texts alone; name \
-             the model's own file"
+            "this is a multimodal projector (mmproj) for images or audio, but GGUF releases support only text; pass the main \
+             model file"
         }
         Kind::Reranker => {
-            "this model scores texts (a reranker or classifier), and GGUF releases write or embed; export the model that it was \
-             made from: `optimum-cli export onnx --model ORIGINAL FOLDER`"
+            "this is a reranker or classifier, but GGUF releases support only text generation and embeddings; export the \
+             original model instead: `optimum-cli export onnx --model ORIGINAL DIR`"
         }
         Kind::Other => {
-            "this holds no model, but a vocabulary, an importance matrix or a control vector; name the model's own file"
+            "this file contains a vocabulary, an importance matrix or a control vector, not a model; pass the main model file"
         }
         _ if header.architecture.is_empty() => {
-            "it lacks the key general.architecture; convert the model again"
+            "key general.architecture is missing; convert the model again"
         }
         Kind::Writer | Kind::Embedder(_) => return None,
     })

@@ -21,11 +21,11 @@ pub(super) fn check(
 ) -> Result<u64, InspectError> {
     let alignment = alignment.unwrap_or(ALIGNMENT);
     if !alignment.is_power_of_two() {
-        return Err(malformed(format!("its alignment {alignment} is no power of two")));
+        return Err(malformed(format!("alignment {alignment} is not a power of two")));
     }
     if count > TENSORS_MAX {
         return Err(malformed(format!(
-            "it claims {count} tensors, and {TENSORS_MAX} are the most"
+            "the header declares {count} tensors; the limit is {TENSORS_MAX}"
         )));
     }
     let aligned = |at: u64| at.checked_next_multiple_of(alignment).unwrap_or(u64::MAX);
@@ -36,7 +36,7 @@ pub(super) fn check(
         let (offset, expected) = (tensor.offset, aligned(end));
         if offset < expected || is_exact && offset != expected {
             return Err(malformed(format!(
-                "the tensor {:?} is said to begin at byte {offset} of the weights, and those before it end at {expected}",
+                "tensor {:?} starts at offset {offset} of the weights, but the previous tensors end at {expected}",
                 tensor.name
             )));
         }
@@ -47,7 +47,7 @@ pub(super) fn check(
     let needed = aligned(reader.at).saturating_add(end);
     if count > 0 && needed > reader.bytes {
         return Err(InspectError::Refused(format!(
-            "the file is cut off or damaged: its tensors need {needed} bytes, and it has {}; download it again",
+            "the file is truncated or corrupt: the tensors need {needed} bytes, but the file has {}; download it again",
             reader.bytes
         )));
     }
@@ -75,19 +75,19 @@ struct Tensor {
 impl Tensor {
     fn read(reader: &mut Reader<impl Read + Seek>) -> Result<Self, InspectError> {
         let name = reader.name()?;
-        let wrong = |problem: String| malformed(format!("the tensor {name:?} {problem}"));
+        let wrong = |problem: String| malformed(format!("tensor {name:?} {problem}"));
         let count = reader.u32()?;
         if count > SIZES_MAX {
-            return Err(wrong(format!("has {count} sizes, and {SIZES_MAX} are the most")));
+            return Err(wrong(format!("has {count} dimensions; the limit is {SIZES_MAX}")));
         }
         let sizes = (0..count).map(|_| reader.u64()).collect::<Result<Vec<_>, _>>()?;
         let values = sizes.iter().try_fold(1_u64, |all, size| all.checked_mul(*size));
         let values =
-            values.ok_or_else(|| wrong(format!("has the sizes {sizes:?}, which no file can hold")))?;
+            values.ok_or_else(|| wrong(format!("has shape {sizes:?}, which no file can hold")))?;
         let row = sizes.first().copied().unwrap_or(1);
         let bytes = match block(reader.u32()?) {
             Some((length, _)) if !row.is_multiple_of(length) => {
-                return Err(wrong(format!("has rows of {row} values in blocks of {length}")));
+                return Err(wrong(format!("has rows of {row} values, which is not a multiple of the block size {length}")));
             }
             block => block.map(|(length, bytes)| (values / length).saturating_mul(bytes)),
         };

@@ -86,7 +86,7 @@ fn a_file_that_is_cut_off_anywhere_is_refused() {
     for length in 4..bytes.len() {
         let error = parsed(&bytes[..length]).unwrap_err();
         assert!(
-            error.contains("cut off") && error.contains("download it again"),
+            error.contains("truncated") && error.contains("download it again"),
             "{length}: {error}"
         );
     }
@@ -103,16 +103,16 @@ fn sizes_that_lie_are_named() {
     };
     let huge = (1_u64 << 60).to_le_bytes();
     let cases: [(usize, &[u8], &str); 10] = [
-        (0, b"GGML", "does not begin"),
+        (0, b"GGML", "does not start"),
         (4, &[1], "version 1"),
         (4, &[0, 0, 0, 3], "big-endian"),
         (8, &huge, "tensors"),
         (16, &huge, "keys"),
-        (24, &huge, "asks for 1152921504606846976 bytes at byte 32"),
-        (last, &[5], "5 sizes"),
-        (last + 4, &huge, "its tensors need"),
-        (last + 12, &[12], "rows of 8 values in blocks of 256"),
-        (last + 16, &[0, 0], "begin at byte 0"),
+        (24, &huge, "needs 1152921504606846976 bytes at offset 32"),
+        (last, &[5], "5 dimensions"),
+        (last + 4, &huge, "the tensors need"),
+        (last + 12, &[12], "8 values, which is not a multiple of the block size 256"),
+        (last + 16, &[0, 0], "starts at offset 0"),
     ];
     for (at, value, expected) in cases {
         let error = changed(at, value).unwrap_err();

@@ -38,8 +38,8 @@ pub(in crate::inspect) fn write(
     let pieces = rewrite(&mut source, &mut edit)?;
     if pieces.length() > BYTES_MAX {
         return Err(InspectError::Refused(format!(
-            "with its weights it has {:.1} GiB, and a file of ONNX holds 2: save its weights as FP16 or quantised (Optimum: \
-             `--dtype fp16`, or onnxruntime.quantization.quantize_dynamic)",
+            "the model is {:.1} GiB with its weights, but an ONNX file is limited to 2 GiB; save the weights as FP16 or \
+             quantise them (Optimum: `--dtype fp16`, or onnxruntime.quantization.quantize_dynamic)",
             gibibytes(pieces.length())
         )));
     }
@@ -148,28 +148,28 @@ fn weights(beside: &Path, entries: &[Pair]) -> Result<(PathBuf, std::ops::Range<
     let mut parts = Path::new(location).components();
     let (Some(Component::Normal(name)), None) = (parts.next(), parts.next()) else {
         return refused(format!(
-            "it keeps weights in '{shown}'; only files beside it are read: save it again with \
+            "the model stores weights in '{shown}', but only files in the same directory are read; save it again with \
              onnx.save(onnx.load(PATH), NEW, save_as_external_data=False)"
         ));
     };
     let file = beside.join(name);
     let Some(about) = std::fs::metadata(&file).ok().filter(std::fs::Metadata::is_file) else {
         return refused(format!(
-            "it keeps weights in {shown}, which is not beside it; put that file there, too"
+            "the model stores weights in {shown}, which was not found; put that file next to the model"
         ));
     };
     if !crate::files::belongs(beside, &file) {
         return refused(format!(
-            "it keeps weights in {shown}, a link to another folder; put the file itself there"
+            "the model stores weights in {shown}, which is a link to another directory; replace the link with the file"
         ));
     }
     if let Some(pointer) = crate::files::pointer(&file) {
-        return refused(format!("it keeps weights in {shown}, and that is {pointer}"));
+        return refused(format!("the model stores weights in {shown}, which is {pointer}"));
     }
     let number = |key: &str| of(key).map(|text| text.trim().parse::<u64>().ok());
     let (Some(offset), length) = (number("offset").unwrap_or(Some(0)), number("length")) else {
         return refused(format!(
-            "it keeps weights in {shown}, at an offset that is no number"
+            "the model stores weights in {shown} at an offset that is not a number"
         ));
     };
     let end = match length {
@@ -179,8 +179,8 @@ fn weights(beside: &Path, entries: &[Pair]) -> Result<(PathBuf, std::ops::Range<
     match end.filter(|end| offset <= *end && *end <= about.len()) {
         Some(end) => Ok((file, offset..end)),
         None => refused(format!(
-            "{shown} has {} bytes, and the model's weights go on behind them: the file was cut off or belongs to another \
-             model; fetch both again",
+            "{shown} has only {} bytes, fewer than the model's weights need: the file is truncated or belongs to another \
+             model; download both again",
             about.len()
         )),
     }

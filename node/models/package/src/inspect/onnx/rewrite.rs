@@ -143,7 +143,7 @@ fn copy(from: &mut (impl Read + Seek), range: &Range<u64>, out: &mut impl Write)
     } else {
         Err(io::Error::new(
             io::ErrorKind::UnexpectedEof,
-            "a file became shorter while it was read",
+            "a file was truncated while it was being read",
         ))
     }
 }

@@ -116,7 +116,7 @@ fn weights_in_another_file_are_refused_with_a_way_out() {
     }];
     let error = inspect(&model.encode_to_vec()).unwrap_err().to_string();
     assert!(
-        error.contains("'w' lie in ../../etc/passwd") && error.contains("fieldmark import"),
+        error.contains("'w' are stored in ../../etc/passwd") && error.contains("fieldmark import"),
         "{error}"
     );
 }
@@ -158,12 +158,12 @@ fn weights_of_other_files_are_put_into_the_model() {
     expected.graph.as_mut().unwrap().initializers[0].raw = vec![2, 3, 4, 5];
     assert_eq!(merged, expected);
     for (location, length, sign) in [
-        ("../w.data", "4", "beside"),
-        ("/etc/passwd", "4", "beside"),
-        ("sub/w", "4", "beside"),
-        ("none", "4", "is not beside it"),
-        ("w.data", "7", "cut off"),
-        ("w.data", "x", "cut off"),
+        ("../w.data", "4", "same directory"),
+        ("/etc/passwd", "4", "same directory"),
+        ("sub/w", "4", "same directory"),
+        ("none", "4", "which was not found"),
+        ("w.data", "7", "truncated"),
+        ("w.data", "x", "truncated"),
     ] {
         let error = with(location, length).unwrap_err().to_string();
         assert!(error.contains(sign), "{location} {length}: {error}");

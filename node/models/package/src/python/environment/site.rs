@@ -56,7 +56,7 @@ impl Site {
     pub(super) fn take(&self, done: &Path) -> Result<(), PackageError> {
         let packages = self.building().join("packages");
         if !is_folder(&packages) {
-            let words = "pip left something else than a folder of packages; nothing of it is kept";
+            let words = "pip did not produce a directory of packages; its output was discarded";
             return Err(EnvironmentError::Pip(words.to_owned()).into());
         }
         fs::set_permissions(&packages, Permissions::from_mode(0o755)).map_err(PackageError::io(&packages))?;

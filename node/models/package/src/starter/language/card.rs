@@ -38,9 +38,9 @@ pub(super) fn write(draft: &mut Draft, header: &Header) -> String {
     draft.facts = facts(draft, header);
     let title = header.name.as_ref().unwrap_or(&draft.name);
     let does = match header.kind {
-        Kind::Embedder(_) => "answers a text with a vector".to_owned(),
-        _ if draft.labels.is_empty() => "answers a text with a text".to_owned(),
-        _ => format!("answers a text with one of {} labels", draft.labels.len()),
+        Kind::Embedder(_) => "computes text embeddings".to_owned(),
+        _ if draft.labels.is_empty() => "generates text".to_owned(),
+        _ => format!("classifies text into one of {} labels", draft.labels.len()),
     };
     let parameters = count(header.parameters);
     card.push_str(&format!("---\n\n# {title}\n\n"));
@@ -48,7 +48,7 @@ pub(super) fn write(draft: &mut Draft, header: &Header) -> String {
         card.push_str(&format!("{description}\n\n"));
     }
     card.push_str(&format!(
-        "{title}: a language model of {parameters} parameters that {does}.\n\n## Artifact\n\n"
+        "{title}: a language model with {parameters} parameters that {does}.\n\n## Artifact\n\n"
     ));
     card.extend(draft.facts.iter().map(|fact| format!("- {fact}\n")));
     card
@@ -71,7 +71,7 @@ fn license(draft: &mut Draft, header: &Header) -> String {
         (None, None) => {
             draft
                 .open
-                .push(format!("{CARD_FILE}: the licence, which the file does not name"));
+                .push(format!("{CARD_FILE}: the licence, which the model file does not declare"));
             format!("license: other\nlicense_name: {UNSTATED}\n")
         }
     };
@@ -96,7 +96,7 @@ fn fitting(key: &str, values: &[String], notes: &mut Vec<String>) -> Vec<String>
     if kept.len() < values.len() {
         let (kept, all) = (kept.len(), values.len());
         notes.push(format!(
-            "'{key}' of the card has {kept} of the file's {all} values; the others are malformed or too many"
+            "'{key}' in the card keeps {kept} of the file's {all} values; the rest are malformed or over the limit"
         ));
     }
     kept
@@ -114,12 +114,12 @@ fn facts(draft: &Draft, header: &Header) -> Vec<String> {
     facts.extend(
         header
             .context
-            .map(|tokens| format!("a context of {tokens} tokens")),
+            .map(|tokens| format!("context length of {tokens} tokens")),
     );
     match header.kind {
-        Kind::Embedder(length) => facts.extend(length.map(|length| format!("vectors of {length} numbers"))),
-        _ if header.has_template => facts.push("a template for conversations".to_owned()),
-        _ => facts.push("no template for conversations".to_owned()),
+        Kind::Embedder(length) => facts.extend(length.map(|length| format!("embedding dimension {length}"))),
+        _ if header.has_template => facts.push("has a chat template".to_owned()),
+        _ => facts.push("no chat template".to_owned()),
     }
     match header.languages.as_slice() {
         [] => {}
@@ -127,7 +127,7 @@ fn facts(draft: &Draft, header: &Header) -> Vec<String> {
         few => facts.push(format!("languages: {}", few.join(", "))),
     }
     if header.part.1 > 1 {
-        facts.push(format!("in {} parts", header.part.1));
+        facts.push(format!("split into {} parts", header.part.1));
     }
     let adapters = draft.language.iter().flat_map(|language| &language.adapters);
     facts.extend(adapters.map(|adapter| format!("with the adapter `{adapter}`")));

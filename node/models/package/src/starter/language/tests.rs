@@ -141,7 +141,7 @@ async fn labels_make_a_classifier_and_encoders_embed() {
         Some(manifest.language.unwrap().instruction),
         with(&[]).instruction
     );
-    desk.refused(&writer, with(&["spam", "spam"]), "different words")
+    desk.refused(&writer, with(&["spam", "spam"]), "distinct labels")
         .await;
     desk.refused(&writer, with(&["spam", &"h".repeat(200)]), "label")
         .await;
@@ -149,9 +149,9 @@ async fn labels_make_a_classifier_and_encoders_embed() {
     let encoder = desk.file("e.gguf", &Example::model("bert"));
     let (_, package) = desk.import(&encoder, Start::default()).await.unwrap();
     assert!(package.manifest.embeds() && package.manifest.outputs[0].shape == [-1, 64]);
-    desk.refused(&encoder, with(&["a", "b"]), "answers with vectors")
+    desk.refused(&encoder, with(&["a", "b"]), "an embedding model")
         .await;
-    desk.refused(Path::new("model.onnx"), with(&["a", "b"]), "for GGUF")
+    desk.refused(Path::new("model.onnx"), with(&["a", "b"]), "only to GGUF")
         .await;
 }
 
@@ -176,7 +176,7 @@ async fn all_parts_come_whichever_is_named_and_are_checked_in_the_package() {
         fs::write(&second, &part(1).bytes()[..150]).unwrap();
         let error = Package::read(&started.folder).unwrap_err().to_string();
         assert!(
-            error.contains("00002-of-00003.gguf: the file is cut off"),
+            error.contains("00002-of-00003.gguf: the file is truncated"),
             "{error}"
         );
     }
@@ -204,14 +204,14 @@ async fn adapters_come_with_a_model_of_their_architecture() {
     );
     fs::copy(&other, started.folder.join("two.gguf")).unwrap();
     assert!(Package::read(&started.folder).is_err());
-    desk.refused(&model, with(&[&other]), "for the architecture 'qwen3'")
+    desk.refused(&model, with(&[&other]), "for architecture 'qwen3'")
         .await;
-    desk.refused(&model, with(&[&model]), "no LoRA adapter").await;
-    desk.refused(&model, with(&[&one, &one]), "each adapter once")
+    desk.refused(&model, with(&[&model]), "not a LoRA adapter").await;
+    desk.refused(&model, with(&[&one, &one]), "each adapter only once")
         .await;
     desk.refused(&one, Start::default(), "--lora ADAPTER.gguf").await;
     let projector = desk.file("mmproj.gguf", &Example::model("clip"));
-    desk.refused(&projector, Start::default(), "the model's own file")
+    desk.refused(&projector, Start::default(), "the main model file")
         .await;
 }
 

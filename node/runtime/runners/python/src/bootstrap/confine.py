@@ -44,7 +44,7 @@ def confine(instructions, calls, refused):
     try:
         call(calls["prctl"], SET_DUMPABLE, 0)
     except OSError as error:
-        raise NotConfined(f"refusing debuggers: {error.strerror}") from None
+        raise NotConfined(f"blocking debuggers: {error.strerror}") from None
     buffer = ctypes.create_string_buffer(instructions, len(instructions))
     program = Program(len(instructions) // 8, ctypes.cast(buffer, ctypes.c_void_p))
     try:
@@ -66,7 +66,7 @@ def _expect_refusal(name, attempt):
     except OSError as error:
         if error.errno == errno.EPERM:
             return
-        raise NotConfined(f"trying {name}: {error.strerror}, a refusal expected") from None
+        raise NotConfined(f"trying {name}: {error.strerror}, expected the call to be denied") from None
     raise NotConfined(f"trying {name}: it worked")
 
 
@@ -146,7 +146,7 @@ def _write_package():
 def _only_granted(names):
     granted = {path.split("/")[1] for path in __fieldmark__["granted"]}
     if set(names) <= granted:
-        raise ValueError("nothing but the folders on the way to what is granted")
+        raise ValueError("only the parent directories of granted paths")
 
 
 def _raise_limits():
@@ -157,7 +157,7 @@ def _raise_limits():
 
 def _inherited_descriptors():
     if __fieldmark__["device"] != "cpu":
-        raise ValueError("not looked for: a GPU's driver holds descriptors of its own")
+        raise ValueError("not checked: the GPU driver holds its own descriptors")
     for descriptor in range(4, 4096):
         try:
             os.fstat(descriptor)

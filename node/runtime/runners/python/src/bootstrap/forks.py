@@ -42,7 +42,7 @@ def orders(supervisor, calls):
             return
         _, level, kind, descriptor = struct.unpack_from("@Niii", control)
         if received != ORDER_BYTES or message.control_length < 20 or (level, kind) != (SOL_SOCKET, SCM_RIGHTS):
-            raise Broken("an order without a socket")
+            raise Broken("received a fork request without a socket")
         yield *struct.unpack("<QQ", order.raw), descriptor
 
 

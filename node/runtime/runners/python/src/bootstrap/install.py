@@ -16,12 +16,12 @@ def main(settings):
         try:
             confine(bytes.fromhex(settings["filter"]), settings["calls"], ["execve"])
         except NotConfined as error:
-            print(f"ERROR: isolation layer seccomp-without-execve is not in force: {error}", file=sys.stderr)
+            print(f"ERROR: isolation layer seccomp-without-execve is not enforced: {error}", file=sys.stderr)
             return EXIT_ISOLATION
     sys.stdout = sys.stderr
     folder = settings["folder"]
     if not find_pip():
-        print("ERROR: this Python has no pip; install it (ensurepip, or python3-pip of the system)", file=sys.stderr)
+        print("ERROR: this Python has no pip; install it (ensurepip, or the system's python3-pip)", file=sys.stderr)
         return 1
     sys.argv = [
         "pip",

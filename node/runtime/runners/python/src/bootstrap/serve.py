@@ -86,9 +86,9 @@ class Model:
         answer = {name: value for name, value in answer.items() if value is not None}
         extra = [name for name in answer if name not in names]
         if extra:
-            raise Failure(OUTPUT, f"predict returned {str(extra[0])!r}, which is no output of the manifest")
+            raise Failure(OUTPUT, f"predict returned {str(extra[0])!r}, which is not an output in the manifest")
         if not answer:
-            raise Failure(OUTPUT, "everything that predict returned is None")
+            raise Failure(OUTPUT, "every output that predict returned is None")
         return [(name, *encoded(name, answer[name])) for name in names if name in answer]
 
     def _numpy(self, settings):
@@ -108,7 +108,7 @@ class Model:
 
         spec = importlib.util.spec_from_file_location("predict", self.entry)
         if spec is None or spec.loader is None:
-            raise Failure(ARTIFACT, f"{self._name()} is no Python file; the entry of a package is predict.py")
+            raise Failure(ARTIFACT, f"{self._name()} is not a Python file; the entry point must be predict.py")
         module = importlib.util.module_from_spec(spec)
         sys.modules["predict"] = module
         spec.loader.exec_module(module)
@@ -157,7 +157,7 @@ class Arena:
 
     def part(self, offset, length):
         if offset + length > len(self.view):
-            raise Failure(INPUT, "a range outside of the shared memory")
+            raise Failure(INPUT, "a byte range is outside the shared memory")
         return self.view[offset : offset + length]
 
 
@@ -203,7 +203,7 @@ def _tensor(view, arena):
             texts.append(message(value))
         elif field == 6:
             if arena is None:
-                raise Failure(INPUT, "a tensor in shared memory, and there is none")
+                raise Failure(INPUT, "a tensor refers to shared memory, but none is configured")
             shared.append(arena.part(*_range(value)))
     if len(shared) == 1:
         data = shared[0]
@@ -278,7 +278,7 @@ class Server:
             if record is not None:
                 self.channel, self.is_fork = Channel(record, self.channel.limit), True
             return record is not None
-        words = "a request out of order: load comes first and once, and the self test needs isolation"
+        words = "request out of order: load must come first and only once, and the self test requires isolation"
         self.fail(0, Failure(PROTOCOL, words))
         return False
 
@@ -320,9 +320,9 @@ class Server:
             try:
                 self.answer(3, parts)
             except TooLong as error:
-                raise Failure(OUTPUT, f"{error}; send fewer records at once") from None
+                raise Failure(OUTPUT, f"{error}; send fewer records per request") from None
         except MemoryError:
-            self.fail(request, Failure(MEMORY, "the answer takes more memory than allowed"))
+            self.fail(request, Failure(MEMORY, "the output exceeded the memory limit"))
         except Failure as failure:
             is_lost = any(sign in failure.line for sign in LOST) and "out of memory" not in failure.line
             if is_lost and self.settings["device"] != "cpu":
@@ -342,7 +342,7 @@ def main(settings):
             refused = ["execve", "socket"] if settings["private"] else ["execve", "socket", "fork"]
             confine(bytes.fromhex(settings["filter"]), settings["calls"], refused)
         except NotConfined as error:
-            line = f"isolation layer seccomp-without-execve is not in force: {error}"
+            line = f"isolation layer seccomp-without-execve is not enforced: {error}"
             server.fail(0, Failure(ISOLATION, line))
             return EXIT_ISOLATION
         layers.append("seccomp-without-execve")

@@ -77,17 +77,17 @@ class Array:
 def decoded(name, datatype, shape, data, texts, numpy):
     """An input as the model gets it."""
     if any(size < 0 for size in shape):
-        raise WrongInput(f"input {name!r} has a negative extent in its shape {list(shape)}")
+        raise WrongInput(f"input {name!r} has a negative dimension in its shape {list(shape)}")
     count = math.prod(shape)
     if datatype == "BYTES":
         if count != len(texts):
-            raise WrongInput(f"input {name!r} of shape {list(shape)} takes {count} texts, {len(texts)} given")
+            raise WrongInput(f"input {name!r} of shape {list(shape)} needs {count} strings, found {len(texts)}")
         return _nested([_text(raw) for raw in texts], shape)
     if datatype not in FORMATS:
-        raise WrongInput(f"input {name!r} has datatype {datatype!r}, which this runtime does not know")
+        raise WrongInput(f"input {name!r} has datatype {datatype!r}, which this runtime does not support")
     form, width = FORMATS[datatype]
     if count * width != len(data):
-        raise WrongInput(f"input {name!r} of shape {list(shape)} takes {count * width} bytes, {len(data)} given")
+        raise WrongInput(f"input {name!r} of shape {list(shape)} needs {count * width} bytes, found {len(data)}")
     data = data.toreadonly()
     if numpy is not None:
         return numpy.frombuffer(data, dtype=numpy.dtype(form).newbyteorder("<")).reshape(shape)
@@ -121,11 +121,11 @@ def encoded(name, value):
             return _from_list(name, value)
         raise WrongOutput(
             f"output {name!r} is a {type(value).__name__}; return a NumPy array, an array.array, or nested lists"
-            " of numbers or texts"
+            " of numbers or strings"
         )
     datatype = DATATYPES.get(view.format.lstrip("@=<"))
     if datatype is None:
-        raise WrongOutput(f"output {name!r} has elements of format {view.format!r}, which no datatype stands for")
+        raise WrongOutput(f"output {name!r} has elements of format {view.format!r}, which matches no supported datatype")
     shape = list(view.shape)
     flat = view.c_contiguous and shape and 0 not in shape
     return datatype, shape, view.cast("B") if flat else memoryview(view.tobytes()), []
@@ -175,7 +175,7 @@ def _from_list(name, value):
             return "INT64", shape, memoryview(array.array("q", flat).tobytes()), []
         return "FP64", shape, memoryview(array.array("d", flat).tobytes()), []
     except (TypeError, OverflowError) as error:
-        raise WrongOutput(f"output {name!r} has lists of something else than numbers or texts: {error}") from None
+        raise WrongOutput(f"output {name!r} has list elements that are not numbers or strings: {error}") from None
 
 
 def _plain(value):
@@ -189,10 +189,10 @@ def _flatten(name, value, shape, flat):
     value = _plain(value)
     if not shape:
         if isinstance(value, (list, tuple)):
-            raise WrongOutput(f"output {name!r} has lists of unequal lengths at one depth")
+            raise WrongOutput(f"output {name!r} has lists of unequal lengths at the same depth")
         flat.append(value)
         return
     if not isinstance(value, (list, tuple)) or len(value) != shape[0]:
-        raise WrongOutput(f"output {name!r} has lists of unequal lengths at one depth")
+        raise WrongOutput(f"output {name!r} has lists of unequal lengths at the same depth")
     for inner in value:
         _flatten(name, inner, shape[1:], flat)

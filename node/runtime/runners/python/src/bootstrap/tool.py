@@ -14,7 +14,7 @@ def main(settings):
         try:
             confine(bytes.fromhex(settings["filter"]), settings["calls"], ["execve", "socket", "fork"])
         except NotConfined as error:
-            print(f"isolation layer seccomp-without-execve is not in force: {error}", file=sys.stderr)
+            print(f"isolation layer seccomp-without-execve is not enforced: {error}", file=sys.stderr)
             return EXIT_ISOLATION
     sys.stdout = sys.stderr
     os.chdir(settings["work"])

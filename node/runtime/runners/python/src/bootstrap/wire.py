@@ -28,7 +28,7 @@ class Channel:
             return None
         length = int.from_bytes(head, "little")
         if length > self.limit:
-            raise Broken(f"a frame of {length} bytes, {self.limit} allowed")
+            raise Broken(f"frame of {length} bytes exceeds the limit of {self.limit}")
         return self._exactly(length, False)
 
     def skip(self, length):
@@ -36,7 +36,7 @@ class Channel:
         while length > 0:
             piece = os.read(self.descriptor, min(length, 1 << 16))
             if not piece:
-                raise Broken("the socket ended in the middle of an artifact")
+                raise Broken("the socket closed in the middle of an artifact")
             length -= len(piece)
 
     def write(self, parts):
@@ -61,7 +61,7 @@ class Channel:
             if count == 0:
                 if may_end and filled == 0:
                     return None
-                raise Broken("the socket ended in the middle of a frame")
+                raise Broken("the socket closed in the middle of a frame")
             filled += count
         return view
 
@@ -70,7 +70,7 @@ class TooLong(Exception):
     """A response that is longer than a frame may be."""
 
     def __init__(self, length, limit):
-        super().__init__(f"the answer takes {length} bytes, {limit} are allowed")
+        super().__init__(f"the output is {length} bytes, but the limit is {limit}")
 
 
 def varint(value):
@@ -121,7 +121,7 @@ def fields(view):
                 raise Broken("a field is longer than its message")
             value, at = view[at : at + length], at + length
         else:
-            raise Broken(f"a field of unknown kind {kind}")
+            raise Broken(f"unknown wire type {kind}")
         yield field, value
 
 
@@ -129,7 +129,7 @@ def _varint(view, at):
     value, shift = 0, 0
     while True:
         if at >= len(view) or shift > 63:
-            raise Broken("a number that does not end")
+            raise Broken("unterminated varint")
         byte = view[at]
         value |= (byte & 0x7F) << shift
         at, shift = at + 1, shift + 7
@@ -150,7 +150,7 @@ def plain(view):
 def message(view):
     """The message in a field, which must be length-delimited."""
     if not isinstance(view, memoryview):
-        raise Broken("a number stands where a message should be")
+        raise Broken("expected a message, found a number")
     return view
 
 

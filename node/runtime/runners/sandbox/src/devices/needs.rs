@@ -73,8 +73,8 @@ fn cuda(root: &Path) -> Result<Needs, String> {
         return Ok(Needs { nodes, files });
     }
     if nodes.is_empty() {
-        let cause = "this machine has no NVIDIA device (/dev/nvidia*, in WSL2 /dev/dxg); run it on the cpu, or install \
-                     NVIDIA's driver";
+        let cause = "no NVIDIA device found (/dev/nvidia*, or /dev/dxg in WSL2); run the model on the CPU, or install the \
+            NVIDIA driver";
         return Err(cause.to_owned());
     }
     // CUDA does not start without it, and the kernel does not make it by itself.
@@ -91,7 +91,7 @@ fn drm(device: Device, root: &Path) -> Result<Needs, String> {
         .into_iter()
         .find(|card| card.device == Some(device));
     let card = card.ok_or(
-        "this machine has no such GPU with a node in /dev/dri; `fieldmark doctor` lists those that it has",
+        "no such GPU found in /dev/dri; `fieldmark doctor` lists the available GPUs",
     )?;
     let mut nodes = Vec::from_iter(card.node);
     let mut files: Vec<PathBuf> = DRM
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn cuda_needs_nvidias_nodes_or_that_of_wsl() {
         let cuda = |files| needed(Device::Cuda(0), files);
-        assert!(cuda(&[]).unwrap_err().contains("install NVIDIA's driver"));
+        assert!(cuda(&[]).unwrap_err().contains("install the NVIDIA driver"));
         assert!(
             cuda(&["dev/nvidia0"])
                 .unwrap_err()

@@ -118,10 +118,10 @@ fn grant(
 fn verify() -> Result<(), LayerError> {
     match rustix::fs::open("/", OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty()) {
         Err(Errno::ACCESS) => Ok(()),
-        Err(error) => Err(LayerError::new(LAYER, "trying to list the root folder", error)),
+        Err(error) => Err(LayerError::new(LAYER, "trying to list the root directory", error)),
         Ok(_) => Err(LayerError::new(
             LAYER,
-            "trying to list the root folder",
+            "trying to list the root directory",
             "it worked",
         )),
     }

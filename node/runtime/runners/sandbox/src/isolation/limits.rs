@@ -27,7 +27,7 @@ pub(super) fn require_one_thread() -> Result<(), LayerError> {
         Ok(threads) => Err(LayerError::new(
             "one-thread",
             "counting threads",
-            format!("{threads} after warming up, 1 expected"),
+            format!("expected 1 after warm-up, found {threads}"),
         )),
         Err(error) => Err(LayerError::new("one-thread", "reading /proc/self/task", error)),
     }

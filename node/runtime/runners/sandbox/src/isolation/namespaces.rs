@@ -27,14 +27,14 @@ pub(super) fn verify(outside: Option<&str>, network: Network) -> Result<Vec<Stri
     };
     for (link, layer) in required() {
         let theirs = inode_of(outside, link)
-            .ok_or_else(|| LayerError::new(layer, "reading --outside", format!("it does not say {link}")))?;
+            .ok_or_else(|| LayerError::new(layer, "reading --outside", format!("it does not list {link}")))?;
         let path = format!("/proc/self/ns/{link}");
         let own = std::fs::read_link(&path)
             .map_err(|error| LayerError::new(layer, format!("reading {path} (is /proc mounted?)"), error))?;
         if own.to_string_lossy() == format!("{link}:[{theirs}]") {
             return Err(LayerError::new(
                 layer,
-                "comparing with the launcher's",
+                "comparing with the launcher's namespaces",
                 "they are the same",
             ));
         }
@@ -42,8 +42,8 @@ pub(super) fn verify(outside: Option<&str>, network: Network) -> Result<Vec<Stri
     if std::process::id() != 1 {
         return Err(LayerError::new(
             "pid-namespace",
-            "looking for process 1",
-            "this process is not it",
+            "checking the process ID",
+            "this process is not PID 1",
         ));
     }
     Ok(required().map(|(_, layer)| (*layer).to_owned()).collect())

@@ -22,15 +22,15 @@ pub(super) fn change_user(id: Option<u32>, devices: &[PathBuf]) -> Result<String
     let fail = |step: &'static str| move |error: rustix::io::Errno| LayerError::new(USER, step, error);
     if let Some(id) = id {
         let (user, group) = (Uid::from_raw(id), Gid::from_raw(id));
-        set_thread_groups(&groups(devices)).map_err(fail("leaving all groups"))?;
+        set_thread_groups(&groups(devices)).map_err(fail("dropping supplementary groups"))?;
         set_thread_res_gid(group, group, group).map_err(fail("changing the group"))?;
         set_thread_res_uid(user, user, user).map_err(fail("changing the user"))?;
     }
     if rustix::process::getuid().is_root() || rustix::process::geteuid().is_root() {
-        return Err(LayerError::new(USER, "checking who I am", "still root"));
+        return Err(LayerError::new(USER, "checking the user ID", "still root"));
     }
     // Changing the user clears this.
-    set_parent_process_death_signal(Some(Signal::KILL)).map_err(fail("asking to end with the launcher"))?;
+    set_parent_process_death_signal(Some(Signal::KILL)).map_err(fail("requesting the parent-death signal"))?;
     Ok(USER.to_owned())
 }
 
@@ -48,21 +48,21 @@ fn groups(devices: &[PathBuf]) -> Vec<Gid> {
 pub(super) fn drop_all() -> Result<Vec<String>, LayerError> {
     let fail =
         |step: &'static str| move |error: rustix::io::Errno| LayerError::new(CAPABILITIES, step, error);
-    clear_ambient_capability_set().map_err(fail("clearing the ambient set"))?;
+    clear_ambient_capability_set().map_err(fail("clearing the ambient capabilities"))?;
     let none = CapabilitySets {
         effective: CapabilitySet::empty(),
         permitted: CapabilitySet::empty(),
         inheritable: CapabilitySet::empty(),
     };
-    set_capabilities(None, none).map_err(fail("clearing all sets"))?;
+    set_capabilities(None, none).map_err(fail("clearing all capabilities"))?;
     if capabilities(None).map_err(fail("reading them back"))? != none {
         return Err(LayerError::new(
             CAPABILITIES,
             "reading them back",
-            "some are left",
+            "some capabilities remain",
         ));
     }
-    set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(fail("refusing debuggers"))?;
+    set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(fail("blocking debuggers"))?;
     set_no_new_privs(true).map_err(|error| LayerError::new(NO_NEW_PRIVILEGES, "setting the flag", error))?;
     match no_new_privs() {
         Ok(true) => Ok(vec![CAPABILITIES.to_owned(), NO_NEW_PRIVILEGES.to_owned()]),

@@ -24,8 +24,8 @@ const STAGES: [&str; 3] = ["/proc", "/sys", "/proc/sys"];
 const EMPTY: &str = "empty-root";
 const GRANTED: &str = "granted-root";
 /// The step that fails where a container covers parts of `/proc`: the kernel then allows no other one.
-const PROCESSES_STEP: &str = "mounting a /proc of its own, which a GPU's driver reads (a container must leave /proc \
-                              uncovered: in Docker, --security-opt systempaths=unconfined)";
+const PROCESSES_STEP: &str = "mounting a private /proc, which the GPU driver reads (a container must leave /proc unmasked: in \
+    Docker, --security-opt systempaths=unconfined)";
 
 /// The kernel's `struct mount_attr`, and the bits of its first field.
 #[repr(C)]
@@ -79,7 +79,7 @@ pub(super) fn replace(plan: &Plan<'_>) -> Result<String, LayerError> {
     }
     if let Some(folder) = sockets.and_then(|folder| staged(stage, folder)) {
         mount_sockets(&folder)
-            .map_err(|error| LayerError::new(layer, "mounting a folder for sockets", error))?;
+            .map_err(|error| LayerError::new(layer, "mounting a directory for sockets", error))?;
     }
     if let Some(program) = plan.program.filter(|_| devices.is_empty()) {
         name_program(stage, program)
@@ -88,7 +88,7 @@ pub(super) fn replace(plan: &Plan<'_>) -> Result<String, LayerError> {
     let scratch = drivers::scratch(devices);
     if let Some(folder) = scratch.and_then(|folder| staged(stage, folder)) {
         mount_scratch(&folder)
-            .map_err(|error| LayerError::new(layer, "mounting a folder for ROCm", error))?;
+            .map_err(|error| LayerError::new(layer, "mounting a directory for ROCm", error))?;
     }
     umask(usual);
     chdir(stage).map_err(fail("entering it"))?;
@@ -101,7 +101,7 @@ pub(super) fn replace(plan: &Plan<'_>) -> Result<String, LayerError> {
             .map_err(|error| LayerError::new(layer, "making the new root read-only", error))?;
     }
     if !devices.is_empty() {
-        verify_processes().map_err(|cause| LayerError::new(layer, "looking at the new /proc", cause))?;
+        verify_processes().map_err(|cause| LayerError::new(layer, "checking the new /proc", cause))?;
     }
     verify(
         &mounts,
@@ -159,7 +159,7 @@ fn verify_processes() -> Result<(), String> {
     let flags = statvfs("/proc").map_err(|error| error.to_string())?.f_flag;
     match own == Path::new("1") && flags.contains(StatVfsMountFlags::RDONLY) {
         true => Ok(()),
-        false => Err("it is not this process's own, or not read-only".to_owned()),
+        false => Err("it is not private to this process, or not read-only".to_owned()),
     }
 }
 
@@ -200,17 +200,17 @@ fn bind(mount: &Mount<'_>, stage: &str, layer: &'static str) -> Result<(), Layer
         LayerError::new(
             layer,
             format!("granting {shown}"),
-            "the path is not absolute and plain",
+            "the path is not absolute and normalised",
         )
     })?;
     let found =
-        stat(mount.outside).map_err(|error| LayerError::new(layer, format!("looking at {shown}"), error))?;
+        stat(mount.outside).map_err(|error| LayerError::new(layer, format!("checking {shown}"), error))?;
     let made = if FileType::from_raw_mode(found.st_mode) == FileType::Directory {
         std::fs::create_dir_all(&target)
     } else {
         place_of_file(&target)
     };
-    made.map_err(|error| LayerError::new(layer, format!("making {}", mount.inside.display()), error))?;
+    made.map_err(|error| LayerError::new(layer, format!("creating {}", mount.inside.display()), error))?;
     mount_bind_recursive(mount.outside, &target)
         .map_err(|error| LayerError::new(layer, format!("mounting {shown}"), error))
 }
@@ -287,7 +287,7 @@ fn staged(stage: &str, inside: &Path) -> Option<PathBuf> {
 
 /// The new root holds what was granted and nothing else, and what is read-only is.
 fn verify(mounts: &[Mount<'_>], made: [Option<&Path>; 3], layer: &'static str) -> Result<(), LayerError> {
-    let fail = |cause: String| LayerError::new(layer, "looking at the new root", cause);
+    let fail = |cause: String| LayerError::new(layer, "checking the new root", cause);
     let processes = mounts
         .iter()
         .any(|mount| mount.device)
@@ -304,7 +304,7 @@ fn verify(mounts: &[Mount<'_>], made: [Option<&Path>; 3], layer: &'static str) -
     for entry in entries {
         let name = entry.map_err(|error| fail(error.to_string()))?.file_name();
         if !expected.contains(&name) {
-            return Err(fail(format!("{} is there and was not granted", name.display())));
+            return Err(fail(format!("{} is visible but was not granted", name.display())));
         }
     }
     let root = [(Path::new("/"), false)];

@@ -90,7 +90,7 @@ pub fn fork_program() -> Result<Vec<u8>, LayerError> {
 
 /// The filter of each fork.
 pub(crate) fn in_fork() -> Result<BpfProgram, LayerError> {
-    let fail = |error| LayerError::new(LAYER, "compiling the filter of forks", error);
+    let fail = |error| LayerError::new(LAYER, "compiling the filter for forked processes", error);
     let mut rules: Rules = FORK.iter().map(|call| (*call, Vec::new())).collect();
     let fork = masked(0, END_SIGNAL, i64::from(libc::SIGCHLD).unsigned_abs()).map_err(fail)?;
     rules.insert(libc::SYS_clone, vec![fork]);
@@ -99,7 +99,7 @@ pub(crate) fn in_fork() -> Result<BpfProgram, LayerError> {
 
 /// The filter that a process adds which only forks from here on: its forks have it as well.
 pub(crate) fn forking() -> Result<BpfProgram, LayerError> {
-    let fail = |error| LayerError::new(LAYER, "compiling the filter of what forks", error);
+    let fail = |error| LayerError::new(LAYER, "compiling the filter for the forking process", error);
     let calls = ANSWER.iter().chain(FORK).chain(&[libc::SYS_clone]);
     let mut rules: Rules = calls.map(|call| (*call, Vec::new())).collect();
     // Nobody is there to be waited for.
@@ -265,10 +265,10 @@ fn when(arguments: &[(u8, u64)]) -> Result<SeccompRule, seccompiler::BackendErro
 fn verify() -> Result<(), LayerError> {
     match rustix::process::getpgid(None) {
         Err(Errno::PERM) => Ok(()),
-        Err(error) => Err(LayerError::new(LAYER, "trying a call outside the list", error)),
+        Err(error) => Err(LayerError::new(LAYER, "trying a system call outside the allowlist", error)),
         Ok(_) => Err(LayerError::new(
             LAYER,
-            "trying a call outside the list",
+            "trying a system call outside the allowlist",
             "it worked",
         )),
     }

@@ -35,7 +35,7 @@ impl FromStr for Rows {
     fn from_str(text: &str) -> Result<Self> {
         let (first, end) = text
             .split_once("..")
-            .context("rows are written FIRST..END, for example 0..1000")?;
+            .context("expected a row range FIRST..END, for example 0..1000")?;
         let (first, end) = (first.parse()?, end.parse()?);
         ensure!(first < end, "the range {text} is empty");
         Ok(Self { first, end })
@@ -78,19 +78,19 @@ impl Digits {
                     field
                         .trim()
                         .parse()
-                        .with_context(|| format!("row {row}: {field:?} is no number"))
+                        .with_context(|| format!("row {row}: {field:?} is not a number"))
                 })
                 .collect::<Result<_>>()?;
             let Some((label, pixels)) = values.split_last().filter(|(_, pixels)| pixels.len() == PIXELS)
             else {
-                bail!("row {row} has {} columns, {} expected", values.len(), PIXELS + 1);
+                bail!("row {row} has {} columns, expected {}", values.len(), PIXELS + 1);
             };
             let known = pixels.iter().all(|pixel| (0.0..=PIXEL_MAX).contains(pixel));
             ensure!(known, "row {row} has a pixel outside 0 to {PIXEL_MAX}");
             let label = (0..CLASSES)
                 .zip(0_u8..)
                 .find(|(_, class)| f32::from(*class) == *label);
-            let (label, _) = label.with_context(|| format!("row {row}: the label is none of 0 to 9"))?;
+            let (label, _) = label.with_context(|| format!("row {row}: the label must be 0 to 9"))?;
             digits.pixels.extend_from_slice(pixels);
             digits.labels.push(label);
         }
@@ -109,7 +109,7 @@ impl Digits {
                 pixels: pixels.to_vec(),
                 labels: labels.to_vec(),
             }),
-            _ => bail!("rows {rows} are asked for, the file has {available}"),
+            _ => bail!("rows {rows} were requested, but the file has {available}"),
         }
     }
 

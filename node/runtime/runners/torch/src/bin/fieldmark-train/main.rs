@@ -22,22 +22,22 @@ struct Options {
     /// CSV file of digits, plain or .gz.
     #[arg(long)]
     data: PathBuf,
-    /// Rows to train on, as FIRST..END, counted from 0; END is left out.
+    /// Rows to train on, as FIRST..END, zero-based; END is exclusive.
     #[arg(long)]
     rows: Rows,
     /// Rows to measure the accuracy on, if any.
     #[arg(long)]
     held_out: Option<Rows>,
-    /// What to train.
+    /// Model architecture to train.
     #[arg(long, value_enum)]
     model: Architecture,
-    /// Folder to write; made if missing.
+    /// Output directory; created if missing.
     #[arg(long)]
     out: PathBuf,
-    /// Seed of the weights and of the order of the records.
+    /// Random seed for weight initialisation and shuffling.
     #[arg(long, default_value_t = 1)]
     seed: i64,
-    /// Passes over the rows; the default suits the model.
+    /// Number of epochs; the default depends on the model.
     #[arg(long)]
     epochs: Option<u32>,
     /// Name of the model; default: digits-MODEL.

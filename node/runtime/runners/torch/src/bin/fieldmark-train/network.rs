@@ -43,9 +43,9 @@ impl Architecture {
     pub(crate) fn description(self) -> &'static str {
         match self {
             Self::Logistic => "multinomial logistic regression on the 64 pixels",
-            Self::Mlp => "a network with one hidden layer of 128 rectified units",
+            Self::Mlp => "a network with one hidden layer of 128 ReLU units",
             Self::Cnn => {
-                "a network of two 3×3 convolutions (16 and 32 channels), a maximum pool and two linear layers"
+                "a network with two 3×3 convolutions (16 and 32 channels), max pooling and two linear layers"
             }
         }
     }
@@ -190,7 +190,7 @@ impl Network {
         );
         anyhow::ensure!(
             expected.allclose(&found, 1e-5, 1e-5, false),
-            "the module that was written differs from the network"
+            "the saved module differs from the trained network"
         );
         Ok(())
     }

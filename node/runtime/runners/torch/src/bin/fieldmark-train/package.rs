@@ -23,7 +23,7 @@ pub(crate) struct Package<'a> {
 /// Writes all files; existing ones of the same names are replaced.
 pub(crate) fn write(package: &Package<'_>) -> Result<()> {
     let folder = package.folder;
-    std::fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
+    std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
     package.network.save(&folder.join("model.pt"), package.sample)?;
     let sample = serde_json::json!({ "image": [package.sample] });
     let texts = [
@@ -91,7 +91,7 @@ Recognises handwritten digits in images of 8 by 8 pixels: {description}.
 ## Input and output
 
 `image`: FP32, one row of 64 pixels per image, from 0 (paper) to 16 (ink), top left first. The model scales them
-itself. `logits`: FP32, ten per image; the largest one is the guess.
+itself. `logits`: FP32, ten per image; the argmax is the predicted digit.
 
 ## Training
 
@@ -108,7 +108,8 @@ the file, with seed {seed}.
         writeln!(text, "| {what} | {accuracy:.4} |")?;
     }
     text.push_str(
-        "\n## Limits\n\nTrained on clean, centred images by a few writers; the file is ordered by writer, so that held-out rows come from\nother hands. Expect less on blurred, noisy or shifted images.\n",
+        "\n## Limits\n\nTrained on clean, centred images by a few writers. The file is ordered by writer, so held-out rows \
+         come from\ndifferent writers. Expect lower accuracy on blurred, noisy or shifted images.\n",
     );
     Ok(text)
 }
