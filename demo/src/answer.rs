@@ -48,7 +48,7 @@ impl CommandOutput {
         let ended = self
             .code
             .map_or_else(|| "a signal".to_owned(), |code| format!("exit code {code}"));
-        bail!("`{}` ended with {ended}\n{}", self.line, self.last_words());
+        bail!("`{}` exited with {ended}\n{}", self.line, self.last_words());
     }
 
     /// The last lines of its error output, or of its output when there are none.
@@ -90,7 +90,7 @@ pub fn answer(programs: &Programs, mut command: Command, limit: Duration) -> Res
         Ok(output) => output.with_context(|| format!("cannot wait for `{line}`"))?,
         Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => {
             let _ = kill_process_group(group, Signal::KILL);
-            bail!("`{line}` did not end within {} s", limit.as_secs());
+            bail!("`{line}` did not exit within {} s", limit.as_secs());
         }
     };
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();

@@ -47,7 +47,7 @@ impl Digits {
         let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
         let mut text = String::new();
         let unpacked = GzDecoder::new(file).take(BYTES_MAX).read_to_string(&mut text);
-        unpacked.with_context(|| format!("cannot unpack {}", path.display()))?;
+        unpacked.with_context(|| format!("cannot decompress {}", path.display()))?;
         let images = text
             .lines()
             .enumerate()
@@ -76,11 +76,11 @@ impl Digits {
     /// When there are too few.
     pub fn deal(&self, rows: Range<usize>, hands: usize, each: usize, seed: u64) -> Result<Vec<Self>> {
         let Some(images) = self.images.get(rows.clone()) else {
-            bail!("rows {rows:?} are asked for, there are {}", self.len());
+            bail!("rows {rows:?} were requested, but there are only {}", self.len());
         };
         ensure!(
             hands * each <= images.len(),
-            "{hands} hands of {each} are asked for, there are {}",
+            "{hands} sets of {each} images were requested, but there are only {}",
             images.len()
         );
         let mut images = images.to_vec();

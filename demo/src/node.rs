@@ -128,7 +128,7 @@ impl Node {
         let event = until(&format!("{}'s node to be ready", self.name), READY_MAX, || {
             if let Some(ended) = self.ended()? {
                 bail!(
-                    "{}'s node ended ({ended}) before it was ready\n{}",
+                    "{}'s node exited ({ended}) before it was ready\n{}",
                     self.name,
                     self.last_words()
                 );
@@ -166,7 +166,7 @@ impl Node {
             .rfind('\n')
             .and_then(|end| text.get(..end))
             .unwrap_or_default();
-        let parse = |line: &str| serde_json::from_str(line).with_context(|| format!("no event: {line:?}"));
+        let parse = |line: &str| serde_json::from_str(line).with_context(|| format!("invalid event: {line:?}"));
         whole.lines().map(parse).collect()
     }
 
@@ -185,7 +185,7 @@ impl Node {
     /// # Errors
     /// When it does not within `limit`.
     pub fn wait(&mut self, limit: Duration) -> Result<ExitStatus> {
-        until(&format!("{}'s node to end", self.name.clone()), limit, || {
+        until(&format!("{}'s node to exit", self.name.clone()), limit, || {
             self.ended()
         })
     }
@@ -216,7 +216,7 @@ impl Node {
         let ended = self.wait(STOP_MAX)?;
         ensure!(
             ended.success(),
-            "{}'s node ended with {ended}\n{}",
+            "{}'s node exited with {ended}\n{}",
             self.name,
             self.last_words()
         );

@@ -32,7 +32,7 @@ impl Participant {
     /// # Errors
     /// When `fieldmark init` fails.
     pub fn init(programs: &Programs, folder: &Path, name: &str, roles: &[&str]) -> Result<Self> {
-        fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+        fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let mut participant = Self {
             name: name.to_owned(),
             identity: String::new(),

@@ -47,7 +47,7 @@ impl People {
         self.all
             .iter()
             .find(|one| one.name == name)
-            .with_context(|| format!("nobody is called {name}"))
+            .with_context(|| format!("no participant is named {name}"))
     }
 
     /// The identities of some.
@@ -112,9 +112,9 @@ impl People {
         let groups: Vec<_> = by_text.values().collect();
         ensure!(
             groups.len() == 1,
-            "not all nodes print the same board; these agree: {groups:?}"
+            "not all nodes print the same leaderboard; these agree: {groups:?}"
         );
-        by_text.into_keys().next().context("nobody has a board")
+        by_text.into_keys().next().context("no node has a leaderboard")
     }
 }
 
@@ -131,7 +131,7 @@ impl Participant {
         check: impl Fn() -> Result<()>,
     ) -> Result<Value> {
         until(
-            &format!("{} to know what `{}` names", self.name, words.join(" ")),
+            &format!("{} to resolve `{}`", self.name, words.join(" ")),
             limit,
             || {
                 check()?;
@@ -160,7 +160,7 @@ impl Nodes {
     /// # Errors
     /// When one does not get ready.
     pub fn start(people: &People, logs: &Path) -> Result<Self> {
-        let (first, others) = people.all.split_first().context("there is nobody")?;
+        let (first, others) = people.all.split_first().context("there are no participants")?;
         let options = NodeOptions {
             pages: true,
             ..NodeOptions::default()
@@ -197,7 +197,7 @@ impl Nodes {
     pub fn of(&self, name: &str) -> Result<&(Node, Ready)> {
         self.iter()
             .find(|(node, _)| node.name == name)
-            .with_context(|| format!("{name} runs no node"))
+            .with_context(|| format!("{name} has no running node"))
     }
 
     /// Kills someone's node as if the power had failed.
@@ -208,7 +208,7 @@ impl Nodes {
         let position = self.all.iter().position(|(node, _)| node.name == name);
         let (node, ready) = self
             .all
-            .remove(position.with_context(|| format!("{name} runs no node"))?);
+            .remove(position.with_context(|| format!("{name} has no running node"))?);
         node.kill();
         Ok(ready)
     }
@@ -238,7 +238,7 @@ impl Nodes {
     pub fn check(&mut self) -> Result<()> {
         for (node, _) in &mut self.all {
             if let Some(ended) = node.ended()? {
-                anyhow::bail!("{}'s node ended ({ended})\n{}", node.name, node.last_words());
+                anyhow::bail!("{}'s node exited ({ended})\n{}", node.name, node.last_words());
             }
         }
         Ok(())

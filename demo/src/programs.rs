@@ -29,7 +29,8 @@ impl Programs {
             let path = folder.join(program);
             ensure!(
                 path.is_file(),
-                "{} is not there; install it from where fieldmark came, as with `cargo install --git URL fieldmark-demo`",
+                "{} not found; install it from the same source as fieldmark, for example with `cargo install --git URL \
+                 fieldmark-demo`",
                 path.display()
             );
         }
@@ -44,12 +45,12 @@ impl Programs {
     /// # Errors
     /// As [`Programs::in_folder`].
     pub fn beside_this_test() -> Result<Self> {
-        let test = std::env::current_exe().context("this program's file is gone")?;
+        let test = std::env::current_exe().context("cannot locate the current executable")?;
         // target/debug/deps/test-0123456789abcdef
         let folder = test
             .parent()
             .and_then(Path::parent)
-            .context("this test is in no target folder")?;
+            .context("this test is not in a target directory")?;
         Self::in_folder(folder)
     }
 

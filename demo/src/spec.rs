@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 /// Slices and what they stand for, the clean one first.
 pub const SLICES: [(&str, &str); 5] = [
     ("clean", "as scanned"),
-    ("low-light", "little light, and the noise that comes with it"),
+    ("low-light", "low light, with the resulting sensor noise"),
     ("blur", "out of focus"),
     ("occlusion", "part of the image is covered"),
     ("sensor-noise", "a cheap or hot sensor"),

@@ -19,7 +19,7 @@ pub fn until<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Op
             return Ok(found);
         }
         if started.elapsed() > limit {
-            bail!("waited {} s for {what}", limit.as_secs());
+            bail!("timed out after {} s waiting for {what}", limit.as_secs());
         }
         thread::sleep(PAUSE);
     }

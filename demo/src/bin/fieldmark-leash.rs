@@ -23,7 +23,7 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
-        eprintln!("fieldmark-leash: cannot ask to end with the parent: {error}");
+        eprintln!("fieldmark-leash: cannot set the parent-death signal: {error}");
         return ExitCode::FAILURE;
     }
     // A parent that ended before the request above is not noticed any more, but another has its place.

@@ -30,7 +30,7 @@ struct Running {
 impl Children {
     /// Takes responsibility for all that is started from now on.
     pub(super) fn adopt() -> Result<Self> {
-        set_child_subreaper(Some(getpid())).context("cannot become the parent of orphans")?;
+        set_child_subreaper(Some(getpid())).context("cannot become a subreaper for orphaned processes")?;
         Ok(Self)
     }
 
@@ -52,7 +52,7 @@ impl Children {
                     .map(|one| format!("{} ({})", one.name, one.id))
                     .collect();
                 bail!(
-                    "these processes had not ended and were killed: {}",
+                    "these processes did not exit and were killed: {}",
                     names.join(", ")
                 );
             }

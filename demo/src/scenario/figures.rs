@@ -75,10 +75,10 @@ impl Figures {
         let budgets = together(people, |one| -> Result<Vec<Budget>> {
             let mut answer = one.ask(&["budget"])?;
             let budgets = answer.get_mut("budgets").map(Value::take).unwrap_or_default();
-            serde_json::from_value(budgets).context("the budgets are not as expected")
+            serde_json::from_value(budgets).context("unexpected budget format")
         })?;
         let nodes = together(people, |one| -> Result<Status> {
-            serde_json::from_value(one.ask(&["status"])?).context("the status is not as expected")
+            serde_json::from_value(one.ask(&["status"])?).context("unexpected status format")
         })?;
         let names = || people.iter().map(|one| one.name.clone());
         let budgets = names()
@@ -106,7 +106,7 @@ impl Figures {
 
     /// The file's text, with the paths of the other files.
     pub(super) fn to_json(&self, folder: &Folder) -> Result<String> {
-        let mut run = serde_json::to_value(self).context("the figures do not serialise")?;
+        let mut run = serde_json::to_value(self).context("cannot serialise the statistics")?;
         if let Some(run) = run.as_object_mut() {
             let path = |path: std::path::PathBuf| path.display().to_string();
             let files = serde_json::json!({
@@ -125,7 +125,7 @@ impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let HalfWidths { expected, obtained } = &self.half_widths;
         writeln!(f, "expected  {expected}")?;
-        writeln!(f, "obtained  {obtained} at the widest")?;
+        writeln!(f, "observed  {obtained} at most")?;
         for (name, budgets) in &self.budgets {
             for Budget {
                 source,

@@ -22,16 +22,16 @@ impl Folder {
 
     /// A new folder at a place that holds nothing.
     pub(super) fn new(root: &Path) -> Result<Self> {
-        let root = std::path::absolute(root).with_context(|| format!("{} is not a path", root.display()))?;
+        let root = std::path::absolute(root).with_context(|| format!("{} is not a valid path", root.display()))?;
         if fs::read_dir(&root).is_ok_and(|mut entries| entries.next().is_some()) {
             bail!(
-                "{} holds something already: name an empty or a new folder",
+                "{} is not empty; choose an empty or new directory",
                 root.display()
             );
         }
         let folder = Self { root };
         for path in [folder.assets(), folder.logs(), folder.nodes(), folder.private()] {
-            fs::create_dir_all(&path).with_context(|| format!("cannot make {}", path.display()))?;
+            fs::create_dir_all(&path).with_context(|| format!("cannot create {}", path.display()))?;
         }
         Ok(folder)
     }

@@ -22,7 +22,7 @@ impl Interrupt {
             // then is ended by its leash.
             flag::register_conditional_default(signal, Arc::clone(&came))
                 .and_then(|_| flag::register(signal, Arc::clone(&came)))
-                .context("cannot watch for Ctrl-C")?;
+                .context("cannot install the Ctrl-C handler")?;
         }
         Ok(Self { came })
     }

@@ -68,7 +68,7 @@ impl Widths {
             rows.iter()
                 .find(|row| row.get("reports") == Some(&reports.into()))
         });
-        let row = row.with_context(|| format!("the plan says nothing about {reports} reports: {plan}"))?;
+        let row = row.with_context(|| format!("the plan has no entry for {reports} reports: {plan}"))?;
         let points = |name: &str| {
             let width = row.get(name).and_then(Value::as_f64);
             width
@@ -86,7 +86,7 @@ impl Widths {
         let Self { field, slice } = self;
         if *field > FIELD_POINTS_MAX || *slice > SLICE_POINTS_MAX {
             bail!(
-                "the intervals are too wide: ±{field:.1} points for a field score (at most ±{FIELD_POINTS_MAX}), \
+                "the confidence intervals are too wide: ±{field:.1} points for a field score (at most ±{FIELD_POINTS_MAX}), \
                  ±{slice:.1} for a slice (at most ±{SLICE_POINTS_MAX})"
             );
         }
@@ -107,7 +107,7 @@ impl fmt::Display for Widths {
 impl Scoreboard {
     /// Reads a board.
     pub(super) fn parse(text: &str) -> Result<Self> {
-        serde_json::from_str(text).context("the board is not as expected")
+        serde_json::from_str(text).context("unexpected leaderboard format")
     }
 
     /// The widest intervals it has.
@@ -118,7 +118,7 @@ impl Scoreboard {
         };
         let field = widest(&mut self.models.iter().map(|row| row.field));
         let slice = widest(&mut self.models.iter().flat_map(|row| row.slices.values().copied()));
-        let (field, slice) = field.zip(slice).context("a score of the board has no interval")?;
+        let (field, slice) = field.zip(slice).context("a leaderboard score has no confidence interval")?;
         Ok(Widths { field, slice })
     }
 
@@ -127,21 +127,21 @@ impl Scoreboard {
         let (found, rows) = (self.contributors, self.models.len());
         ensure!(
             found == contributors,
-            "{found} reports were counted, {contributors} were sent"
+            "{found} reports were counted, but {contributors} were sent"
         );
         ensure!(
             rows == models,
-            "the board has {rows} models, the challenge {models}"
+            "the leaderboard has {rows} models, but the challenge has {models}"
         );
         Ok(())
     }
 
     /// Fails unless the best model is told apart from all others.
     pub(super) fn apart(&self) -> Result<()> {
-        let first = self.models.first().context("the board is empty")?;
+        let first = self.models.first().context("the leaderboard is empty")?;
         ensure!(
             first.rank == [1, 1],
-            "{} is not told apart: rank {:?}",
+            "{} is not significantly different from the others: rank {:?}",
             first.name,
             first.rank
         );
@@ -166,7 +166,7 @@ impl Scoreboard {
                 .zip(row.field.score)
                 .map_or_else(String::new, |(clean, field)| {
                     format!(
-                        ", {:.1} points less than on clean images",
+                        ", {:.1} points lower than on clean images",
                         (clean - field) * 100.0
                     )
                 });
@@ -245,7 +245,7 @@ impl fmt::Display for Scoreboard {
                 row.name, row.field
             )?;
         }
-        writeln!(f, "\nfrom the clean ranking to the field's:")?;
+        writeln!(f, "\nrank on clean images vs. rank in the field:")?;
         for line in self.moves() {
             writeln!(f, "  {line}")?;
         }

@@ -43,12 +43,12 @@ pub(super) struct Network {
 pub(super) fn run(run: &mut Run<'_>, seed: u64, training: bool) -> Result<Network> {
     let companies = COMPANIES.map(|company| company.name).join(", ");
     let what = format!(
-        "{} images to {companies}; none of them is trained on",
+        "{} held-out images are split among {companies}",
         FIELD.len()
     );
     run.phase("deal", &what, |run| deal(run, seed))?;
     let what = format!(
-        "{} data folders with keys, all trusting one committee (fieldmark init, trust add)",
+        "{} data directories with keys, all trusting one committee (fieldmark init, trust add)",
         everyone().len()
     );
     let people = run.phase("init", &what, init)?;
@@ -72,7 +72,7 @@ pub(super) fn run(run: &mut Run<'_>, seed: u64, training: bool) -> Result<Networ
     )?;
     let expected = run.phase(
         "plan",
-        "how precise the challenge will be (fieldmark challenge plan)",
+        "estimate the precision of the challenge (fieldmark challenge plan)",
         |run| plan(run, &people),
     )?;
     run.phase(
@@ -82,7 +82,7 @@ pub(super) fn run(run: &mut Run<'_>, seed: u64, training: bool) -> Result<Networ
     )?;
     run.phase(
         "join",
-        "the companies take part (fieldmark challenge join)",
+        "the companies join (fieldmark challenge join)",
         |run| join(run, &people),
     )?;
     run.phase(
@@ -198,7 +198,7 @@ fn plan(run: &Run<'_>, people: &People) -> Result<Widths> {
     // Whom it names may be on their way here.
     let (operator, path) = (people.named(OPERATOR)?, path.to_string_lossy());
     let plan = until(
-        "the plan of a challenge whose models and people are known",
+        "the plan of a challenge with known models and participants",
         PLAN_MAX,
         || {
             let answer = operator.run(&["challenge", "plan", &path])?;
@@ -206,7 +206,7 @@ fn plan(run: &Run<'_>, people: &People) -> Result<Widths> {
         },
     )?;
     let expected = Widths::expected(&plan, u64::from(spec.reports_expected))?;
-    run.tell(&format!("expected half-widths of 95% intervals: {expected}"));
+    run.tell(&format!("expected half-widths of 95% confidence intervals: {expected}"));
     Ok(expected)
 }
 
@@ -255,7 +255,7 @@ fn join(run: &Run<'_>, people: &People) -> Result<()> {
 fn window(run: &Run<'_>, nodes: &Nodes) -> Result<()> {
     let (leader, _) = nodes.of(OPERATOR)?;
     let mut before = String::new();
-    run.until("the committee to release", || {
+    run.until("the committee to release the results", || {
         if let Some(failed) = failed_contribution(nodes)? {
             bail!("{failed}");
         }
@@ -291,7 +291,7 @@ fn failed_contribution(nodes: &Nodes) -> Result<Option<String>> {
         let failed = |event: &&Value| is(event, "event", "contribution") && is(event, "state", "failed");
         if let Some(event) = events.iter().find(failed) {
             let detail = event.get("detail").and_then(Value::as_str).unwrap_or_default();
-            return Ok(Some(format!("{} sends no report: {detail}", node.name)));
+            return Ok(Some(format!("{} did not send a report: {detail}", node.name)));
         }
     }
     Ok(None)
@@ -376,7 +376,7 @@ impl Network {
             .1
             .pages
             .clone()
-            .context("the operator's node serves no pages")?;
+            .context("the operator's node does not serve web pages")?;
         say(format_args!("\nserving http://{pages}/ until Ctrl-C"));
         open_in_browser(&format!("http://{pages}/challenges"));
         if stay {

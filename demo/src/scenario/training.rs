@@ -32,11 +32,11 @@ pub(super) fn run(run: &mut Run<'_>, people: &People, committee: &[&str], source
     let (author, base) = (people.named(author)?, format!("digits-{model}@1.0.0"));
     run.phase(
         "worse",
-        "the cameras lose contrast and light (fieldmark data views, add)",
+        "the cameras lose contrast and brightness (fieldmark data views, add)",
         |run| add_datasets(run, people, source),
     )?;
     let what = format!(
-        "{} wants {base} improved (fieldmark campaign create)",
+        "{} starts a campaign to improve {base} (fieldmark campaign create)",
         author.name
     );
     run.phase("campaign", &what, |run| {
@@ -48,21 +48,21 @@ pub(super) fn run(run: &mut Run<'_>, people: &People, committee: &[&str], source
     })?;
     run.phase(
         "enlist",
-        "the companies take part, within a budget (fieldmark campaign join)",
+        "the companies join, within a privacy budget (fieldmark campaign join)",
         |run| join(run, people),
     )?;
     let what =
-        "gradients are clipped, summed up and released with noise; everybody computes the next weights";
+        "gradients are clipped, summed and released with noise; every node computes the next weights";
     let started = Instant::now();
     run.phase("rounds", what, |run| follow(run, author))?;
     let figures = serde_json::json!({ "rounds": ROUNDS, "seconds": started.elapsed().as_secs_f64() });
     Folder::write(&run.folder.training_json(), &format!("{figures}\n"))?;
-    let what = "the result beside its base, on images that never train (fieldmark leaderboard)";
+    let what = "the result is compared with its base model on held-out images (fieldmark leaderboard)";
     let board = run.phase("compare", what, |run| compare(run, people, author))?;
     say(format_args!("\n{board}"));
     run.phase(
         "verify",
-        "somebody who took no part computes the release anew (fieldmark campaign verify)",
+        "a non-participant recomputes the release (fieldmark campaign verify)",
         |run| verify(run, people),
     )?;
     board.check(COMPANIES.len(), 2)?;
@@ -117,7 +117,7 @@ fn join(run: &Run<'_>, people: &People) -> Result<()> {
 /// Follows the rounds until the last is released. Each third of them has its own time.
 fn follow(run: &Run<'_>, author: &Participant) -> Result<()> {
     for third in 1..=3 {
-        let shown = run.until("further rounds to be released", || {
+        let shown = run.until("more rounds to be released", || {
             let campaign = author.ask(&["campaign", "show", CAMPAIGN])?;
             let released = campaign.get("released").and_then(Value::as_u64).unwrap_or(0);
             Ok((released >= third * ROUNDS / 3).then_some(campaign))
@@ -144,10 +144,10 @@ fn verify(run: &Run<'_>, people: &People) -> Result<()> {
     let (computed, published) = hash("computed").zip(hash("published")).context("no hashes")?;
     ensure!(
         computed == published,
-        "{computed} was computed, {published} is published"
+        "computed {computed}, but the published hash is {published}"
     );
-    run.tell(&format!("{stranger} gets the same bytes: {computed}"));
+    run.tell(&format!("{stranger} reproduces the same bytes: {computed}"));
     let added_up = verified.get("rounds") == Some(&ROUNDS.into());
-    ensure!(added_up, "not all rounds were added up: {verified}");
+    ensure!(added_up, "not all rounds were aggregated: {verified}");
     Ok(())
 }

@@ -92,7 +92,7 @@ impl Divided {
                     divided.features.push((at, name.clone()));
                 }
                 _ if name.is_empty() => {
-                    let detail = format!("column {} has values and no name; name it or remove it", at + 1);
+                    let detail = format!("column {} has values but no name; name it or remove it", at + 1);
                     return Err(DataError::options(path, detail));
                 }
                 kind => {
@@ -139,25 +139,25 @@ impl Divided {
         let (mut notes, mut warnings) = (Vec::new(), Vec::new());
         if !self.words.is_empty() {
             notes.push(format!(
-                "attributes, not given to models as numbers: {}",
+                "attributes (not passed to models as numeric features): {}",
                 few(&self.words)
             ));
         }
         if !self.row_numbers.is_empty() {
             warnings.push(format!(
-                "left out as row numbers of a data frame: {}; to keep such a column, give it a name of its own",
+                "ignored as a data frame index: {}; rename such a column to keep it",
                 few(&self.row_numbers)
             ));
         }
         if !self.empty.is_empty() {
             warnings.push(format!(
-                "not given to models as numbers, because they hold no value: {}; --fill states one that stands for it",
+                "not passed to models as numeric features, because all values are missing: {}; use --fill to set a fill value",
                 few(&self.empty)
             ));
         }
         if !self.open_dates.is_empty() {
             warnings.push(format!(
-                "nothing tells which part of the dates in {} is the month, so they are texts; write them as 2026-12-20",
+                "the day and month order in {} is ambiguous, so the dates are read as strings; use the format 2026-12-20",
                 few(&self.open_dates)
             ));
         }
@@ -174,7 +174,7 @@ fn told_classes(classes: &[String]) -> Option<String> {
     let more = if classes.len() > NAMED_MAX { ", …" } else { "" };
     (!classes.is_empty()).then(|| {
         let named = named.join(", ");
-        format!("labels are numbers of classes that the file names: {named}{more}")
+        format!("labels are class indices, with names from the file: {named}{more}")
     })
 }
 
@@ -200,7 +200,7 @@ impl Columns {
             .find(|name| position(&names, name).is_none())
         {
             let detail = format!(
-                "--attributes names the column '{}', which is not there",
+                "column '{}' given in --attributes was not found",
                 shortened(unknown)
             );
             return Err(DataError::options(path, detail));
@@ -212,7 +212,8 @@ impl Columns {
             return Err(match divided.words.first() {
                 Some(words) => {
                     let detail = format!(
-                        "there is no column of numbers, and none is called 'text'; name the one that models read, such as --text '{words}'"
+                        "found no numeric columns and no column named 'text'; select the model input column, for example --text \
+                         '{words}'"
                     );
                     DataError::options(path, detail)
                 }
@@ -228,7 +229,7 @@ impl Columns {
             .and_then(|at| names.get(at))
             .filter(|name| *name != "text")
         {
-            notes.push(format!("models read the texts in '{}'", shortened(text)));
+            notes.push(format!("using '{}' as the text input", shortened(text)));
         }
         Ok(Self {
             path: path.to_owned(),

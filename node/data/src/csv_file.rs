@@ -39,7 +39,7 @@ impl CsvTable {
         if encoding.is_some_and(|name| !name.eq_ignore_ascii_case("utf-8"))
             && is_utf8(path).map_err(|e| io_error(path, "read", e))?
         {
-            let detail = "the file is UTF-8, and another encoding would garble it; state --encoding utf-8";
+            let detail = "the file is UTF-8, and another encoding would garble it; use --encoding utf-8";
             return Err(DataError::options(path, detail.to_owned()));
         }
         let (separators, rows) = if options.is_released() {
@@ -103,7 +103,7 @@ impl CsvTable {
     fn next_names(&mut self) -> Result<bool, Broken> {
         if !self.names.is_empty() {
             self.skipped = vec![format!(
-                "line {} and what is above it is skipped as a title",
+                "skipped everything up to line {} as a title",
                 self.records.line
             )];
         }
@@ -123,14 +123,14 @@ impl CsvTable {
             Broken::Quote(line) => DataError::Csv {
                 path,
                 location: Some(Location::Line(line)),
-                detail: "a quote that is not closed".to_owned(),
-                fix: "close it, or write a quote inside a text twice",
+                detail: "unclosed quote".to_owned(),
+                fix: "close the quote, or double any quote inside a value",
             },
             Broken::Encoding => DataError::Csv {
                 path,
                 location: Some(location),
-                detail: format!("a letter that is not {}", self.records.source.encoding.name()),
-                fix: "state the file's encoding, for Western European Windows --encoding windows-1252, or save it as UTF-8",
+                detail: format!("a character that is not valid {}", self.records.source.encoding.name()),
+                fix: "set the file's encoding (--encoding windows-1252 for Western European Windows), or save it as UTF-8",
             },
         }
     }

@@ -41,18 +41,18 @@ impl Rules {
         let mut names = BTreeSet::new();
         let made = options.slices.iter().map(|rule| &rule.slice);
         for name in made.chain(options.corruptions.iter().map(|rule| &rule.slice)) {
-            if let Err(error) = text::name("a slice's name", name) {
+            if let Err(error) = text::name("a slice name", name) {
                 return Err(DataError::options(path, error.to_string()));
             }
             if !names.insert(name) {
                 return Err(DataError::options(
                     path,
-                    format!("the slice '{name}' is made twice; rename one"),
+                    format!("the slice '{name}' is defined twice; rename one"),
                 ));
             }
         }
         if options.slices.len() > RULES_MAX || options.corruptions.len() > RULES_MAX {
-            let (path, what, limit) = (path.to_owned(), "slices to be made", RULES_MAX as u64);
+            let (path, what, limit) = (path.to_owned(), "derived slices", RULES_MAX as u64);
             return Err(DataError::TooMany { path, what, limit });
         }
         let mut conditions = Vec::new();
@@ -74,7 +74,7 @@ impl Rules {
                 let mut all = vec!["label", "group", "slice"];
                 all.extend(attributes.iter().map(String::as_str).take(20));
                 return Err(wrong(format!(
-                    "there is no attribute '{unknown}', known are {}; name a column with --attributes to use it",
+                    "attribute '{unknown}' not found (available: {}); list a column in --attributes to use it",
                     all.join(", ")
                 )));
             }
@@ -82,7 +82,7 @@ impl Rules {
             let undated = |name: &&str| !options.is_released() && columns.is_undated(plain(name));
             if let Some(undated) = dates.into_iter().find(undated) {
                 return Err(wrong(format!(
-                    "nothing in '{undated}' is a date that can be read; write dates as 2026-12-20"
+                    "'{undated}' contains no valid dates; use the format 2026-12-20"
                 )));
             }
             conditions.push((rule.slice.clone(), predicate));
@@ -148,7 +148,7 @@ pub(crate) fn base(
         (None, _) if has(CLEAN) => Ok(Some(CLEAN.to_owned())),
         (None, _) if options.corruptions.is_empty() => Ok(None),
         (None, _) => {
-            let detail = "it is not said of which slice corrupted views are made; name it with --base";
+            let detail = "no base slice is set for the corrupted views; select one with --base";
             Err(DataError::options(path, detail.to_owned()))
         }
     }
@@ -181,7 +181,7 @@ impl Derive {
         let rules = Rules::new(path, options, columns)?;
         let corruptions = corruptions(path, options, summary.text)?;
         if !corruptions.is_empty() && secret.is_none() {
-            let detail = "corrupted views need the node's dataset secret";
+            let detail = "corrupted views require the node's dataset secret";
             return Err(DataError::options(path, detail.to_owned()));
         }
         let images = corruptions
@@ -333,7 +333,8 @@ impl Derive {
         let inside = |number: &f64| (0.0..=f64::from(max)).contains(number);
         if let Some(outside) = numbers.iter().find(|number| !inside(number)) {
             let detail = format!(
-                "record '{record}' has a value of {outside}, outside 0 to {max}; state the range with --range (--max for `data views`)"
+                "record '{record}' has the value {outside}, outside the range 0 to {max}; set the range with --range (--max for \
+                 `data views`)"
             );
             return Err(DataError::Image {
                 path: self.path.clone(),
@@ -384,7 +385,7 @@ pub(crate) fn corruptions(
         let wrong = |detail: String| DataError::options(path, format!("slice '{}': {detail}", rule.slice));
         let operator = Corruption::parse(&rule.operator).map_err(|e| wrong(e.to_string()))?;
         if !(1..=corrupt::SEVERITY_MAX).contains(&rule.severity) {
-            return Err(wrong(format!("a severity is 1 to 5, not {}", rule.severity)));
+            return Err(wrong(format!("severity must be 1 to 5, found {}", rule.severity)));
         }
         if matches!(operator, Corruption::Text(_)) != text {
             let (of, holds) = if text {
@@ -393,7 +394,7 @@ pub(crate) fn corruptions(
                 ("texts", "numbers")
             };
             return Err(wrong(format!(
-                "{} is a corruption of {of}, the dataset holds {holds}",
+                "the corruption {} applies to {of}, but the dataset contains {holds}",
                 rule.operator
             )));
         }
@@ -417,7 +418,8 @@ fn shape(path: &Path, options: &ReadOptions, summary: &Summary) -> Result<[usize
         .and_then(|area| area.checked_mul(channels));
     if width == 0 || product != Some(features) {
         let detail = format!(
-            "{features} features are no image of width {width} in {channels} channels; state its shape with --size and --channels (--width for `data views`)"
+            "{features} features do not form an image of width {width} with {channels} channels; set the shape with --size and \
+             --channels (--width for `data views`)"
         );
         return Err(DataError::Image {
             path: path.to_owned(),

@@ -80,13 +80,13 @@ fn converted(path: &Path) -> String {
         "dta" => ("stata", ""),
         "sas7bdat" | "xpt" => ("sas", ""),
         "gz" | "tgz" | "bz2" | "xz" | "zst" | "zip" | "7z" | "tar" | "rar" => {
-            return "unpack it first".to_owned();
+            return "extract it first".to_owned();
         }
-        _ => return "convert it to one of these".to_owned(),
+        _ => return "convert it to one of these formats".to_owned(),
     };
     let (from, to) = (path.display(), path.with_extension("parquet"));
     format!(
-        "this makes one of it:\n  python -c \"import pandas; pandas.read_{reader}('{from}'{more}).to_parquet('{}')\"",
+        "convert it with:\n  python -c \"import pandas; pandas.read_{reader}('{from}'{more}).to_parquet('{}')\"",
         to.display()
     )
 }
@@ -105,16 +105,16 @@ pub enum DataError {
         source: std::io::Error,
     },
     /// A file to be written is there already.
-    #[error("{}: it exists already, and nothing is overwritten; remove it or choose another --out", path.display())]
+    #[error("{}: the file already exists and will not be overwritten; remove it or choose another --out", path.display())]
     Taken { path: PathBuf },
     /// The name ends in none of `.csv`, `.parquet` and `.npz`, and it is no folder.
-    #[error("{}: datasets are .csv, .parquet or .npz files or folders of images; {}", path.display(), converted(path))]
+    #[error("{}: a dataset must be a .csv, .parquet or .npz file or a directory of images; {}", path.display(), converted(path))]
     Format { path: PathBuf },
     /// No data rows.
-    #[error("{}: the file holds no rows; it needs a header and at least one row of data", path.display())]
+    #[error("{}: the file has no rows; expected a header and at least one row of data", path.display())]
     Empty { path: PathBuf },
     /// A needed column or array is missing.
-    #[error("{}: there is no {what} '{name}', found are {}; {fix}",
+    #[error("{}: {what} '{name}' not found (available: {}); {fix}",
         path.display(), found.join(", "))]
     Missing {
         path: PathBuf,
@@ -127,10 +127,11 @@ pub enum DataError {
         fix: &'static str,
     },
     /// The header names a column twice.
-    #[error("{}: line 1: column '{column}' is there twice; rename or remove one", path.display())]
+    #[error("{}: line 1: duplicate column '{column}'; rename or remove one", path.display())]
     ColumnTwice { path: PathBuf, column: String },
     /// A row with more or fewer values than the header has columns.
-    #[error("{}: {location}: {found} values, the header has {expected} columns; check the row for a missing or stray separator", path.display())]
+    #[error("{}: {location}: found {found} values, but the header has {expected} columns; check the row for a missing or extra \
+     delimiter", path.display())]
     Width {
         path: PathBuf,
         location: Location,
@@ -153,7 +154,8 @@ pub enum DataError {
         fix: &'static str,
     },
     /// Two rows are the same view of the same record.
-    #[error("{}: {location}: record '{record}' has slice '{slice}' already, at {first}; remove one of the rows, or tell the views of a record apart in a column 'slice'", path.display())]
+    #[error("{}: {location}: record '{record}' already has slice '{slice}' at {first}; remove one of the rows, or distinguish a \
+     record's views with a 'slice' column", path.display())]
     Duplicate {
         path: PathBuf,
         /// The second row.
@@ -163,7 +165,8 @@ pub enum DataError {
         slice: String,
     },
     /// Two rows of a record differ in what its views share.
-    #[error("{}: {location}: record '{record}' has {column} '{found}', at {first} it has '{expected}'; a record has one in all its views", path.display())]
+    #[error("{}: {location}: record '{record}' has {column} '{found}', but '{expected}' at {first}; all views of a record must \
+     have the same value", path.display())]
     Label {
         path: PathBuf,
         /// The later row.
@@ -179,7 +182,8 @@ pub enum DataError {
         expected: Box<str>,
     },
     /// A feature outside the stated range.
-    #[error("{}: {location}, column '{column}': found {found}, outside {low} to {high}; correct it, or state the range with --range", path.display())]
+    #[error("{}: {location}, column '{column}': found {found}, outside the range {low} to {high}; correct it, or set the range \
+     with --range", path.display())]
     OutOfRange {
         path: PathBuf,
         location: Location,
@@ -215,7 +219,8 @@ pub enum DataError {
         fix: &'static str,
     },
     /// A slice that is asked for and not in the file.
-    #[error("{}: there is no slice '{slice}', found are {}; add a row of this slice for every record", path.display(), found.join(", "))]
+    #[error("{}: slice '{slice}' not found (available: {}); add a row with this slice for every record",
+        path.display(), found.join(", "))]
     NoSlice {
         path: PathBuf,
         /// The slice asked for.

@@ -126,7 +126,7 @@ impl Folder {
         {
             let column = shortened(column);
             let detail = format!(
-                "the column '{column}' is in the names of its folders; write one file, such as with \
+                "the column '{column}' is a partition key in the directory names; write a single file, for example with \
                  pandas.read_parquet(FOLDER).to_parquet(FILE)"
             );
             return Err(DataError::options(folder, detail));
@@ -162,13 +162,13 @@ fn unlabelled(folder: &Path, file: &str) -> String {
     {
         let folder = folder.display();
         return format!(
-            "it was saved by Hugging Face's datasets for themselves; this makes a table of it:\n  python -c \"import datasets; \
-             datasets.load_from_disk('{folder}').to_parquet('{folder}.parquet')\""
+            "this directory is in the internal format of Hugging Face datasets; convert it with:\n  python -c \"import \
+             datasets; datasets.load_from_disk('{folder}').to_parquet('{folder}.parquet')\""
         );
     }
     format!(
-        "it holds no table, and nothing says the labels of its files, such as '{}'; put pictures into a folder for each label, or \
-         name them in a labels.csv with the columns file and label",
+        "the directory has no table and no labels for its files, such as '{}'; put the images in one subdirectory per label, or \
+         list them in a labels.csv with the columns file and label",
         shortened(file)
     )
 }
@@ -192,7 +192,7 @@ fn told(folder: &Path, names: &[String], chosen: &str) -> String {
     let other = names.iter().find(|name| set_of(name) != Some(chosen));
     let other = folder.join(other.map_or("", String::as_str));
     format!(
-        "of {} only {chosen} is read; for another, name it: {}",
+        "found {}, reading only {chosen}; to read another, pass its path: {}",
         listed(names),
         other.display()
     )
@@ -214,14 +214,14 @@ fn parts(folder: &Path, mut names: Vec<String>, notes: &mut Vec<String>) -> Resu
     if !are_alike(&names) {
         let first = folder.join(names.first().map_or("", String::as_str));
         let detail = format!(
-            "it holds several tables, {}; name the one that is meant, such as {}",
+            "the directory contains several tables, {}; pass one of them, such as {}",
             listed(&names),
             first.display()
         );
         return Err(DataError::options(folder, detail));
     }
     if names.len() > PARTS_MAX {
-        let (path, what, limit) = (folder.to_owned(), "parts of a table", PARTS_MAX as u64);
+        let (path, what, limit) = (folder.to_owned(), "table shards", PARTS_MAX as u64);
         return Err(DataError::TooMany { path, what, limit });
     }
     if names.len() > 1 {
@@ -288,7 +288,7 @@ mod tests {
         assert_eq!(found(&["part-0.parquet", "Thumbs.db", "~$x.csv"]).unwrap().1, 1);
         let several = found(&["customers.csv", "loans.csv"]).unwrap_err();
         assert!(
-            several.contains("customers.csv, loans.csv; name the one"),
+            several.contains("customers.csv, loans.csv; pass one of them"),
             "{several}"
         );
         assert!(found(&["loans.csv", "loans (1).csv"]).is_err());
@@ -307,7 +307,7 @@ mod tests {
         let (folder, parts, notes) = found(&hub).unwrap();
         assert_eq!((folder.as_str(), parts), ("data", 2));
         assert!(
-            notes.contains("only test is read") && notes.contains("data/train-"),
+            notes.contains("reading only test") && notes.contains("data/train-"),
             "{notes}"
         );
         let photos = [
@@ -318,7 +318,7 @@ mod tests {
         ];
         let (folder, parts, notes) = found(&photos).unwrap();
         assert_eq!((folder.as_str(), parts), ("val", 0));
-        assert!(notes.contains("only val is read"), "{notes}");
+        assert!(notes.contains("reading only val"), "{notes}");
     }
 
     #[test]

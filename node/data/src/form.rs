@@ -44,7 +44,7 @@ impl Form {
                 what: "column",
                 name: needed,
                 found: names,
-                fix: "name the columns in the first line",
+                fix: "add a header row with the column names",
             });
         }
         let mut rows = Vec::new();
@@ -78,7 +78,7 @@ impl Form {
         }
         let separator = table.written().map(|(_, separator)| separator);
         let seen: Vec<(usize, &Seen)> = seen.iter().enumerate().collect();
-        let fix = "write numbers with a decimal point and without signs between thousands";
+        let fix = "write numbers with a decimal point and no thousands separators";
         let decimal = sign(path, &names, &seen, separator, fix)?.unwrap_or(Decimal::Point);
         Ok(Self { names, rows, decimal })
     }
@@ -128,7 +128,7 @@ mod tests {
             Form::read(&path, "records")
                 .unwrap_err()
                 .to_string()
-                .contains("no column 'records'")
+                .contains("column 'records' not found")
         );
     }
 }

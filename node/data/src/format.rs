@@ -145,8 +145,8 @@ fn refuse_others(path: &Path, text: bool) -> Result<(), DataError> {
     let start = start.get(..length).unwrap_or_default();
     let (what, fix) = if start.starts_with(b"version https://git-lfs") {
         (
-            "a pointer of Git LFS, not the file itself",
-            "`git lfs pull` fetches the real one",
+            "a Git LFS pointer, not the actual file",
+            "run `git lfs pull` to download it",
         )
     } else if text && start.starts_with(b"PK\x03\x04") {
         (
@@ -154,9 +154,9 @@ fn refuse_others(path: &Path, text: bool) -> Result<(), DataError> {
             "save the sheet as CSV",
         )
     } else if text && start.starts_with(b"\x1f\x8b") {
-        ("compressed", "unpack it with gunzip")
+        ("compressed", "decompress it with gunzip")
     } else if text && start.starts_with(b"PAR1") {
-        ("a Parquet file", "let its name end in .parquet")
+        ("a Parquet file", "rename it with the extension .parquet")
     } else {
         return Ok(());
     };

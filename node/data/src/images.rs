@@ -66,7 +66,7 @@ impl Count {
     fn describe(&self, what: &str) -> Option<String> {
         (self.pictures > 0).then(|| {
             format!(
-                "{} pictures {what}, the first is {}",
+                "{} images {what} (first: {})",
                 self.pictures,
                 shortened(&self.first)
             )
@@ -144,12 +144,12 @@ impl ImageRows {
 
     fn new(folder: &Path, list: List, found: Vec<String>, options: &ReadOptions) -> Result<Self, DataError> {
         if let Some(channels) = options.image.channels.filter(|c| ![1, 3].contains(c)) {
-            let detail = format!("images have 1 or 3 channels, not {channels}");
+            let detail = format!("images must have 1 or 3 channels, found {channels}");
             return Err(DataError::options(folder, detail));
         }
         let mut sides = options.image.width.into_iter().chain(options.image.height);
         if sides.any(|side| !(1..=SCALED_SIDE_MAX).contains(&side)) {
-            let detail = "--size is 1x1 to 4096x4096".to_owned();
+            let detail = "--size must be between 1x1 and 4096x4096".to_owned();
             return Err(DataError::options(folder, detail));
         }
         Ok(Self {
@@ -226,7 +226,7 @@ impl ImageRows {
 fn read(path: &Path) -> Result<Vec<u8>, DataError> {
     let length = fs::metadata(path).map_err(|e| io_error(path, "open", e))?.len();
     if length > FILE_BYTES_MAX {
-        let detail = format!("the image has {length} bytes, at most {FILE_BYTES_MAX} are read");
+        let detail = format!("the image is {length} bytes, which exceeds the limit of {FILE_BYTES_MAX}");
         return Err(bad(path, detail, "scale it down"));
     }
     fs::read(path).map_err(|e| io_error(path, "read", e))
@@ -234,11 +234,11 @@ fn read(path: &Path) -> Result<Vec<u8>, DataError> {
 
 fn decoded(path: &Path, bytes: &[u8]) -> Result<Decoded, DataError> {
     if bytes.is_empty() {
-        return Err(bad(path, "it is empty", "put the picture there, or remove it"));
+        return Err(bad(path, "the file is empty", "replace it with the image, or remove it"));
     }
     if bytes.starts_with(b"version https://git-lfs") {
-        let detail = "it is a pointer of Git LFS, not the picture itself";
-        return Err(bad(path, detail, "`git lfs pull` fetches the real one"));
+        let detail = "it is a Git LFS pointer, not the actual image";
+        return Err(bad(path, detail, "run `git lfs pull` to download it"));
     }
     decode(bytes).map_err(|error| {
         let fix = match error {
@@ -280,7 +280,7 @@ fn entries(folder: &Path, folders: bool) -> Result<Vec<String>, DataError> {
         let entry = entry.map_err(failed)?;
         let path = entry.path();
         let Ok(name) = entry.file_name().into_string() else {
-            return Err(bad(&path, "its name is not UTF-8", "rename it"));
+            return Err(bad(&path, "the file name is not valid UTF-8", "rename it"));
         };
         if is_litter(&name) {
             continue;
@@ -289,8 +289,8 @@ fn entries(folder: &Path, folders: bool) -> Result<Vec<String>, DataError> {
         if kind.is_symlink() {
             return Err(bad(
                 &path,
-                "it is a link, which is not followed",
-                "put the file itself there",
+                "it is a symbolic link, which is not followed",
+                "replace it with the actual file",
             ));
         }
         if folders != kind.is_dir() {
@@ -299,12 +299,12 @@ fn entries(folder: &Path, folders: bool) -> Result<Vec<String>, DataError> {
             }
             return Err(bad(
                 &path,
-                "it is no image but a folder",
-                "keep images directly in the folder of their label",
+                "expected an image, found a directory",
+                "put images directly in their label's directory",
             ));
         }
         if names.len() >= IMAGES_MAX {
-            let (path, what, limit) = (folder.to_owned(), "files in a folder", IMAGES_MAX as u64);
+            let (path, what, limit) = (folder.to_owned(), "files in a directory", IMAGES_MAX as u64);
             return Err(DataError::TooMany { path, what, limit });
         }
         names.push(name);
@@ -318,11 +318,11 @@ fn safe(folder: &Path, file: &str) -> Result<PathBuf, DataError> {
     let mut path = folder.to_owned();
     let parts: Vec<Component<'_>> = Path::new(file).components().collect();
     if parts.is_empty() || parts.iter().any(|part| !matches!(part, Component::Normal(_))) {
-        let detail = format!("'{}' is no path inside the folder", shortened(file));
+        let detail = format!("'{}' is not a path inside the directory", shortened(file));
         return Err(bad(
             folder,
             detail,
-            "name the image relative to the folder, without '..'",
+            "use a path relative to the directory, without '..'",
         ));
     }
     for part in parts {
@@ -330,22 +330,22 @@ fn safe(folder: &Path, file: &str) -> Result<PathBuf, DataError> {
         let found = fs::symlink_metadata(&path).map_err(|_| {
             bad(
                 &path,
-                "there is no such image",
+                "image not found",
                 "correct the path or remove the row",
             )
         })?;
         if found.is_symlink() {
             return Err(bad(
                 &path,
-                "it is a link, which is not followed",
-                "put the file itself there",
+                "it is a symbolic link, which is not followed",
+                "replace it with the actual file",
             ));
         }
     }
     if path.is_file() {
         Ok(path)
     } else {
-        Err(bad(&path, "it is no file", "name an image"))
+        Err(bad(&path, "not a regular file", "use the path of an image"))
     }
 }
 
@@ -365,8 +365,8 @@ fn bad(path: &Path, detail: impl Into<Box<str>>, fix: &'static str) -> DataError
 pub fn picture(path: &Path, shape: ImageShape, range: Range) -> Result<Planes, DataError> {
     let mut sides = shape.width.into_iter().chain(shape.height);
     if sides.any(|side| !(1..=SCALED_SIDE_MAX).contains(&side)) {
-        let detail = format!("no image is scaled to a side that is not 1 to {SCALED_SIDE_MAX} pixels");
-        return Err(bad(path, detail, "give the model numbers in place of a picture"));
+        let detail = format!("images can only be resized to 1 to {SCALED_SIDE_MAX} pixels per side");
+        return Err(bad(path, detail, "pass the model numeric input instead of an image"));
     }
     let picture = shaped(picture_file(path)?.picture, shape);
     Ok(Planes {
@@ -444,18 +444,18 @@ impl Rows for ImageRows {
         if let List::Table(rows) = &self.list {
             notes.extend(rows.notes());
         }
-        let turned = "were stored on their side or mirrored and are turned as their files say";
+        let turned = "were rotated or flipped according to their orientation metadata";
         notes.extend(self.turned.describe(turned));
-        let transparent = "are transparent in parts, where white is put behind them";
+        let transparent = "have transparency and were placed on a white background";
         notes.extend(self.transparent.describe(transparent));
         notes
     }
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.columns().warnings.clone();
-        let reduced = "have more than 8 bits a channel and are reduced to 8";
+        let reduced = "have more than 8 bits per channel and were reduced to 8";
         warnings.extend(self.reduced.describe(reduced));
-        warnings.extend(self.moving.describe("move, and only their first frame is read"));
+        warnings.extend(self.moving.describe("are animated, so only their first frame is read"));
         warnings
     }
 }

@@ -118,8 +118,8 @@ impl Layout {
         let mut parts = Vec::new();
         parts.extend(self.encoding.clone());
         parts.extend(self.separator.map(|sign| match sign {
-            '\t' => "tabs between values".to_owned(),
-            sign => format!("'{sign}' between values"),
+            '\t' => "tab delimiter".to_owned(),
+            sign => format!("delimiter '{sign}'"),
         }));
         if self.separator.is_some() {
             parts.extend(self.decimal.map(|sign| format!("decimal {}", sign.name())));

@@ -16,7 +16,7 @@ const BYTES_MAX: u64 = 1 << 30;
 /// Columns of a dataset that are no features.
 const NO_FEATURES: [&str; 3] = ["record_id", "slice", "label"];
 /// What is said of datasets names options that a request does not have.
-const FIX: &str = "correct it or remove its column; only record_id, slice and label may hold anything else";
+const FIX: &str = "correct it or remove its column; only record_id, slice and label may be non-numeric";
 
 /// Numbers with a shape, rows first.
 #[derive(Debug, Clone, PartialEq)]
@@ -56,7 +56,7 @@ fn npy(path: &Path) -> Result<Matrix, DataError> {
         path: path.to_owned(),
         array: "(file)".to_owned(),
         detail: error.to_string(),
-        fix: "save it with numpy.save as an array of numbers",
+        fix: "save it with numpy.save as a numeric array",
     };
     let header = Header::read(&mut source).map_err(fail)?;
     let numbers = header.numbers(&mut source, BYTES_MAX).map_err(fail)?;

@@ -17,19 +17,19 @@ const DIMENSIONS_MAX: usize = 8;
 /// An array that is none.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NpyError {
-    #[error("it does not start like an NPY array")]
+    #[error("not an NPY array")]
     Magic,
-    #[error("its header cannot be read: {0}")]
+    #[error("invalid header: {0}")]
     Header(&'static str),
-    #[error("it holds Python objects, which would run code when loaded")]
+    #[error("it contains Python objects, which could run code when loaded")]
     Pickle,
-    #[error("its type '{0}' is not read here")]
+    #[error("unsupported dtype '{0}'")]
     Type(String),
-    #[error("it is stored column by column (Fortran order)")]
+    #[error("it is stored in column-major (Fortran) order")]
     Fortran,
-    #[error("its shape {shape:?} needs more than the {limit} bytes allowed")]
+    #[error("its shape {shape:?} exceeds the limit of {limit} bytes")]
     TooLarge { shape: Vec<u64>, limit: u64 },
-    #[error("it ends early: {0}")]
+    #[error("it is truncated: {0}")]
     Io(#[from] io::Error),
 }
 
@@ -111,7 +111,7 @@ impl Header {
             return Err(NpyError::Fortran);
         }
         if shape.len() > DIMENSIONS_MAX {
-            return Err(NpyError::Header("too many sizes"));
+            return Err(NpyError::Header("too many dimensions"));
         }
         Ok(Self {
             kind,

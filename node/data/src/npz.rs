@@ -26,7 +26,8 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// The arrays that a dataset needs.
 const NEEDED: [&str; 3] = ["record_id", "label", "features"];
 /// How they are saved.
-const SAVED: &str = "save the file with numpy.savez(FILE, record_id=IDS, label=LABELS, features=NUMBERS), where there is X for the numbers and y for the labels";
+const SAVED: &str = "save the file with numpy.savez(FILE, record_id=IDS, label=LABELS, features=NUMBERS), or with X for the \
+ features and y for the labels";
 
 /// The rows of a file.
 pub(crate) struct NpzTable {
@@ -192,7 +193,7 @@ impl Archive {
         let member = self.member(name)?;
         if member.header.shape.len() != 1 {
             let detail = format!(
-                "its shape is {:?}, one value per row is expected",
+                "its shape is {:?}, expected one value per row",
                 member.header.shape
             );
             return Err(unusable(&self.path, name, detail, "flatten it before saving"));
@@ -220,7 +221,7 @@ impl Archive {
         let broken = |detail: String| unusable(&path, name, detail, resave);
         let found = self.members.by_index(index).map_err(|e| broken(e.to_string()))?;
         let start = found.data_start();
-        let start = start.ok_or_else(|| broken("it has no place in the file".to_owned()))?;
+        let start = start.ok_or_else(|| broken("its offset in the file is unknown".to_owned()))?;
         let span = BufReader::with_capacity(
             BUFFER_BYTES,
             Span {
@@ -234,7 +235,7 @@ impl Archive {
             CompressionMethod::Deflated => {
                 Box::new(BufReader::with_capacity(BUFFER_BYTES, DeflateDecoder::new(span)))
             }
-            other => return Err(broken(format!("it is compressed with {other}"))),
+            other => return Err(broken(format!("unsupported compression method {other}"))),
         };
         let (mut source, checksum) = (CrcReader::new(source), found.crc32());
         let header = Header::read(&mut source).map_err(|e| array_error(&path, name, &e))?;
@@ -294,7 +295,7 @@ impl Member {
         if found == expected {
             return Ok(());
         }
-        let detail = format!("it has {found} rows, record_id has {expected}");
+        let detail = format!("it has {found} rows, but record_id has {expected}");
         let fix = "save arrays with one entry per row";
         Err(unusable(path, self.name, detail, fix))
     }
@@ -314,8 +315,8 @@ impl Member {
     fn finish(&mut self, path: &Path) -> Result<(), DataError> {
         let detail = match self.source.read(&mut [0]) {
             Err(error) => return Err(array_error(path, self.name, &NpyError::Io(error))),
-            Ok(1..) => "it holds more values than its shape says",
-            Ok(0) if self.source.crc().sum() != self.checksum => "it is damaged: its checksum is another",
+            Ok(1..) => "it has more values than its shape declares",
+            Ok(0) if self.source.crc().sum() != self.checksum => "it is corrupt (checksum mismatch)",
             Ok(0) => return Ok(()),
         };
         Err(unusable(

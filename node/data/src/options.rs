@@ -215,7 +215,7 @@ mod fill {
             Some(Fill::Number(number)) => Ok(Some(number)),
             Some(Fill::Word(word)) if word == "nan" => Ok(Some(f64::NAN)),
             Some(Fill::Word(word)) => Err(serde::de::Error::custom(format!(
-                "'{word}' stands for no missing value: give a number or \"nan\""
+                "'{word}' is not a valid fill value: expected a number or \"nan\""
             ))),
         }
     }

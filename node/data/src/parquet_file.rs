@@ -71,7 +71,7 @@ fn broken(path: &Path, detail: impl std::fmt::Display, fix: &'static str) -> Dat
 fn guarded<T>(path: &Path, run: impl FnOnce() -> Result<T, DataError>) -> Result<T, DataError> {
     // What was being read is dropped by the caller, so nothing half-changed is seen again.
     std::panic::catch_unwind(AssertUnwindSafe(run))
-        .unwrap_or_else(|_| Err(broken(path, "it is damaged", RESAVE)))
+        .unwrap_or_else(|_| Err(broken(path, "the file is corrupt", RESAVE)))
 }
 
 /// That every column lies in the file and is compressed in a way that is read here.
@@ -94,7 +94,7 @@ fn columns_are_read(
         );
         if !read {
             let detail = format!(
-                "column '{name}' is compressed with {}, which is not read here",
+                "column '{name}' uses unsupported compression {}",
                 column.compression()
             );
             let fix = "write it with compression snappy, zstd, lz4, gzip or none";
@@ -110,7 +110,7 @@ fn columns_are_read(
             .zip(bytes)
             .and_then(|(a, b)| a.checked_add(b));
         if column.data_page_offset() < 0 || end.is_none_or(|end| end > file_bytes) {
-            let detail = format!("column '{name}' lies beyond the end of the file");
+            let detail = format!("column '{name}' extends beyond the end of the file");
             return Err(broken(path, detail, RESAVE));
         }
     }
@@ -128,7 +128,7 @@ impl ParquetTable {
         let unreadable = |e: ParquetError| {
             broken(
                 path,
-                format!("it is no Parquet file or a damaged one ({e})"),
+                format!("not a valid Parquet file ({e})"),
                 RESAVE,
             )
         };
@@ -243,7 +243,7 @@ impl ParquetTable {
     fn damaged(&self, error: &ParquetError) -> DataError {
         broken(
             &self.path,
-            format!("row group {} cannot be read ({error})", self.group),
+            format!("cannot read row group {} ({error})", self.group),
             RESAVE,
         )
     }
@@ -343,10 +343,10 @@ impl Table for ParquetTable {
             .filter_map(|column| Some(shortened(self.names.get(column)?)))
             .collect();
         let left_out = format!(
-            "columns are left out: {}; write a flat column of numbers or texts for each value that is needed",
+            "ignored columns: {}; store each value you need in a flat numeric or string column",
             few(&self.left_out)
         );
-        let lengths = format!("lengths of time are in seconds: {}", few(&durations));
+        let lengths = format!("durations are read as seconds: {}", few(&durations));
         let told = [
             (left_out, self.left_out.is_empty()),
             (lengths, durations.is_empty()),

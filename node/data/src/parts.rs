@@ -90,7 +90,7 @@ fn places(file: &Path, names: &[String], found: &[String], first: &Path) -> Resu
         let other = found.iter().find(|name| !names.contains(name));
         let other = other.or_else(|| names.iter().find(|name| !found.contains(name)));
         let detail = format!(
-            "it is no part of the same table as {}: only one of them has the column '{}'; name one of the files, or give all of them \
+            "its columns differ from those of {}: only one of them has the column '{}'; pass a single file, or give all files \
              the same header",
             first.display(),
             shortened(other.map_or("", String::as_str))

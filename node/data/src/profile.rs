@@ -177,7 +177,7 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
     let mut warnings = Vec::new();
     if let (TargetKind::Class, [only]) = (summary.target, summary.labels.as_slice()) {
         warnings.push(format!(
-            "all records have the label '{only}': accuracy will say nothing about others"
+            "all records have the label '{only}', so accuracy will not reflect other classes"
         ));
     }
     for (what, names) in [("labels", &summary.labels), ("groups", &summary.groups)] {
@@ -185,7 +185,7 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
         for name in names {
             if let Some(other) = seen.insert(spelling(name), name) {
                 warnings.push(format!(
-                    "the {what} '{other}' and '{name}' count as two; if they mean the same, write them alike"
+                    "the {what} '{other}' and '{name}' are treated as different; if they mean the same, use one spelling"
                 ));
             }
         }
@@ -195,7 +195,7 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
         .iter()
         .filter(|label| is_gap(label) && !options.labels.contains(label));
     warnings.extend(
-        gaps.map(|label| format!("'{label}' is read as a label, though it may also stand for a missing one")),
+        gaps.map(|label| format!("'{label}' is read as a label, but may indicate a missing value")),
     );
     let absent = options
         .labels
@@ -210,7 +210,7 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
         named(
             &mut warnings,
             profile.features.iter().filter(constant),
-            "never change",
+            "are constant",
         );
     }
     let filled = profile.features.iter().filter(|column| column.missing > 0);
@@ -219,17 +219,17 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
     named(&mut warnings, unknown, "(attributes) have missing values");
     for (slice, count) in summary.slices.iter().zip(&summary.slice_records) {
         if *count == 0 {
-            warnings.push(format!("slice '{slice}' holds no record"));
+            warnings.push(format!("slice '{slice}' has no records"));
         } else if *count < summary.records && summary.file_slices.contains(slice) {
             let lacking = summary.records - count;
             warnings.push(format!(
-                "slice '{slice}': {lacking} of {} records are absent from it",
+                "slice '{slice}' is missing {lacking} of {} records",
                 summary.records
             ));
         }
     }
     if profile.identical > 0 {
-        let text = "records have the same view and label as another record; if they are copies, remove them";
+        let text = "records have the same view and label as another record; if they are duplicates, remove them";
         warnings.push(format!("{} {text}", profile.identical));
     }
     warnings

@@ -76,7 +76,7 @@ pub fn raw_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataErr
     for stated in [&options.id, &options.label, &options.text].into_iter().flatten() {
         if position(&found.names, stated).is_none() {
             let detail = format!(
-                "there is no column '{stated}'; found are {}",
+                "column '{stated}' not found (available: {})",
                 found.names.join(", ")
             );
             return Err(DataError::options(path, detail));
@@ -92,7 +92,7 @@ pub fn raw_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataErr
 fn too_long(path: &Path) -> DataError {
     DataError::options(
         path,
-        format!("it has more than {ROWS_MAX} rows; take a part of them"),
+        format!("the file has more than {ROWS_MAX} rows; use a subset"),
     )
 }
 
@@ -117,7 +117,7 @@ fn of_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
             return Err(too_long(path));
         }
         match is_aside(&*table, &names) {
-            Some(what) => aside.push(format!("{location} {what} and is left out")),
+            Some(what) => aside.push(format!("{location} {what} and was skipped")),
             None => rows.push((0..names.len()).map(|column| value(table.cell(column))).collect()),
         }
     }
@@ -131,13 +131,13 @@ fn of_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
             .map(|name| name.as_str().unwrap_or_default().to_owned())
             .collect();
         notes.push(format!(
-            "the header is the row with {}; what is above it is skipped as a title",
+            "using the row with {} as the header; the rows above it were skipped as a title",
             names.join(", ")
         ));
     }
     notes.append(&mut aside);
     if !table.left_out().is_empty() {
-        notes.push(format!("not read: {}", table.left_out().join(", ")));
+        notes.push(format!("ignored: {}", table.left_out().join(", ")));
     }
     Ok(RawTable { names, rows, notes })
 }
@@ -170,7 +170,7 @@ fn is_aside(table: &dyn Table, names: &[String]) -> Option<&'static str> {
     }
     let is_partly = (0..names.len()).any(|column| table.cell(column).is_missing());
     let adds_up = cells.any(|(_, text)| text.is_some_and(is_total));
-    (is_partly && adds_up).then_some("adds up the others")
+    (is_partly && adds_up).then_some("is a totals row")
 }
 
 fn value(cell: Cell<'_>) -> Value {
@@ -198,7 +198,8 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
     let is_array = start.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'[');
     let broken = |line: usize, error: serde_json::Error| {
         let detail = format!(
-            "line {line} is no record in JSON ({error}); each line is one, such as {{\"text\": \"…\", \"label\": \"…\"}}"
+            "line {line} is not a valid JSON record ({error}); expected one object per line, such as {{\"text\": \"…\", \
+             \"label\": \"…\"}}"
         );
         DataError::options(path, detail)
     };
@@ -207,7 +208,7 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
         if bytes > ARRAY_BYTES_MAX {
             return Err(DataError::options(
                 path,
-                "an array in JSON may have 1 GiB; write a record to each line".to_owned(),
+                "a JSON array is limited to 1 GiB; use JSON Lines, with one record per line".to_owned(),
             ));
         }
         let mut text = Vec::new();
@@ -234,7 +235,7 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
         && is_one(only)
     {
         let detail =
-            "it is one object and no table; records are lines with an object each, or all in an array";
+            "the file is a single JSON object, not a table; expected one object per line or an array of objects";
         return Err(DataError::options(path, detail.to_owned()));
     }
     let mut names: Vec<String> = Vec::new();

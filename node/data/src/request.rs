@@ -47,7 +47,7 @@ pub fn request_rows(path: &Path, taken: &[String]) -> Result<RequestRows, DataEr
             column: cells.names.get(at).map_or("", String::as_str).into(),
             found: "".into(),
             expected: "a number",
-            fix: "fill in the missing value, or remove the row; a model that takes gaps gets them as nan",
+            fix: "fill in the missing value, or remove the row; if the model accepts missing values, write them as nan",
         });
     }
     let Kept {
@@ -108,7 +108,7 @@ impl Kept {
             cells.rows.push(row);
             if cells.rows.len().saturating_mul(kept.len()) > VALUES_MAX {
                 let (path, limit) = (path.to_owned(), VALUES_MAX as u64);
-                let what = "values of a request";
+                let what = "values in a request";
                 return Err(DataError::TooMany { path, what, limit });
             }
             Ok(())
@@ -126,7 +126,7 @@ impl Kept {
         }
         let separator = table.written().map(|(_, separator)| separator);
         let seen: Vec<(usize, &Seen)> = seen.iter().enumerate().collect();
-        let fix = "write numbers with a decimal point and without signs between thousands";
+        let fix = "write numbers with a decimal point and no thousands separators";
         let decimal = sign(path, &cells.names, &seen, separator, fix)?;
         cells.decimal = decimal.unwrap_or(Decimal::Point);
         if cells.rows.is_empty() || kept.is_empty() {

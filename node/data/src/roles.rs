@@ -142,13 +142,13 @@ impl Roles {
         if let Some(other) = ids.get(1) {
             let (id, other) = (name(id), name(*other));
             told.push(format!(
-                "the id is '{id}'; '{other}' is taken for an attribute (--id names another id)"
+                "using '{id}' as the id and '{other}' as an attribute (use --id to select another id column)"
             ));
         }
         if let Some(other) = labels.get(1) {
             let (label, other) = (name(label), name(*other));
             told.push(format!(
-                "the truth is '{label}', and '{other}' is given to models; if it tells the truth too, name it with --attributes"
+                "using '{label}' as the label and passing '{other}' to models; if it leaks the label, list it in --attributes"
             ));
         }
         let free = |wanted: &str| {
@@ -255,14 +255,14 @@ impl Roles {
         };
         let adds_up = |cell: Cell<'_>| matches!(cell, Cell::Text(text) if is_total(text.trim()));
         if (no_id || self.are_by_row()) && texts().next().is_none() {
-            return Some("holds no value");
+            return Some("is empty");
         }
         if is_total(id) || (no_id || self.are_by_row()) && texts().any(adds_up) {
-            return Some("adds up the others");
+            return Some("is a totals row");
         }
         let is_word = |cell: Cell<'_>| matches!(cell, Cell::Text(text) if shape(text.trim()) == Shape::None);
         let units = first && self.text.is_none() && (no_id || UNITS.contains(&id.to_lowercase().as_str()));
-        (units && texts().all(is_word)).then_some("holds units")
+        (units && texts().all(is_word)).then_some("contains units")
     }
 }
 
@@ -294,7 +294,7 @@ fn chosen(
     if let Some(stated) = stated {
         first = Some(position(names, stated).ok_or_else(|| {
             let detail = format!(
-                "{option} names the column '{}', which is not there; found are {}",
+                "column '{}' given in {option} was not found (available: {})",
                 shortened(stated),
                 listed(names).join(", ")
             );
@@ -320,9 +320,9 @@ fn listed(names: &[String]) -> Vec<String> {
 /// That a column is not there, with those that are.
 pub(crate) fn missing(path: &Path, names: &[String], name: &'static str) -> DataError {
     let fix = match name {
-        "record_id" => "name the one that is meant with --id, or add one that names each record",
-        "label" => "name the one that is meant with --label, or add one with the truth",
-        _ => "add it or rename the one that is meant",
+        "record_id" => "select the id column with --id, or add a column that identifies each record",
+        "label" => "select the label column with --label, or add one",
+        _ => "add it or rename an existing column",
     };
     DataError::Missing {
         path: path.to_owned(),

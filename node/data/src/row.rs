@@ -52,9 +52,9 @@ impl Row {
             return fail("record_id", id, expected, "give every source record its own id");
         }
         if let Cow::Owned(slice) = &self.slice
-            && text::name("a slice's name", slice).is_err()
+            && text::name("a slice name", slice).is_err()
         {
-            let expected = "a name of 1 to 64 characters out of a-z, 0-9, '-', '_' and '.'";
+            let expected = "a name of 1 to 64 characters from a-z, 0-9, '-', '_' and '.'";
             return fail("slice", &self.slice, expected, "rename the slice");
         }
         let is_name = |name: &str| !name.is_empty() && is_free(name, LABEL_BYTES_MAX);
@@ -63,7 +63,7 @@ impl Row {
             return fail("label", label, expected, "label the record or remove it");
         }
         match self.group.as_deref().filter(|group| !is_name(group)) {
-            Some(group) => fail("group", group, expected, "shorten the group's name"),
+            Some(group) => fail("group", group, expected, "shorten the group name"),
             None => Ok(()),
         }
     }

@@ -84,8 +84,8 @@ impl Rows for TableRows {
     fn notes(&self) -> Vec<String> {
         let mut notes = self.table.skipped();
         notes.extend(self.aside.iter().map(|(what, (count, location))| match count {
-            1 => format!("{location} {what} and is left out"),
-            _ => format!("{location} {what} and is left out, as are {} more", count - 1),
+            1 => format!("{location} {what} and was skipped"),
+            _ => format!("{location} {what} and was skipped, along with {} more", count - 1),
         }));
         notes.extend(self.columns.notes.iter().cloned());
         notes

@@ -223,7 +223,7 @@ impl Scan {
                     target => target.class().unwrap_or_default(),
                 };
                 let label = self.labels.number(label, LABELS_MAX);
-                let what = "distinct labels; if they are numbers to be predicted state --target value, else";
+                let what = "distinct labels; for regression use --target value";
                 label.ok_or_else(|| self.too_many(what, LABELS_MAX))?
             }
         };
@@ -372,7 +372,7 @@ impl Scan {
         for (slice, count) in by_rule.chain(options.corruptions.iter().map(|rule| (&rule.slice, of_base))) {
             if counts.insert(slice.clone(), count).is_some() {
                 let detail = format!(
-                    "the slice '{slice}' is in the file already; give the one to be made another name"
+                    "the slice '{slice}' already exists in the file; choose another name for the derived slice"
                 );
                 return Err(DataError::options(&self.path, detail));
             }

@@ -38,7 +38,7 @@ pub(crate) fn proposed(path: &Path, options: &ReadOptions, error: DataError) -> 
         return error;
     }
     let detail = format!(
-        "there is no column 'label'; if these are labels of which several may hold at once, name them all: --label '{}'",
+        "column 'label' not found; for multi-label data, list all label columns: --label '{}'",
         flags.join(",")
     );
     DataError::options(path, detail)
@@ -88,7 +88,7 @@ impl Several {
                 column: label.into(),
                 found: shortened(&text).into(),
                 expected: "1 or 0",
-                fix: "a column for one of several labels says whether it holds",
+                fix: "in multi-label data, each label column indicates whether that label applies",
             }),
         }
     }

@@ -142,7 +142,7 @@ impl Left<'_> {
 }
 
 fn broken() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the temporary copy is damaged")
+    io::Error::new(io::ErrorKind::InvalidData, "the temporary copy is corrupt")
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ const SETTLED: u64 = 100;
 const CLEAR: u64 = 10;
 
 /// What to do where it is open which sign stands before decimals.
-const STATE_SIGN: &str = "state which it is with --decimal comma or --decimal point";
+const STATE_SIGN: &str = "specify the format with --decimal comma or --decimal point";
 
 /// A value that tells something, with its place.
 type Example = Option<Box<(Location, String)>>;
@@ -337,7 +337,7 @@ fn followed(path: &Path, name: &str, known: Option<Kind>, found: Kind) -> Result
     };
     let refused = |problem: &str| {
         let detail = format!(
-            "column '{}': {problem}; write them as 2026-12-20",
+            "column '{}': {problem}; use the format 2026-12-20",
             shortened(name)
         );
         Err(DataError::options(path, detail))
@@ -349,12 +349,12 @@ fn followed(path: &Path, name: &str, known: Option<Kind>, found: Kind) -> Result
                 Order::MonthFirst => "the month",
             };
             refused(&format!(
-                "its dates start with {}, those of the version before with {}",
+                "its dates start with {}, but those of the previous version start with {}",
                 first(now),
                 first(before)
             ))
         }
-        (None, Kind::OpenDates) => refused("nothing tells which part of its dates is the month"),
+        (None, Kind::OpenDates) => refused("the day and month order of its dates is ambiguous"),
         (before, Kind::Dates(now)) => Ok(Kind::Dates(now.or(before))),
         (before, _) => Ok(Kind::Dates(before)),
     }
@@ -463,7 +463,7 @@ pub(crate) fn sign(
         return refused(
             at,
             comma,
-            "has a decimal comma, other numbers of the file a decimal point",
+            "has a decimal comma, but other numbers in the file have a decimal point",
         );
     }
     let with_comma = |seen: &Seen| seen.open.as_ref().is_some_and(|open| open.1.contains(','));
@@ -474,7 +474,7 @@ pub(crate) fn sign(
         Some((_, example)) if !example.1.contains(',') && separator.is_none_or(|sign| sign == ',') => {
             Ok(Some(Decimal::Point))
         }
-        Some((at, example)) => refused(at, example, "may have decimals or thousands after its sign"),
+        Some((at, example)) => refused(at, example, "is ambiguous: its separator could mark decimals or thousands"),
         None => Ok(None),
     }
 }

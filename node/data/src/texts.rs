@@ -107,7 +107,7 @@ pub(crate) fn find_pair(
                 let stated = shortened(stated);
                 DataError::options(
                     path,
-                    format!("--text-pair names the column '{stated}', which is not there"),
+                    format!("column '{stated}' given in --text-pair was not found"),
                 )
             })?;
             let others: Vec<(&str, usize)> = found.into_iter().filter(|(name, _)| *name != second).collect();

@@ -95,7 +95,7 @@ fn columns(input: &Path, summary: &Summary) -> Result<String, DataError> {
             let [width, height, _] = summary.image.unwrap_or_default();
             if !(1..=CORRUPTED_SIDE_MAX).contains(&width.max(height)) {
                 let detail =
-                    "a file of views needs pictures of one size, at most 512 pixels a side; state --size";
+                    "a views file requires images of the same size, at most 512 pixels per side; set --size";
                 return Err(DataError::options(input, detail.to_owned()));
             }
             let names: Vec<String> = (0..summary.features).map(|at| format!("x{at}")).collect();

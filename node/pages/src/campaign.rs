@@ -23,11 +23,11 @@ pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Markup {
     let body = html! {
         h1 { "Campaigns" }
         p.scenario {
-            "A model gets better on data that stays with its owners. Companies send the sum of clipped gradients in shares; a \
-             committee adds noise, and everybody computes the same next weights."
+            "Federated training on data that stays with its owners. Companies send secret shares of their summed, clipped \
+                gradients. A committee adds noise, and every node computes the same weight update."
         }
         @if all.is_empty() {
-            p.empty { "No campaign yet. Hold one with " code { "fieldmark campaign create FILE.toml" } "." }
+            p.empty { "No campaigns yet. Create one with " code { "fieldmark campaign create FILE.toml" } "." }
         }
         ul.entries { @for campaign in all { (entry(campaign)) } }
     };
@@ -108,7 +108,7 @@ pub fn campaign(site: Site, campaign: &CampaignSummary, board: Option<&Board>) -
         h1 { (campaign.name) }
         p.scenario { (campaign.about) }
         p.meta {
-            "Improves " (release(campaign.base.as_ref())) " · held by "
+            "Improves " (release(campaign.base.as_ref())) " · run by "
             (text::author(&Author { identity: campaign.author, name: campaign.author_name.clone() }))
         }
         (standing(campaign))
@@ -130,19 +130,19 @@ pub fn campaign(site: Site, campaign: &CampaignSummary, board: Option<&Board>) -
 
 fn standing(campaign: &CampaignSummary) -> Markup {
     html! {
-        section.result aria-label="Standing" {
+        section.result aria-label="Status" {
             p.headline {
                 @match (campaign.stage.as_str(), &campaign.result) {
-                    ("stopped", _) => { "Its author stopped it." },
-                    (_, Some(result)) => { "It came to " (release(Some(result))) "." },
+                    ("stopped", _) => { "Stopped by its author." },
+                    (_, Some(result)) => { "Resulting release: " (release(Some(result))) "." },
                     ("gathering", _) => {
-                        (companies(campaign)) " of " (campaign.participants_expected) " take part; the first round opens when all \
+                        (companies(campaign)) " of " (campaign.participants_expected) " have joined. The first round opens when all \
                         have joined, or with at least " (campaign.min_batch) " on " (text::time(campaign.gathers_until_ms)) "."
                     },
-                    _ => { (campaign.released) " of " (text::plural(campaign.rounds.into(), "round")) " are released." },
+                    _ => { (campaign.released) " of " (text::plural(campaign.rounds.into(), "round")) " released." },
                 }
             }
-            @if let Some(reason) = &campaign.stopped { p { "Reason given: " q { (reason) } } }
+            @if let Some(reason) = &campaign.stopped { p { "Reason: " q { (reason) } } }
             @if campaign.stage == "training" {
                 progress max=(campaign.rounds) value=(campaign.released) aria-label="Rounds released" {}
             }
@@ -157,13 +157,13 @@ fn figures(campaign: &CampaignSummary) -> Markup {
             div { dt { "Rounds" } dd { (campaign.released) " of " (campaign.rounds) } }
             div { dt { "Companies" } dd { (campaign.participants.len()) } }
             div {
-                dt { "ε released so far" }
+                dt { "Privacy budget spent (ε)" }
                 dd { (epsilon(campaign.epsilon_released)) span.interval { " of " (epsilon(campaign.epsilon)) } }
             }
             @if let Some([before, after]) = campaign.rehearsed {
                 div {
                     dt { "On the author's own data" }
-                    dd { (format!("{before:.2} → {after:.2}")) span.interval { " rehearsed" } }
+                    dd { (format!("{before:.2} → {after:.2}")) span.interval { " in a trial run" } }
                 }
             }
         }
@@ -175,8 +175,8 @@ fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) 
         section aria-labelledby="comparison" {
             h2 #comparison { "Before and after" }
             p.note {
-                "On a fifth of every company's records, which no campaign ever trains on."
-                @if let Some(challenge) = campaign.comparison { " " a href={ "/challenges/" (challenge) } { "The whole leaderboard" } }
+                "Evaluated on a held-out 20% of each company's records, which no campaign trains on."
+                @if let Some(challenge) = campaign.comparison { " " a href={ "/challenges/" (challenge) } { "Full leaderboard" } }
             }
             @if board.phase != "released" { p { (phase::sentence(board, board.contributors)) } }
         }
@@ -198,8 +198,8 @@ fn rounds(campaign: &CampaignSummary) -> Markup {
             h2 #rounds { "Rounds" }
             @if released.is_empty() { p.empty { "No round has been released yet." } } @else {
                 p.note {
-                    "Each dot is the length of the mean gradient that a round released, each bar that of the noise in it, in clip \
-                     norms. Noise points another way in every round and mostly cancels, gradients add up."
+                    "Dots show the norm of each round's released mean gradient, and bars the norm of its noise, in units of the \
+                    clipping norm. Noise is independent between rounds and mostly cancels out, while gradients accumulate."
                 }
                 (drawing(&released, most.max(1e-9)))
             }
@@ -218,7 +218,7 @@ fn drawing(released: &[(&CampaignStep, f64, f64)], most: f64) -> Markup {
     let x = |at: usize| format!("{:.2}%", 6.0 + 90.0 * at as f64 / last);
     let y = |length: f64| format!("{:.1}", HEIGHT - MARGIN - length / most * (HEIGHT - 2.0 * MARGIN));
     html! {
-        svg.trend-plot width="100%" height=(HEIGHT) role="img" aria-label="Length of each round's mean gradient beside its noise" {
+        svg.trend-plot width="100%" height=(HEIGHT) role="img" aria-label="Mean gradient norm and noise norm per round" {
             @for tick in [0.0, most] {
                 line.grid x1="0%" x2="100%" y1=(y(tick)) y2=(y(tick)) {}
                 text x="0%" y=(y(tick)) dy="-2" { (format!("{tick:.3}")) }
@@ -241,7 +241,7 @@ fn table(campaign: &CampaignSummary) -> Markup {
                 thead {
                     tr {
                         th scope="col" { "Round" } th scope="col" { "Phase" } th.number scope="col" { "Reports" }
-                        th.number scope="col" { "Mean gradient" } th.number scope="col" { "Noise in it" }
+                        th.number scope="col" { "Mean gradient norm" } th.number scope="col" { "Noise norm" }
                     }
                 }
                 tbody {
@@ -265,23 +265,23 @@ fn table(campaign: &CampaignSummary) -> Markup {
 fn privacy(campaign: &CampaignSummary) -> Markup {
     html! {
         section aria-labelledby="privacy" {
-            h2 #privacy { "What is promised, and what is not" }
+            h2 #privacy { "Guarantees and limitations" }
             ul {
                 li {
-                    "All rounds together tell at most ε = " (campaign.epsilon) " at δ = " (text::power(campaign.delta))
-                    " about any one source record, and the comparison " (campaign.epsilon_comparison) ", together "
-                    (format!("{:.2}", campaign.epsilon_total)) ". This holds against the model's author too, and as long as one \
-                    aggregator is honest. It covers records, not companies: what many records of one company have in common \
-                    can show."
+                    "The privacy loss over all rounds is at most ε = " (campaign.epsilon) " at δ = " (text::power(campaign.delta))
+                    " per source record. The comparison adds ε = " (campaign.epsilon_comparison) ", for a total of "
+                    (format!("{:.2}", campaign.epsilon_total)) ". This also holds against the model's author, provided that one \
+                    aggregator is honest. It protects records, not companies: patterns shared by many of a company's records \
+                    can be revealed."
                 }
                 li {
-                    "One company that lies can move the mean gradient of each round by " (format!("{:.3}", campaign.influence))
-                    " clip norms at most; longer reports are refused without being seen."
+                    "One dishonest company can shift the mean gradient of each round by " (format!("{:.3}", campaign.influence))
+                    " times the clipping norm at most. Reports with a larger norm are rejected without being revealed."
                 }
-                li { "Who takes part is public, and so is how many reports a round had." }
+                li { "The participants and the number of reports per round are public." }
                 li {
-                    "The result follows from its base and the released rounds: "
-                    code { "fieldmark campaign verify " (campaign.name) } " computes it anew."
+                    "The result is determined by the base model and the released rounds: "
+                    code { "fieldmark campaign verify " (campaign.name) } " recomputes it."
                 }
             }
         }
@@ -298,13 +298,13 @@ fn people(campaign: &CampaignSummary) -> Markup {
     };
     html! {
         section aria-labelledby="people" {
-            h2 #people { "Who takes part" }
-            @if campaign.participants.is_empty() { p.empty { "Nobody yet." } } @else { (names(&campaign.participants)) }
+            h2 #people { "Participants" }
+            @if campaign.participants.is_empty() { p.empty { "No participants yet." } } @else { (names(&campaign.participants)) }
             h3 { "Committee" }
             (names(&campaign.committee))
             p.note {
-                "Trained are " (campaign.numbers) " numbers: " (campaign.parameters.join(", ")) ". Gradients are of "
-                (campaign.loss) ", over the views " (campaign.slices.join(", ")) " of each record."
+                "The campaign trains " (campaign.numbers) " parameters: " (campaign.parameters.join(", ")) ". The loss is "
+                (campaign.loss) ", computed over the views " (campaign.slices.join(", ")) " of each record."
             }
         }
     }

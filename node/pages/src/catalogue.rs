@@ -33,7 +33,7 @@ fn search(page: &CataloguePage) -> Markup {
     html! {
         form.search action="/" method="get" role="search" {
             label for="text" { "Search models" }
-            input #text type="search" name="text" value=(page.text) placeholder="name, task or words of the summary";
+            input #text type="search" name="text" value=(page.text) placeholder="name, task or keywords";
             @if !page.tag.is_empty() { input type="hidden" name="tag" value=(page.tag); }
             button type="submit" { "Search" }
             @if !page.tag.is_empty() || !page.text.is_empty() { a.clear href="/" { "Show all" } }
@@ -51,7 +51,7 @@ fn found(page: &CataloguePage) -> String {
         words.push_str(&format!(" tagged “{}”", page.tag));
     }
     if shown < page.total {
-        words.push_str(&format!(", the first {} shown", text::count(shown)));
+        words.push_str(&format!(", showing the first {}", text::count(shown)));
     }
     words
 }

@@ -27,7 +27,8 @@ pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Markup {
         (head(page.board, phase::stage(page.stage, &page.board.phase)))
         (window(page))
         @if page.stage == Stage::Registered {
-            p.banner { strong { "Registered. " } "Everything is fixed and signed; reports are taken from " (text::time(page.opens_at_ms)) "." }
+            p.banner { strong { "Registered. " } "The challenge is signed and final. \
+                Reports are accepted from " (text::time(page.opens_at_ms)) "." }
         } @else if phase::under_way(&page.board.phase) { (progress(page)) }
         (leaderboard::sections(page.board, &setting, reports(page)))
     };
@@ -83,9 +84,9 @@ fn window(page: &ChallengePage<'_>) -> Markup {
         p.meta {
             "Window " (text::time(page.opens_at_ms)) " to " (text::time(page.closes_at_ms))
             @if page.reports_expected > 0 { ", or until " (text::plural(page.reports_expected.into(), "report")) }
-            @if let Some(operator) = page.operator { " · posed by " (text::author(operator)) }
+            @if let Some(operator) = page.operator { " · created by " (text::author(operator)) }
             @if let Some(previous) = page.board.previous {
-                " · next window of " a href={ "/challenges/" (previous) } { (previous.short()) }
+                " · previous window: " a href={ "/challenges/" (previous) } { (previous.short()) }
             }
         }
     }

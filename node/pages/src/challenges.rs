@@ -15,11 +15,11 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
     let body = html! {
         h1 { "Challenges" }
         p.scenario {
-            "Several models, one real scenario, private data of many contributors. Models, slices, committee \
-             and privacy are fixed before the first report."
+            "A challenge compares models in one real-world scenario, on the private data of many contributors. The models, \
+                slices, committee and privacy parameters are fixed before the first report."
         }
         @if page.challenges.is_empty() {
-            p.empty { "No challenge yet. Pose one with " code { "fieldmark challenge create SPEC.toml" } "." }
+            p.empty { "No challenges yet. Create one with " code { "fieldmark challenge create SPEC.toml" } "." }
         }
         ul.entries { @for challenge in &page.challenges { (entry(challenge)) } }
     };

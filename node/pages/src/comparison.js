@@ -28,7 +28,7 @@
       article.append(asked);
     }
     if (truth) {
-      const right = made("p", "Right: ", "truth");
+      const right = made("p", "Ground truth: ", "truth");
       right.append(made("bdi", truth));
       article.append(right);
     }
@@ -50,7 +50,7 @@
     const last = Math.min(first + AT_ONCE, found.length);
     at("records-place").textContent = found.length
       ? (first + 1).toLocaleString("en") + "–" + last.toLocaleString("en") + " of " + found.length.toLocaleString("en")
-      : "No record is like this.";
+      : "No matching records.";
     at("records-list").replaceChildren(...found.slice(first, last).map(shown));
     at("records-before").disabled = first === 0;
     at("records-next").disabled = last === found.length;

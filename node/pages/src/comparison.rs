@@ -23,7 +23,7 @@ mod verdicts;
 pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
     let models = ranked(found);
     let body = html! {
-        p.eyebrow { "Models on the same records" }
+        p.eyebrow { "Model comparison on the same records" }
         h1 { bdi { (found.dataset) } }
         (verdicts::section(found, &models))
         (facts(found))
@@ -63,13 +63,13 @@ fn value(model: &LocalScores) -> f64 {
 fn metric(found: &Evaluated) -> &str {
     let overall = found.models.iter().find_map(|model| model.overall.as_ref());
     match overall.map_or("accuracy", |overall| overall.metric.as_str()) {
-        "accuracy" => "the part of answers that are right",
-        "exact_match" => "the part of answers that equal the right one",
-        "f1" => "F1, the words that an answer shares with the right one",
-        "rouge_l" => "ROUGE-L, the longest row of words that an answer shares with the right one",
-        "chrf" => "chrF, the pieces of words that an answer shares with the right one",
-        "json" => "the part of fields that are right",
-        "judge" => "a model's opinion, not a fact",
+        "accuracy" => "accuracy",
+        "exact_match" => "exact match",
+        "f1" => "F1 (word overlap with the reference)",
+        "rouge_l" => "ROUGE-L (longest common subsequence with the reference)",
+        "chrf" => "chrF (character n-gram overlap with the reference)",
+        "json" => "the fraction of correct JSON fields",
+        "judge" => "LLM-judge score (not ground truth)",
         other => other,
     }
 }
@@ -82,12 +82,12 @@ fn facts(found: &Evaluated) -> Markup {
             @if let Some(label) = &found.label { div { dt { "Label" } dd { bdi { (label) } } } }
             @if let Some(baseline) = &found.baseline {
                 div {
-                    dt { "Always “" bdi { (baseline.class) } "”" }
-                    dd { "would get " (text::percent(baseline.score)) }
+                    dt { "Majority-class baseline" }
+                    dd { (text::percent(baseline.score)) " (always “" bdi { (baseline.class) } "”)" }
                 }
             }
             @if !found.asked.is_empty() {
-                div { dt { "Asked" } dd { @for server in &found.asked { div { (server) } } } }
+                div { dt { "Servers" } dd { @for server in &found.asked { div { (server) } } } }
             }
         }
     }

@@ -21,20 +21,20 @@ const BARS_BESIDE_MAX: usize = 7;
 #[must_use]
 pub fn explanation(report: &Report) -> String {
     let body = html! {
-        p.eyebrow { "Why a model answers as it does" }
+        p.eyebrow { "Model explanation" }
         h1 { bdi { (report.model) } " " span.version { "on " bdi { (report.dataset) } } }
         @if let Some(overview) = &report.overview {
             div.result { p.headline { (overview.summary()) "." } }
         }
-        p.banner.private { strong { "Private." } " This page holds records of " bdi { (report.dataset) } " as they are." }
+        p.banner.private { strong { "Private." } " This page contains raw records from " bdi { (report.dataset) } "." }
         @if let Some(overview) = &report.overview {
             @if let Some(shuffled) = &overview.shuffled { (importance(report, overview, shuffled)) }
             (suspects(overview))
         }
         @if !report.records.is_empty() {
             section #records {
-                h2 { @if report.overview.is_some() { "Records to learn from" } @else { "What made the answer" } }
-                (key("speaks for it", "speaks against it"))
+                h2 { @if report.overview.is_some() { "Example predictions" } @else { "Feature attributions" } }
+                (key("supports the prediction", "opposes the prediction"))
                 @if report.overview.is_none() { (correlated(report)) }
                 @for explained in &report.records { (record(explained)) }
             }
@@ -77,17 +77,17 @@ fn importance(report: &Report, overview: &Overview, shuffled: &Shuffled) -> Mark
     let more = shuffled.columns.len() - shown.len();
     html! {
         section #importance {
-            h2 { "What the score rests on" }
+            h2 { "Feature importance" }
             p.note { (overview.shuffling(shuffled)) }
             div.explained {
                 div.beside {
-                    @if let Some(over) = &shuffled.map { (map(over, &cells, "The mean picture")) }
+                    @if let Some(over) = &shuffled.map { (map(over, &cells, "Mean image")) }
                     (bars(&chart.collect::<Vec<_>>()))
                 }
-                @if more > 0 { p.note { (more) " more matter less." } }
+                @if more > 0 { p.note { (more) " less important features are not shown." } }
             }
             @if shuffled.map.is_some() {
-                p.note { "Neighbouring pixels stand in for each other, so one region alone tells less than a larger one would." }
+                p.note { "Neighbouring pixels are correlated, so a single region shows less importance than a larger area would." }
             }
             (correlated(report))
         }
@@ -110,15 +110,15 @@ fn suspects(overview: &Overview) -> Markup {
     };
     html! {
         section #suspects {
-            h2 { "What goes with wrong answers" }
-            @if overview.wrong == 0 && suspects.found.is_empty() { p.note { "No answer is wrong." } }
+            h2 { "Error analysis" }
+            @if overview.wrong == 0 && suspects.found.is_empty() { p.note { "All predictions are correct." } }
             @else { p.note { (suspects.summary()) " " (suspects.nearest_told().unwrap_or_default()) } }
             @if !suspects.found.is_empty() {
-                div.scroll.fit tabindex="0" role="region" aria-label="What goes with wrong answers" {
+                div.scroll.fit tabindex="0" role="region" aria-label="Error analysis" {
                     table.plain {
                         thead { tr {
                             th scope="col" { "Records with" }
-                            @for name in ["How many", "Wrong", "Wrong without it"] { th.number scope="col" { (name) } }
+                            @for name in ["Count", "Error rate", "Error rate of other records"] { th.number scope="col" { (name) } }
                         } }
                         tbody {
                             @for suspect in &suspects.found {
@@ -133,7 +133,7 @@ fn suspects(overview: &Overview) -> Markup {
                 }
                 p.note {
                     @if suspects.unlisted > 0 { (suspects.unlisted) " more are not listed. " }
-                    "Intervals are 95%, each for itself. The chance that anything is listed by accident is below 5%."
+                    "Each rate has its own 95% confidence interval. The probability of any false positive in this list is below 5%."
                 }
             }
         }
@@ -177,17 +177,17 @@ fn record(record: &Explanation) -> Markup {
                 @if let Some(why) = &record.chosen_as { " · " (why) }
             }
             h3 {
-                "The model says " bdi.said { (record.answer) }
+                "Prediction: " bdi.said { (record.answer) }
                 @if let (Some(truth), None | Some(false)) = (&record.truth, record.is_right) {
-                    "; the truth is " bdi.said { (truth) }
+                    "; ground truth: " bdi.said { (truth) }
                 }
                 @if let Some(is_right) = record.is_right {
-                    " " span.badge.good[is_right].bad[!is_right] { @if is_right { "right" } @else { "wrong" } }
+                    " " span.badge.good[is_right].bad[!is_right] { @if is_right { "correct" } @else { "wrong" } }
                 }
             }
             p.note { (record.summary()) }
             div.beside {
-                @if let Some(over) = &record.map { (map(over, &cells, "As the model sees it")) }
+                @if let Some(over) = &record.map { (map(over, &cells, "Model input")) }
                 @if matches!(record.kind, PartKind::Words | PartKind::Phrases) { (words(&record.parts, told)) }
                 (bars(&chart))
             }
@@ -203,8 +203,8 @@ fn notes(report: &Report) -> Markup {
                 @for note in &report.notes { li { (note) } }
                 @if !report.sent_to.is_empty() { li { "The records were sent to " (report.sent_to.join(", ")) "." } }
                 li {
-                    "All of this was found by questions alone, with the seed " (report.seed) ". It says what the model reacts to, \
-                     not what causes what in the world."
+                    "Computed from model inputs and outputs only, with seed " (report.seed) ". The results show what the model \
+                    is sensitive to, not real-world causes."
                 }
             }
         }

@@ -15,7 +15,7 @@ pub(crate) fn section(list: &IssueList) -> Markup {
     html! {
         section aria-labelledby="issues" {
             h2 #issues { "Issues" }
-            @if list.issues.is_empty() { p.note { "Nobody has reported anything about this model." } }
+            @if list.issues.is_empty() { p.note { "No issues have been reported for this model." } }
             @else {
                 p.meta { (count(open)) " open, " (count(list.issues.len() - open)) " closed" }
                 ul.issues { @for issue in &list.issues { (row(issue)) } }
@@ -49,7 +49,7 @@ fn hidden(hidden: &[Hidden], what: &str) -> Markup {
         @for one in hidden {
             p.note.collapsed {
                 (text::plural(u64::try_from(one.count).unwrap_or(u64::MAX), what)) " more by "
-                (text::author(&one.author)) " collapsed: one identity's newest are shown."
+                (text::author(&one.author)) " collapsed: only the newest from each identity are shown."
             }
         }
     }

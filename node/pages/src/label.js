@@ -16,7 +16,7 @@
   // What can be told of free text.
   const typed = () => at("correction").value.trim();
   const VERDICTS = [
-    ["Right", () => ({ right: true })],
+    ["Correct", () => ({ right: true })],
     ["Wrong", () => (typed() ? { truth: typed() } : { right: false })],
   ];
 
@@ -27,7 +27,7 @@
     const headers = { Authorization: "Bearer " + token, "Content-Type": "application/json" };
     const answer = await fetch("/api/v1/" + path, { headers, ...options });
     const body = await answer.json();
-    if (!answer.ok) { throw new Error(body.error ? body.error.message : "the node answered " + answer.status); }
+    if (!answer.ok) { throw new Error(body.error ? body.error.message : "the node returned HTTP " + answer.status); }
     return body;
   }
 
@@ -69,12 +69,12 @@
     explained = { id, stop: new AbortController() };
     if (id === null) { return; }
     const { signal } = explained.stop;
-    at("explanation").textContent = "Asking the model about variants of this input …";
+    at("explanation").textContent = "Running the model on perturbed versions of this input …";
     try {
       const found = await ask("served/" + id + "/explanation", { signal });
       if (!signal.aborted) { at("explanation").replaceChildren(...drawExplanation(found, at("picture").hidden ? null : at("picture"))); }
     } catch (error) {
-      if (!signal.aborted) { at("explanation").textContent = "It cannot be explained: " + error.message; }
+      if (!signal.aborted) { at("explanation").textContent = "Cannot explain this prediction: " + error.message; }
     }
   }
 
@@ -83,19 +83,19 @@
     at("card").hidden = !next;
     if (!next) {
       explain();
-      say(waiting.length ? "Only skipped predictions are left." : "Nothing waits for a truth.");
+      say(waiting.length ? "Only skipped predictions are left." : "No predictions to label.");
       return;
     }
     say("");
     at("why").textContent = order() === "uncertain"
-      ? "For yourself only: this label is never reported."
-      : next.counted ? "Counts for the field score." : "Does not count for the field score; it was not drawn.";
+      ? "Local only: this label is never reported."
+      : next.counted ? "Counts towards the field score." : "Not sampled, so it does not count towards the field score.";
     const isFree = next.labels.length === 0;
     at("said").hidden = isFree;
     at("written").hidden = !isFree;
     at(isFree ? "text" : "answer").textContent = next.answer;
     at("certainty").textContent = next.probabilities.length === 0 ? ""
-      : " with certainty " + (100 * Math.max(...next.probabilities)).toFixed(1) + "%";
+      : " with confidence " + (100 * Math.max(...next.probabilities)).toFixed(1) + "%";
     if (shown !== next.request_id) { at("correction").value = ""; }
     shown = next.request_id;
     draw(next.input);
@@ -125,13 +125,13 @@
   }
 
   async function load() {
-    if (!token) { say("Open this page with `fieldmark label`, which hands it the token of your node."); return; }
+    if (!token) { say("Open this page with `fieldmark label`, which passes it your node's API token."); return; }
     try {
       const answer = await ask("served?limit=50&order=" + order());
       waiting = answer.waiting;
       tally(answer.tallies);
       show();
-    } catch (error) { say("The node does not answer: " + error.message); }
+    } catch (error) { say("Request to the node failed: " + error.message); }
   }
 
   async function tell(kept, told) {

@@ -30,36 +30,36 @@ pub fn label() -> Markup {
             }
             body {
                 main #main.labelling {
-                    h1 { "What was it?" }
-                    p { "Predictions this node served, and the truth you know. Nothing of this page leaves the machine." }
-                    noscript { p.notice { "This page needs a script to talk to your node. "
-                        code { "fieldmark label --list" } " works without." } }
-                    p #message role="status" { "Asking the node …" }
+                    h1 { "Label predictions" }
+                    p { "Add ground-truth labels to the predictions this node served. Nothing on this page leaves the machine." }
+                    noscript { p.notice { "This page requires JavaScript to connect to your node. "
+                        code { "fieldmark label --list" } " works without it." } }
+                    p #message role="status" { "Loading …" }
                     div #tally {}
                     section #card hidden {
                         p #why {}
-                        canvas #picture width="8" height="8" role="img" aria-label="the input" {}
+                        canvas #picture width="8" height="8" role="img" aria-label="Model input" {}
                         pre #input {}
-                        p #said { "The model said " strong #answer {} span #certainty {} "." }
+                        p #said { "The model predicted " strong #answer {} span #certainty {} "." }
                         div #written hidden {
-                            p { "The model wrote:" }
+                            p { "Model response:" }
                             pre #text {}
-                            label for="correction" { "If that is wrong, you may type the right answer:" }
+                            label for="correction" { "If the response is wrong, enter the correct one (optional):" }
                             textarea #correction rows="3" {}
                         }
                         div #labels role="group" aria-label="Labels" {}
                         p { button #skip type="button" { "Skip" } }
                         details #because {
-                            summary { "Why did the model say that?" }
+                            summary { "Explain this prediction" }
                             div #explanation.explained aria-live="polite" {}
                         }
                     }
                     fieldset {
                         legend { "Order" }
                         label { input #order-field type="radio" name="order" value="field" checked;
-                            " Those that count for the field score first" }
+                            " Predictions sampled for the field score first" }
                         label { input #order-uncertain type="radio" name="order" value="uncertain";
-                            " Least certain first: for yourself only, never reported" }
+                            " Lowest confidence first (local only, never reported)" }
                     }
                 }
                 script { (PreEscaped(SCRIPT)) }

@@ -61,7 +61,7 @@ function drawExplanation(found, picture) {
     const canvas = made("canvas");
     [canvas.width, canvas.height] = [width, height];
     if (picture && picture.width === width && picture.height === height) { canvas.getContext("2d").drawImage(picture, 0, 0); }
-    const regions = drawn("svg", { width: "100%", height: "100%", role: "img", "aria-label": "The regions of the picture" });
+    const regions = drawn("svg", { width: "100%", height: "100%", role: "img", "aria-label": "Image regions" });
     const edge = (at, of, all) => Math.floor((at * all) / of) / all;
     found.parts.forEach((part, at) => {
       const [left, right] = [0, 1].map((next) => edge((at % across) + next, across, width));
@@ -80,8 +80,8 @@ function drawExplanation(found, picture) {
 
   const beside = made("div", "beside");
   beside.append(...(found.map ? [map(found.map)] : found.kind === "columns" ? [] : [words()]), bars());
-  const summary = "What each " + found.kind.slice(0, -1) + " added to " + found.quantity + ", in points: from "
+  const summary = "Contribution of each " + found.kind.slice(0, -1) + " to " + found.quantity + ", in percentage points: from "
     + percent(found.baseline) + " for " + found.baseline_of + " to " + percent(found.value) + ".";
-  const method = "Shapley values ± their standard error, from " + found.questions + " questions, which do not count as served.";
+  const method = "Shapley values ± standard error, from " + found.questions + " model calls (not counted as served requests).";
   return [made("p", "note", summary), beside, made("p", "meta", method)];
 }

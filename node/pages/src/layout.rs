@@ -84,10 +84,11 @@ impl Document<'_> {
             html lang="en" {
                 head { (self.head()) }
                 body {
-                    a.skip href="#main" { "Skip to the content" }
+                    a.skip href="#main" { "Skip to content" }
                     (header(self.host))
                     @if let PageHost::Site(Site { isolation_off: true }, _) = self.host {
-                        div.bar { (isolation_off("A model on this node can read files, reach the network and do whatever its user can.")) }
+                        div.bar { (isolation_off("Models on this node can read files and access the network \
+                            with all of the node user's permissions.")) }
                     }
                     main #main data-live=[self.live] { (self.body) }
                     (footer(self.host))
@@ -144,7 +145,7 @@ fn header(host: PageHost) -> Markup {
 
 /// Said wherever models run without isolation.
 pub(crate) fn isolation_off(what_follows: &str) -> Markup {
-    html! { p.banner.bad role="alert" { strong { "Isolation is off." } " " (what_follows) } }
+    html! { p.banner.bad role="alert" { strong { "The sandbox is disabled." } " " (what_follows) } }
 }
 
 fn mark() -> Markup {
@@ -167,7 +168,8 @@ fn footer(host: PageHost) -> Markup {
                     @match host {
                         PageHost::Server => " Every number here was measured by this server since it started.",
                         PageHost::Simulation => " Every number here is simulated.",
-                        PageHost::Comparison | PageHost::Explanation => " This page holds records and answers as they are: give it only to those who may read them.",
+                        PageHost::Comparison | PageHost::Explanation => " This page contains raw records and predictions. \
+                            Share it only with people who may see that data.",
                         _ => " Every number comes from signed records that anyone can recompute and check.",
                     }
                 }

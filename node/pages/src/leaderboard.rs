@@ -113,21 +113,21 @@ fn withheld(board: &Board, setting: &Setting<'_>, reports: u64) -> Markup {
     html! {
         section.result aria-label="Result" {
             p.headline { (phase::sentence(board, reports)) }
-            @if let Some(reason) = &board.abort { p { "Reason given: " q { (reason) } } }
+            @if let Some(reason) = &board.abort { p { "Reason: " q { (reason) } } }
         }
         (warnings(board))
         (notices(board))
         section aria-labelledby="entered" {
             h2 #entered { "Models entered" }
             ul.tags { @for row in &board.models { li { (setting.model(row)) } } }
-            p.note { "A model entered is a model listed: withdrawing it later does not remove its row." }
+            p.note { "Every entered model stays on the leaderboard, even if it is withdrawn later." }
         }
         section aria-labelledby="slices" {
             h2 #slices { "Slices" }
             dl.slices-list {
                 @for name in &board.slices {
                     div {
-                        dt { (name) @if *name == board.clean_slice { span.key { " – stands for the lab" } } }
+                        dt { (name) @if *name == board.clean_slice { span.key { " – lab baseline" } } }
                         dd { (description(setting, name)) }
                     }
                 }
@@ -140,9 +140,9 @@ fn warnings(board: &Board) -> Markup {
     html! {
         @if !board.trusted {
             p.banner.warn {
-                strong { span aria-hidden="true" { "⚠ " } "Not accepted by this reader's trust policy. " }
-                "At least one aggregator below is not on it, and one dishonest aggregator can shift any number \
-                 without a trace."
+                strong { span aria-hidden="true" { "⚠ " } "Not accepted by your trust policy. " }
+                "At least one aggregator below is not in your policy. A single dishonest aggregator can change any result \
+                without being detected."
             }
         }
     }
@@ -163,7 +163,7 @@ fn figures(board: &Board) -> Markup {
         dl.figures {
             div { dt { "Contributors" } dd { (text::count(board.contributors)) } }
             div {
-                dt { "Source records, with noise" }
+                dt { "Source records (noisy count)" }
                 @match &board.records {
                     Some(records) => dd {
                         "≈ " (text::whole_value(records))
@@ -174,7 +174,7 @@ fn figures(board: &Board) -> Markup {
             }
             @if let Some(in_use) = &board.in_use {
                 div {
-                    dt { "Counted and never labelled" }
+                    dt { "Sampled but unlabelled" }
                     @match &in_use.unlabelled {
                         Some(unlabelled) => dd {
                             "≈ " (text::whole_value(unlabelled))
@@ -184,13 +184,13 @@ fn figures(board: &Board) -> Markup {
                     }
                 }
                 div {
-                    dt { "Drawn of what was served" }
+                    dt { "Request sampling rate" }
                     dd { (format!("{:.1}", 100.0 * text::float(in_use.rate))) " %" }
                 }
             }
-            div { dt { "A score is" } dd { (score_words(&board.metric)) } }
+            div { dt { "Metric" } dd { (score_words(&board.metric)) } }
             div { dt { "Models × slices" } dd { (board.models.len()) " × " (board.slices.len()) } }
-            div { dt { "Privacy per " (unit(board)) } dd { "ε = " (board.epsilon) } }
+            div { dt { "Privacy budget per " (unit(board)) } dd { "ε = " (board.epsilon) } }
         }
     }
 }
@@ -198,11 +198,11 @@ fn figures(board: &Board) -> Markup {
 /// What a score is, in a few words.
 fn score_words(metric: &str) -> &str {
     match metric {
-        "accuracy" => "the part answered right",
-        "brier-score" => "1 less half the Brier score",
-        "closeness" => "1 less the error as a part of the range",
-        "win-rate" => "the part of other models beaten",
-        "preference" => "the part of comparisons preferred",
+        "accuracy" => "accuracy",
+        "brier-score" => "1 − Brier score / 2",
+        "closeness" => "1 − absolute error / range",
+        "win-rate" => "win rate",
+        "preference" => "preference rate",
         other => other,
     }
 }

@@ -21,17 +21,17 @@ pub fn model(site: Site, page: &ModelPage) -> Markup {
         (placements(&page.placements))
         (issues::section(&page.issues))
         section aria-labelledby="use" {
-            h2 #use { "Use it" }
+            h2 #use { "Usage" }
             pre tabindex="0" { code { "fieldmark pull " (reference) "\nfieldmark infer " (reference) " --input request.json" } }
             p.note {
-                @if page.held { "Every artifact is on this node." }
-                @else { "This node knows the release but does not hold all of its artifacts." }
+                @if page.held { "All artifacts are stored on this node." }
+                @else { "Some artifacts of this release are not stored on this node." }
             }
         }
         @if let Some(markdown) = &page.card {
             section aria-labelledby="card" {
-                h2 #card { "Card" }
-                p.note { "Written by the author and checked by nobody." }
+                h2 #card { "Model card" }
+                p.note { "Written by the author and not verified." }
                 (card(markdown))
             }
         }
@@ -55,7 +55,7 @@ fn head(page: &ModelPage) -> Markup {
         p.eyebrow { "Release" }
         h1 { (release.name) span.version { "@" (release.version) } }
         @if page.withdrawn {
-            p.banner.bad { strong { "Withdrawn by its author." } " Rows it has in challenges stay." }
+            p.banner.bad { strong { "Withdrawn by its author." } " Its results remain on existing leaderboards." }
         }
         @if !release.summary.is_empty() { p.scenario { (release.summary) } }
         (tags(&release.tags))
@@ -70,7 +70,7 @@ fn head(page: &ModelPage) -> Markup {
             div { dt { "Size" } dd { (text::bytes(release.size())) } }
             div { dt { "Published" } dd { (text::time(page.published_at_ms)) } }
             div {
-                dt { "News" }
+                dt { "Updates" }
                 dd { a.feed href={ "/models/" (page.id) "/feed.atom" } rel="alternate" type="application/atom+xml" { "Atom feed" } }
             }
             div.wide { dt { "Release record" } dd { code.hash { (page.id) } } }
@@ -83,7 +83,7 @@ fn placements(placements: &[Placement]) -> Markup {
     html! {
         section aria-labelledby="field" {
             h2 #field { "In the field" }
-            @if placements.is_empty() { p.note { "Not entered in any challenge this node knows." } }
+            @if placements.is_empty() { p.note { "Not entered in any challenge known to this node." } }
             @else {
                 div.scroll role="region" aria-label="Challenges this release is entered in" tabindex="0" {
                     table.plain {
@@ -124,8 +124,8 @@ fn interface(release: &Release) -> Markup {
                         th scope="col" { "Type" } th scope="col" { "Shape" }
                     } }
                     tbody {
-                        @for tensor in &release.inputs { (tensor_row(tensor, "in")) }
-                        @for tensor in &release.outputs { (tensor_row(tensor, "out")) }
+                        @for tensor in &release.inputs { (tensor_row(tensor, "input")) }
+                        @for tensor in &release.outputs { (tensor_row(tensor, "output")) }
                     }
                 }
             }
@@ -190,11 +190,11 @@ fn lineage(page: &ModelPage) -> Markup {
             section aria-labelledby="lineage" {
                 h2 #lineage { "Lineage" }
                 @if let Some(parent) = page.release.parent {
-                    p { "Made from release " a href={ "/models/" (parent) } { code { (parent.short()) } } "." }
+                    p { "Derived from release " a href={ "/models/" (parent) } { code { (parent.short()) } } "." }
                 }
                 @if let Some(origin) = &page.origin {
                     p {
-                        "It came of the campaign " a href={ "/campaigns/" (origin.campaign) } { (origin.name) } ": "
+                        "Trained in the campaign " a href={ "/campaigns/" (origin.campaign) } { (origin.name) } ": "
                         (text::plural(origin.rounds.into(), "round")) " with " (origin.contributors) " companies, ε = "
                         (format!("{:.2}", origin.epsilon)) " per source record."
                     }

@@ -56,7 +56,7 @@ pub(crate) fn stage(stage: Stage, phase: &str) -> Markup {
 pub(crate) fn steps(phase: &str) -> Markup {
     let here = WAY.iter().position(|(name, _)| *name == phase);
     html! {
-        ol.steps aria-label="Steps of the measurement" {
+        ol.steps aria-label="Challenge phases" {
             @for (at, (_, label)) in WAY.iter().enumerate() {
                 li.done[here.is_some_and(|here| at < here)] aria-current=[(here == Some(at)).then_some("step")] {
                     (label)
@@ -70,21 +70,21 @@ pub(crate) fn steps(phase: &str) -> Markup {
 pub(crate) fn sentence(board: &Board, reports: u64) -> String {
     let so_far = plural(reports, "report");
     match board.phase.as_str() {
-        "open" => "Open for reports. Nothing but their number is visible before the close.".into(),
-        "verifying" => format!("The window has closed. The aggregators verify {so_far} together."),
+        "open" => "Open for reports. Only the report count is visible until the window closes.".into(),
+        "verifying" => format!("The window has closed. The aggregators are jointly verifying {so_far}."),
         "committing" => {
-            "The aggregators agree on which reports count and commit to their noisy shares.".into()
+            "The aggregators are agreeing on the valid reports and committing to their noisy shares.".into()
         }
         "revealing" => {
-            "Shares are being published; the batch counts as released. Scores need every share.".into()
+            "Shares are being published, so the batch counts as released. Scores appear once all shares are in.".into()
         }
         "aborted" => "Aborted. Nothing was released.".into(),
         "void" => {
-            "Void. Aggregators published values that contradict each other, so no number is given.".into()
+            "Void. The aggregators published contradictory values, so no scores are shown.".into()
         }
         "disagreement" => {
             "No result. The aggregators' transcripts differ, so no share was committed or published.".into()
         }
-        other => format!("The batch is in the phase '{other}', which this version does not know."),
+        other => format!("The batch is in the phase '{other}', which this version does not support."),
     }
 }

@@ -74,20 +74,20 @@ pub struct DriftView {
 pub fn server(page: &ServerPage) -> Markup {
     let body = html! {
         p.eyebrow { "Server" }
-        h1 { "Models served here" }
+        h1 { "Served models" }
         @if page.models.iter().any(|model| !model.isolated) {
-            (isolation_off("A model here can read files, reach the network and do whatever the user who started the server can."))
+            (isolation_off("Models can read files and access the network with all permissions of the user who started the server."))
         }
-        @if !page.ready { p.banner { "Not every model can be asked right now." } }
+        @if !page.ready { p.banner { "Some models are not ready." } }
         @if page.models.is_empty() {
-            p.empty { "Nothing is loaded." }
+            p.empty { "No models are loaded." }
         } @else {
             div.scroll { (models(&page.models)) }
             @for model in page.models.iter().filter(|model| !model.drift.is_empty()) { (drift(model)) }
         }
     };
     Document {
-        title: "Models served here",
+        title: "Served models",
         host: PageHost::Server,
         refreshes: true,
         live: None,
@@ -103,11 +103,11 @@ fn models(models: &[ServedModel]) -> Markup {
                 tr {
                     th scope="col" { "Model" }
                     th scope="col" { "State" }
-                    th.number scope="col" { "Answered" }
+                    th.number scope="col" { "Succeeded" }
                     th.number scope="col" { "Failed" }
                     th.number scope="col" { "p50" }
                     th.number scope="col" { "p99" }
-                    th.number scope="col" { "Waiting" }
+                    th.number scope="col" { "Queued" }
                     th scope="col" { "Memory" }
                     th scope="col" { "Limits" }
                 }
@@ -125,12 +125,12 @@ fn row(model: &ServedModel) -> Markup {
             th scope="row" {
                 bdi { (model.title) }
                 div.key { (model.runtime) " on " (model.device) ", " @if model.replicas == 1 { "1 process" } @else { (text::count(model.replicas)) " processes" } }
-                @if !model.isolated { span.badge.bad { "not isolated" } }
+                @if !model.isolated { span.badge.bad { "no sandbox" } }
                 @if model.drift.iter().any(|feature| feature.drifted) { " " span.badge.warn { "drift" } }
             }
             td {
                 span class={ "badge " (tone) } { (model.state.to_lowercase()) }
-                @if model.restarts > 0 { div.key { "started again " (text::count(model.restarts)) " times" } }
+                @if model.restarts > 0 { div.key { (text::plural(model.restarts, "restart")) } }
                 @if let Some(trouble) = &model.trouble { div.key { (trouble) } }
             }
             td.number { (text::count(model.answered)) }
@@ -152,9 +152,9 @@ fn drift(model: &ServedModel) -> Markup {
         section {
         h2 { "Drift of " bdi { (model.title) } }
         p.note {
-            "What it is asked and answers now, against the reference that its author published. A feature has drifted \
-             when χ² or KS exceeds what chance alone makes with so many rows, or when other parts of its values are no \
-             numbers. PSI is not judged, and what chance makes of it is approximate."
+            "Current inputs and predictions, compared with the reference published by the author. A feature has drifted \
+             when χ² or KS exceeds the level expected by chance for this sample size, or when its fraction of non-numeric \
+             values changes. PSI does not trigger a drift alert, and its chance level is approximate."
         }
         div.scroll.fit {
             table.plain {
@@ -163,9 +163,9 @@ fn drift(model: &ServedModel) -> Markup {
                         th scope="col" { "Feature" }
                         th.number scope="col" { "Rows" }
                         th.number scope="col" { "PSI" }
-                        th.number scope="col" { "by chance" }
+                        th.number scope="col" { "expected by chance" }
                         th.number scope="col" { "KS" }
-                        th.number scope="col" { "by chance" }
+                        th.number scope="col" { "expected by chance" }
                         th scope="col" { "" }
                     }
                 }
@@ -227,12 +227,12 @@ mod tests {
 
     #[test]
     fn a_model_without_isolation_is_shouted_about() {
-        assert!(!page(model()).contains("Isolation is off"));
+        assert!(!page(model()).contains("The sandbox is disabled"));
         let open = ServedModel {
             isolated: false,
             ..model()
         };
-        assert!(page(open).contains("Isolation is off"));
+        assert!(page(open).contains("The sandbox is disabled"));
     }
 
     #[test]

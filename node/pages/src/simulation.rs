@@ -50,7 +50,7 @@ pub struct HalfWidth {
 #[must_use]
 pub fn simulation(page: &SimulationPage<'_>) -> String {
     let body = html! {
-        p.banner.simulation { strong { "Simulation." } " No number here was measured." }
+        p.banner.simulation { strong { "Simulation." } " All results on this page are simulated, not measured." }
         h1 { "Simulation: " (page.title) }
         section.result aria-label="Verdict" { p.headline { (page.verdict) } }
         (facts(&page.facts))
@@ -61,10 +61,10 @@ pub fn simulation(page: &SimulationPage<'_>) -> String {
             @match &page.run {
                 Ok((board, trend)) => {
                     p.scenario { (board.scenario) }
-                    p.note { "This is the board that the challenge would have if it went as in this run. Another seed gives another one." }
+                    p.note { "The leaderboard from one simulated run of the challenge. A different seed gives different results." }
                     (run(board, trend))
                 },
-                Err(why) => p.note { "There is no board to show: " (why) "." },
+                Err(why) => p.note { "No leaderboard is available: " (why) "." },
             }
         }
     };
@@ -100,7 +100,7 @@ fn facts(facts: &[(&str, String)]) -> Markup {
 fn comparison(rows: &[Comparison]) -> Markup {
     html! {
         section aria-labelledby="plan" {
-            h2 #plan { "The plan, and what came" }
+            h2 #plan { "Planned vs. simulated" }
             div.scroll.fit role="region" aria-labelledby="plan" tabindex="0" {
                 table.plain {
                     thead { tr { th scope="col" { "" } th scope="col" { "Planned" } th scope="col" { "Simulated" } } }

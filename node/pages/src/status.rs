@@ -23,7 +23,7 @@ pub fn status(site: Site, page: &StatusPage) -> Markup {
         h1 { bdi { (page.node) } }
         p.scenario {
             "A Fieldmark node in the network " strong { (page.network) } ", version " (page.version) "."
-            @if !roles.is_empty() { " It serves as " (text::list(&roles)) "." }
+            @if !roles.is_empty() { " Roles: " (text::list(&roles)) "." }
         }
         dl.figures { @for (label, value) in counts { div { dt { (label) } dd { (text::count(value)) } } } }
         dl.facts {
@@ -46,11 +46,11 @@ pub fn status(site: Site, page: &StatusPage) -> Markup {
 pub fn not_found(site: Site, what: &str) -> Markup {
     let body = html! {
         p.eyebrow { "Not found" }
-        h1 { "Nothing here by that name" }
-        p.scenario { "This node knows nothing called " strong.typed { bdi { (what) } } "." }
+        h1 { "Page not found" }
+        p.scenario { "This node has nothing named " strong.typed { bdi { (what) } } "." }
         p {
-            "It may not have arrived yet: records spread from peer to peer. Look in the " a href="/" { "catalogue" }
-            " or among the " a href="/challenges" { "challenges" } "."
+            "It may not have synced from other peers yet. Browse the " a href="/" { "catalogue" }
+            " or the " a href="/challenges" { "challenges" } "."
         }
     };
     Document {

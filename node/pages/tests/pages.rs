@@ -190,8 +190,8 @@ fn a_campaign_tells_what_it_costs_and_what_one_company_can_do() {
         "12 of 30",
         "0.46 → 0.77",
         "at most ε = 4",
-        "together 4.56",
-        "0.030 clip norms",
+        "for a total of 4.56",
+        "0.030 times the clipping norm",
     ] {
         assert!(page.contains(told), "{told} is not in {page}");
     }
@@ -261,7 +261,7 @@ fn an_open_window_shows_the_number_of_reports_and_no_score() {
         "{html}"
     );
     assert!(html.contains("digits-vit-tiny") && html.contains("Models entered"));
-    assert!(!html.contains("Field scores") && !html.contains("leads on the field"));
+    assert!(!html.contains("Field scores") && !html.contains("leads with a field score of"));
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn an_aborted_challenge_says_why() {
 #[test]
 fn what_cannot_be_estimated_says_so() {
     let page = shown(&sample::too_few());
-    assert!(page.contains("No score can be estimated"));
+    assert!(page.contains("No scores can be estimated"));
     assert!(page.matches("not estimable").count() >= 30);
     assert!(!page.contains("NaN") && !page.contains("inf%"));
 }
@@ -290,31 +290,31 @@ fn what_cannot_be_estimated_says_so() {
 #[test]
 fn the_headline_claims_no_more_than_the_rank_sets() {
     let mut board = sample::board();
-    assert!(shown(&board).contains("leads on the field"));
-    assert!(shown(&board).contains("Not separable from digits-vit-tiny@0.3.0."));
+    assert!(shown(&board).contains("leads with a field score of"));
+    assert!(shown(&board).contains("No significant difference from digits-vit-tiny@0.3.0."));
     board.models[0].rank = [1, 1];
-    assert!(shown(&board).contains("Separated from every other model."));
+    assert!(shown(&board).contains("Significantly better than every other model."));
     board.models[0].rank = [1, 4];
-    assert!(shown(&board).contains("Not separable from digits-vit-tiny@0.3.0 and 2 more."));
+    assert!(shown(&board).contains("No significant difference from digits-vit-tiny@0.3.0 and 2 more."));
     let close = shown(&sample::close_board());
-    assert!(close.contains("Not yet separable") && !close.contains("leads on the field"));
+    assert!(close.contains("No significant difference between any two models") && !close.contains("leads with a field score of"));
 }
 
 #[test]
 fn the_field_against_the_lab_is_told_in_words() {
     let page = shown(&sample::board());
-    assert!(page.contains("4 of 6 models change their place"));
-    assert!(page.contains("digits-linear@0.9.1</strong> loses most, −0.29."));
+    assert!(page.contains("4 of 6 models change rank"));
+    assert!(page.contains("digits-linear@0.9.1</strong> has the largest drop: −0.29."));
 }
 
 #[test]
 fn trust_is_marked_seat_by_seat_and_for_the_whole() {
     let accepted = shown(&sample::board());
     assert_eq!(accepted.matches("✓</span> trusted").count(), 3);
-    assert!(!accepted.contains("Not accepted by this reader"));
+    assert!(!accepted.contains("Not accepted by your trust policy"));
     let doubted = shown(&sample::close_board());
-    assert!(doubted.contains("Not accepted by this reader"));
-    assert!(doubted.contains("not trusted") && doubted.contains("silent: share missing"));
+    assert!(doubted.contains("Not accepted by your trust policy"));
+    assert!(doubted.contains("not trusted") && doubted.contains("unresponsive: share missing"));
 }
 
 #[test]
@@ -323,16 +323,16 @@ fn the_privacy_statement_names_its_limits() {
     for words in [
         "ε = 4",
         "10<sup>−6</sup>",
-        "Who took part",
+        "Who contributed",
         "one honest aggregator",
-        "Correctness needs all 3",
-        "protects nobody",
+        "Correctness requires all 3",
+        "gives no protection",
     ] {
         assert!(page.contains(words), "{words}");
     }
     let mut listed = sample::board();
     (listed.eligibility, listed.notices) = ("list".to_owned(), vec![]);
-    assert!(!shown(&listed).contains("protects nobody"));
+    assert!(!shown(&listed).contains("gives no protection"));
 }
 
 #[test]
@@ -373,7 +373,7 @@ fn a_simulation_cannot_be_taken_for_a_result() {
     for told in [
         "<title>Simulation: digits-in-the-field",
         "<h1>Simulation: digits-in-the-field</h1>",
-        "No number here was measured.",
+        "All results on this page are simulated, not measured.",
         "In 463 of 500 runs",
         "One run, with seed 7",
         "±0.041",
@@ -383,7 +383,7 @@ fn a_simulation_cannot_be_taken_for_a_result() {
     }
     for real in [
         "signed records",
-        "Check it yourself",
+        "Reproduce this leaderboard",
         "Latency and energy",
         "Open Vision Lab",
         "fieldmark leaderboard",
@@ -422,7 +422,7 @@ fn a_board_of_one_model_and_one_slice_renders() {
     board.models[0].slices.retain(|slice, _| slice == "clean");
     board.slices = vec!["clean".into()];
     let page = shown(&board);
-    assert!(page.contains("scores on the field") && !page.contains("What the field changed"));
+    assert!(page.contains("has a field score of") && !page.contains("Lab vs. field ranking"));
 }
 
 #[test]
@@ -438,10 +438,10 @@ fn every_page_of_a_node_without_isolation_says_so() {
         pages::status(site, &sample::status()),
         pages::not_found(site, "digits"),
     ] {
-        assert!(page.into_string().contains("Isolation is off"));
+        assert!(page.into_string().contains("The sandbox is disabled"));
     }
     let isolated = pages::catalogue(SITE, &sample::catalogue()).into_string();
-    assert!(!isolated.contains("Isolation is off"));
+    assert!(!isolated.contains("The sandbox is disabled"));
 }
 
 #[test]
@@ -495,16 +495,16 @@ fn a_flood_of_issues_is_told_and_not_shown() {
 fn a_board_names_who_failed_and_hides_cells_of_too_few_records() {
     let page = shown(&sample::pairs_board());
     assert!(page.contains("published two aggregates that differ"));
-    assert!(page.contains("Strength in pairs") && page.contains("+1.35"));
+    assert!(page.contains("Pairwise strength") && page.contains("+1.35"));
     assert!(page.contains("too few records"));
-    assert!(page.contains("next window of"));
+    assert!(page.contains("previous window:"));
 }
 
 #[test]
 fn a_board_of_real_use_has_no_lab_and_counts_the_unlabelled() {
     let page = shown(&sample::in_use_board());
-    assert!(!page.contains("Lab to field") && !page.contains(" lab</span>"));
-    assert!(page.contains("Counted and never labelled") && page.contains("113"));
+    assert!(!page.contains("Field − lab") && !page.contains(" lab</span>"));
+    assert!(page.contains("Sampled but unlabelled") && page.contains("113"));
 }
 
 #[test]
@@ -549,13 +549,13 @@ fn what_nobody_timed_has_dashes() {
 fn a_board_with_groups_shows_every_model_without_each_and_another_shows_nothing_of_them() {
     let page = shown(&sample::grouped_board());
     for words in [
-        "Without one group",
-        "Without 3",
+        "Leave-one-group-out analysis",
+        "Without group 3",
         "3 groups of 6, 5 and 5",
-        "3 times the variance",
-        "Some rank sets are others",
+        "3 times the noise variance",
+        "Some rank sets change",
     ] {
         assert!(page.contains(words), "{words}");
     }
-    assert!(!shown(&sample::board()).contains("Without one group"));
+    assert!(!shown(&sample::board()).contains("Leave-one-group-out analysis"));
 }

@@ -12,17 +12,17 @@ pub(crate) const DECODED_BYTES_MAX: u64 = 256 << 20;
 #[non_exhaustive]
 pub enum PictureError {
     /// Another format.
-    #[error("it is no PNG, JPEG, BMP or WebP")]
+    #[error("not a PNG, JPEG, BMP or WebP image")]
     Format,
     /// More pixels than are decoded.
-    #[error("it claims {width} × {height} pixels, more than is decoded")]
+    #[error("the image declares {width} × {height} pixels, which exceeds the decoding limit")]
     TooLarge {
         /// Pixels in a row.
         width: u32,
         /// Rows.
         height: u32,
     },
-    #[error("it cannot be read ({0})")]
+    #[error("cannot decode the image ({0})")]
     Damaged(String),
 }
 

@@ -25,11 +25,11 @@ struct Structure<'a> {
 pub(crate) fn decode(bytes: &[u8]) -> Result<(DynamicImage, Orientation), PictureError> {
     let structure = structure(bytes);
     if !structure.ended {
-        return Err(PictureError::Damaged("it ends early".to_owned()));
+        return Err(PictureError::Damaged("the file is truncated".to_owned()));
     }
     if structure.scans > SCANS_MAX {
         return Err(PictureError::Damaged(format!(
-            "it is refined {} times, and {SCANS_MAX} are read",
+            "it has {} progressive scans, but the limit is {SCANS_MAX}",
             structure.scans
         )));
     }
@@ -64,7 +64,7 @@ fn pixels(bytes: &[u8]) -> Result<DynamicImage, PictureError> {
             RgbImage::from_raw(width, height, pixels).map(DynamicImage::from)
         }
     };
-    image.ok_or_else(|| PictureError::Damaged("it has fewer rows than it says".to_owned()))
+    image.ok_or_else(|| PictureError::Damaged("it has fewer rows than its header declares".to_owned()))
 }
 
 /// Red, green and blue of a pixel in printing colours, which are stored inverted.

@@ -98,15 +98,16 @@ impl Columns {
         };
         if lost {
             let detail = format!(
-                "{location}, column '{}': the id '{}' is a rounded number, so several records may have become one; save ids as texts or whole numbers",
+                "{location}, column '{}': the id '{}' is a rounded number, so several records may share it; save ids as strings \
+                 or integers",
                 shortened(name),
                 shortened(&text)
             );
             return Err(DataError::options(&self.path, detail));
         }
         if is_total(&text) {
-            let fix = "remove the row if it adds up the others, or give the record another id";
-            return Err(self.value(location, name, &text, "the id of a record", fix));
+            let fix = "remove the row if it is a totals row, or give the record another id";
+            return Err(self.value(location, name, &text, "a record id", fix));
         }
         if is_gap(&text) && self.roles.file.is_none() {
             text.clear();
@@ -129,8 +130,8 @@ impl Columns {
                 location,
                 column,
                 "",
-                "a text",
-                "write the text or remove the record",
+                "non-empty text",
+                "add the text or remove the record",
             ));
         }
         if text.len() > TEXT_BYTES_MAX {
@@ -138,7 +139,7 @@ impl Columns {
                 location,
                 column,
                 &text,
-                "a text of at most 1 MiB",
+                "at most 1 MiB of text",
                 "split the text",
             ));
         }
@@ -221,15 +222,15 @@ impl Columns {
         let (expected, fix) = match (missing, self.decimal) {
             (true, _) => (
                 "a number",
-                "fill in the missing value, remove the record or the column, or state what stands for it with --fill",
+                "fill in the missing value, remove the record or the column, or set a fill value with --fill",
             ),
             (false, Decimal::Point) => (
                 "a number",
-                "write it with digits and a decimal point, or remove the column or name it with --attributes",
+                "use digits and a decimal point, remove the column, or list it in --attributes",
             ),
             (false, Decimal::Comma) => (
                 "a number",
-                "write it with digits and a decimal comma, or remove the column or name it with --attributes",
+                "use digits and a decimal comma, remove the column, or list it in --attributes",
             ),
         };
         self.value(location, name, &cell.text(), expected, fix)
@@ -272,7 +273,7 @@ impl Columns {
         let known = &self.options.labels;
         if !self.released && self.roles.is_unlabelled(cell) {
             let fix =
-                "label the record or remove it; if it is a class of its own, list all classes with --labels";
+                "label the record or remove it; if this value is a class, list all classes with --labels";
             return Err(self.value(location, column, &text, "a label", fix));
         }
         let wrong = |text: &str, expected, fix| self.value(location, column, text, expected, fix);
@@ -288,21 +289,21 @@ impl Columns {
                         .parse::<usize>()
                         .ok()
                         .and_then(|number| self.classes.get(number));
-                    let fix = "label the record or remove it; in such files -1 stands for no label";
+                    let fix = "label the record or remove it; in this format, -1 means unlabelled";
                     text.clone_from(
                         class
-                            .ok_or_else(|| wrong(&text, "the number of a class that the file names", fix))?,
+                            .ok_or_else(|| wrong(&text, "a class index defined in the file", fix))?,
                     );
                 }
                 if !known.is_empty() && !known.contains(&text) {
                     let fix = "correct the label, remove the record, or add the label to --labels";
-                    return Err(wrong(&text, "one of the labels stated with --labels", fix));
+                    return Err(wrong(&text, "one of the labels given in --labels", fix));
                 }
                 Ok(Target::Class(text))
             }
             TargetKind::Value => {
                 let number = number(&text, self.decimal).filter(|n| n.is_finite());
-                let fix = "write a number or remove the record; for classes leave --target away";
+                let fix = "enter a number or remove the record; for classification, omit --target";
                 number
                     .map(Target::Value)
                     .ok_or_else(|| wrong(&text, "a finite number", fix))
@@ -311,7 +312,7 @@ impl Columns {
                 let found = [Preference::A, Preference::B, Preference::Tie];
                 let found = found.into_iter().find(|p| p.name().eq_ignore_ascii_case(&text));
                 let fix =
-                    "write 'a' where the first answer was preferred, 'b' for the second, 'tie' for neither";
+                    "use 'a' if the first response was preferred, 'b' for the second, or 'tie' for neither";
                 found
                     .map(Target::Preference)
                     .ok_or_else(|| wrong(&text, "'a', 'b' or 'tie'", fix))

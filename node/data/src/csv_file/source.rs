@@ -57,7 +57,7 @@ fn encoding(
     };
     let found = Encoding::for_label(stated.as_bytes()).ok_or_else(|| {
         let detail = format!(
-            "there is no encoding '{}'; usual ones are utf-8, windows-1252, iso-8859-2, shift_jis and gb18030",
+            "unknown encoding '{}'; common encodings are utf-8, windows-1252, iso-8859-2, shift_jis and gb18030",
             shortened(stated)
         );
         DataError::options(path, detail)
@@ -128,7 +128,7 @@ impl Source {
             self.at += read;
             match result {
                 DecoderResult::Malformed(..) => {
-                    let detail = format!("a letter that {} does not have", self.encoding.name());
+                    let detail = format!("a character that is not valid {}", self.encoding.name());
                     return Err(io::Error::new(io::ErrorKind::InvalidData, detail));
                 }
                 DecoderResult::InputEmpty => self.finished = self.ended,

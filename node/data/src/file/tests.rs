@@ -50,7 +50,7 @@ fn rows_of_a_record_need_not_be_adjacent() {
 fn a_missing_column_is_named_with_those_found() {
     let error = refused("record_id,slice,a\nr1,clean,1\n").to_string();
     assert!(
-        error.contains("no column 'label'") && error.contains("record_id, slice, a"),
+        error.contains("column 'label' not found") && error.contains("record_id, slice, a"),
         "{error}"
     );
 }
@@ -105,7 +105,7 @@ fn records_that_lack_a_slice_are_absent_there_and_counted() {
     assert_eq!(file.summary().slice_records, [2, 2]);
     let warnings = file.profile().warnings.join("\n");
     assert!(
-        warnings.contains("slice 'blur': 1 of 3 records are absent"),
+        warnings.contains("slice 'blur' is missing 1 of 3 records"),
         "{warnings}"
     );
     let sources: Vec<Source> = file.records().unwrap().map(Result::unwrap).collect();
@@ -176,11 +176,11 @@ fn conditions_that_cannot_hold_are_refused_with_what_is_known() {
     };
     let error = refused(rule("x", "minute > 3"));
     assert!(
-        error.contains("no attribute 'minute'") && error.contains("hour"),
+        error.contains("attribute 'minute' not found") && error.contains("hour"),
         "{error}"
     );
     assert!(refused(rule("x", "hour >")).contains("character 7"));
-    assert!(refused(rule("clean", "hour > 3")).contains("in the file already"));
+    assert!(refused(rule("clean", "hour > 3")).contains("already exists in the file"));
     assert!(refused(rule("No Name", "hour > 3")).contains("slice"));
 }
 
@@ -232,7 +232,7 @@ fn a_check_finds_records_that_cannot_be_corrupted() {
     let report = crate::check(&path, &dark).unwrap();
     let error = report.errors[0].to_string();
     assert!(
-        error.contains("'r2'") && error.contains("outside 0 to 1"),
+        error.contains("'r2'") && error.contains("outside the range 0 to 1"),
         "{error}"
     );
     assert_eq!(report.profile.refused, 1);
@@ -311,7 +311,7 @@ fn a_check_tells_every_fault_and_what_is_worth_knowing() {
     for words in [
         "line 3, column 'a': found 'NaN', expected a number",
         "(also at line 5)",
-        "line 4: 3 values",
+        "line 4: found 3 values",
         "line 7",
     ] {
         assert!(errors.contains(words), "{words}: {errors}");
@@ -323,7 +323,7 @@ fn a_check_tells_every_fault_and_what_is_worth_knowing() {
     for words in [
         "all records have the label 'x'",
         "no record has the label y",
-        "never change",
+        "are constant",
         "same view",
     ] {
         assert!(warnings.contains(words), "{words}: {warnings}");
@@ -361,7 +361,7 @@ fn a_quote_that_never_closes_ends_with_an_error() {
         file.write_all(&vec![b'7'; 1 << 20]).unwrap();
     }
     let error = crate::open(&path).unwrap_err().to_string();
-    assert!(error.contains("quote that is not closed"), "{error}");
+    assert!(error.contains("unclosed quote"), "{error}");
 }
 
 #[test]
@@ -408,7 +408,7 @@ fn a_slice_that_is_not_there_is_named_with_those_found() {
     assert!(file.check_slices(["clean"]).is_ok());
     let error = file.check_slices(["clean", "fog"]).unwrap_err().to_string();
     assert!(
-        error.contains("'fog'") && error.contains("found are clean"),
+        error.contains("'fog'") && error.contains("available: clean"),
         "{error}"
     );
 }

@@ -111,10 +111,10 @@ fn a_table_names_images_with_their_attributes() {
     let found = read(dir.path(), &options).unwrap();
     assert!(found[0].views.contains_key("night") && !found[1].views.contains_key("night"));
     for (path, words) in [
-        ("../secret.png", "no path inside"),
-        ("/etc/passwd", "no path inside"),
-        ("nowhere.png", "no such image"),
-        (".", "no path inside"),
+        ("../secret.png", "not a path inside"),
+        ("/etc/passwd", "not a path inside"),
+        ("nowhere.png", "image not found"),
+        (".", "not a path inside"),
     ] {
         table(&format!("file_name,label\n{path},x\n"));
         let error = read(dir.path(), &ReadOptions::default()).unwrap_err().to_string();
@@ -183,7 +183,7 @@ fn a_picture_is_not_scaled_to_any_size_that_a_model_states() {
             channels: Some(1),
         };
         let error = picture(&path, shape, Range { low: 0.0, high: 1.0 }).unwrap_err();
-        assert!(error.to_string().contains("scaled"), "{error}");
+        assert!(error.to_string().contains("resized"), "{error}");
     }
 }
 

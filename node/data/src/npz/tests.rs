@@ -77,7 +77,7 @@ fn values_and_row_counts_are_checked() {
         crate::open(&path)
             .unwrap_err()
             .to_string()
-            .contains("1 rows, record_id has 2")
+            .contains("1 rows, but record_id has 2")
     );
     let (_dir, path) = npz("|O", "(2,)", &features);
     assert!(crate::open(&path).unwrap_err().to_string().contains("run code"));
@@ -88,9 +88,9 @@ fn what_does_not_match_its_shape_or_checksum_is_refused() {
     let said = |path: &Path| crate::open(path).unwrap_err().to_string();
     let features = [1.0_f32, 2.0, 3.0].map(f32::to_le_bytes).concat();
     let (_dir, path) = npz("<f4", "(2, 1)", &features);
-    assert!(said(&path).contains("more values than its shape says"));
+    assert!(said(&path).contains("more values than its shape declares"));
     let (_dir, path) = npz("<f4", "(2, 2)", &features);
-    assert!(said(&path).contains("array 'features': it ends early"));
+    assert!(said(&path).contains("array 'features': it is truncated"));
     for shape in ["(2, 99999999999)", "(2, 4294967296, 4294967296)", "(2, 0)"] {
         let (_dir, path) = npz("<f4", shape, &features);
         assert!(said(&path).contains("features per row"), "{shape}");
@@ -100,7 +100,7 @@ fn what_does_not_match_its_shape_or_checksum_is_refused() {
     let at = bytes.windows(8).position(|part| part == &features[..8]).unwrap();
     bytes[at] ^= 1;
     std::fs::write(&path, bytes).unwrap();
-    assert!(said(&path).contains("its checksum is another"));
+    assert!(said(&path).contains("checksum mismatch"));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn an_archive_without_an_array_lists_what_it_has() {
     archive.finish().unwrap();
     let error = crate::open(&path).unwrap_err().to_string();
     assert!(
-        error.contains("no array 'record_id', found are images"),
+        error.contains("array 'record_id' not found (available: images"),
         "{error}"
     );
 }
@@ -178,7 +178,7 @@ fn all_arrays_at_fault_are_told_with_how_to_save_them() {
     }
     let error = save(&[("X", "<f8", "False"), ("y", "<i8", "False")]);
     assert!(
-        error.contains("found are X, y") && error.contains("label=LABELS"),
+        error.contains("available: X, y") && error.contains("label=LABELS"),
         "{error}"
     );
 }

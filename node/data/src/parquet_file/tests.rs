@@ -114,11 +114,11 @@ fn columns_that_are_not_read_are_named() {
     for (schema, words) in [
         (
             "message m { required binary record_id (UTF8); required group a { required int32 b; } }",
-            "there is no column 'label', found are record_id",
+            "column 'label' not found (available: record_id",
         ),
         (
             "message m { required binary record_id (UTF8); repeated int32 many; }",
-            "there is no column 'label', found are record_id",
+            "column 'label' not found (available: record_id",
         ),
         (
             "message m { required fixed_len_byte_array(12) record_id (INTERVAL); }",
@@ -433,7 +433,7 @@ fn what_writers_note_about_columns_counts() {
     let (_dir, path) = noted(columns, writes([-1, 0]), &notes);
     let error = crate::open(&path).unwrap_err().to_string();
     assert!(
-        error.contains("found '-1'") && error.contains("no label"),
+        error.contains("found '-1'") && error.contains("unlabelled"),
         "{error}"
     );
 }

@@ -210,7 +210,7 @@ impl Values {
             ColumnReader::ByteArrayColumnReader(r) => batch(r, rows, |v| {
                 let text = std::str::from_utf8(v.data()).is_ok();
                 text.then_some(Stored::Text(v))
-                    .ok_or_else(|| "a text is not UTF-8".to_owned())
+                    .ok_or_else(|| "a string is not valid UTF-8".to_owned())
             }),
             ColumnReader::FixedLenByteArrayColumnReader(r) => batch(r, rows, |v| meaning.fixed(v.as_bytes())),
         };
@@ -246,7 +246,7 @@ fn batch<T: DataType>(
             .read_records(rows - out.len(), Some(&mut levels), None, &mut values)
             .map_err(|e| e.to_string())?;
         if records == 0 {
-            return Err("it ends early".to_owned());
+            return Err("the data is truncated".to_owned());
         }
         let mut present = values.drain(..).map(&stored);
         if levels.is_empty() {

@@ -22,7 +22,7 @@ type Placed = (usize, Token);
 pub(super) fn parse(text: &str) -> Result<Node, PredicateError> {
     if text.len() > CONDITION_BYTES_MAX {
         let detail = format!(
-            "a condition has at most {CONDITION_BYTES_MAX} bytes, this one {}",
+            "a condition can have at most {CONDITION_BYTES_MAX} bytes, found {}",
             text.len()
         );
         return Err(PredicateError { at: 1, detail });
@@ -83,7 +83,7 @@ fn token(rest: &[char]) -> Result<(Token, usize), String> {
             let length = word.chars().count();
             Ok((Token::Word(word), length))
         }
-        _ => Err(format!("'{first}' starts nothing that is known here")),
+        _ => Err(format!("unexpected character '{first}'")),
     }
 }
 
@@ -107,7 +107,7 @@ fn number(rest: &[char]) -> Result<(Token, usize), String> {
     let text: String = rest.iter().take_while(is_part).collect();
     match text.parse::<f64>() {
         Ok(number) if number.is_finite() => Ok((Token::Literal(Literal::Number(number)), text.len())),
-        _ => Err(format!("'{text}' is no finite number")),
+        _ => Err(format!("'{text}' is not a finite number")),
     }
 }
 
@@ -143,7 +143,7 @@ impl Parser {
             Some(Token::Word(word)) => format!("'{word}'"),
             Some(Token::Name(name)) => format!("the name '{name}'"),
             Some(Token::Literal(Literal::Text(text) | Literal::Date(text, _))) => {
-                format!("the text '{text}'")
+                format!("the string '{text}'")
             }
             Some(Token::Literal(Literal::Number(number))) => format!("the number {number}"),
             Some(Token::Compare(comparison)) => format!("'{comparison}'"),
@@ -198,7 +198,7 @@ impl Parser {
         let name = match self.peek() {
             Some(Token::Name(name)) => name.clone(),
             Some(Token::Word(word)) if !is_keyword(word) => word.clone(),
-            _ => return Err(self.expected("a column's name, 'not' or '('")),
+            _ => return Err(self.expected("a column name, 'not' or '('")),
         };
         self.at += 1;
         self.comparisons += 1;
@@ -257,7 +257,7 @@ impl Parser {
 
     fn literal(&mut self) -> Result<Literal, PredicateError> {
         let Some(Token::Literal(literal)) = self.peek().cloned() else {
-            return Err(self.expected("a number or a text in quotes"));
+            return Err(self.expected("a number or a quoted string"));
         };
         self.at += 1;
         Ok(literal)

@@ -84,17 +84,17 @@ fn what_is_missing_or_no_number_compares_with_nothing() {
 #[test]
 fn errors_name_the_place_and_what_was_expected() {
     for (condition, location, words) in [
-        ("", 1, "a column's name"),
+        ("", 1, "a column name"),
         ("hour", 5, "a comparison"),
-        ("hour >= ", 9, "a number or a text"),
-        ("hour >= 20 and", 15, "a column's name"),
+        ("hour >= ", 9, "a number or a quoted string"),
+        ("hour >= 20 and", 15, "a column name"),
         ("hour >= 20 hour", 12, "'and', 'or' or the end, found 'hour'"),
         ("(hour >= 20", 12, "')'"),
         ("hour in 20", 9, "'['"),
         ("hour in [20", 12, "',' or ']'"),
         ("site = Kiel", 8, "found 'Kiel'"),
         ("site = 'Kiel", 8, "closing '"),
-        ("hour > 1e999", 8, "no finite number"),
+        ("hour > 1e999", 8, "not a finite number"),
         ("hour ~ 3", 6, "'~'"),
         ("hour is late", 9, "'missing'"),
         ("hour not 5", 10, "'in'"),

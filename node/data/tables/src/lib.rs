@@ -21,7 +21,7 @@ use thiserror::Error;
 #[non_exhaustive]
 pub enum TableError {
     /// Columns of different lengths.
-    #[error("column {column} has {found} rows, the first has {expected}")]
+    #[error("column {column} has {found} rows, but the first column has {expected}")]
     Rows {
         /// Name of the column.
         column: String,
@@ -31,7 +31,7 @@ pub enum TableError {
         found: usize,
     },
     /// The Parquet library refused.
-    #[error("the table cannot be written as Parquet")]
+    #[error("cannot write the table as Parquet")]
     Parquet(#[from] parquet::errors::ParquetError),
 }
 

@@ -246,9 +246,9 @@ impl Quantity {
     pub(crate) fn describe(&self) -> String {
         match self {
             Self::Probability(class, _) => format!("the probability of “{class}”"),
-            Self::Says(class) => format!("how often it says “{class}”"),
-            Self::Value => "the predicted number".to_owned(),
-            Self::Likeness(_) => "the share of words in common with this answer".to_owned(),
+            Self::Says(class) => format!("how often it predicts “{class}”"),
+            Self::Value => "the predicted value".to_owned(),
+            Self::Likeness(_) => "the word overlap with this response".to_owned(),
         }
     }
 }

@@ -5,28 +5,28 @@
 #[non_exhaustive]
 pub enum ExplainError {
     /// Too few questions for a result with an error.
-    #[error("{given} questions are too few for {parts} parts; allow at least {needed} with --questions")]
+    #[error("{given} model calls are too few for {parts} features; allow at least {needed} with --max-evals")]
     Budget {
         given: usize,
         parts: usize,
         needed: usize,
     },
     /// A record without columns, words or pixels.
-    #[error("record '{record}' has no word, column or pixel that could be left out")]
+    #[error("record '{record}' has no words, columns or pixels to mask")]
     Empty { record: String },
     /// No records to study, or to take the values of absent columns from.
-    #[error("there are no records to compare with")]
+    #[error("there are no background records to compare with")]
     NoRecords,
     /// A class that the model does not have.
     #[error("the model has no class '{class}'; it has {known}")]
     Class { class: String, known: String },
     /// A score or value that is not finite.
     #[error(
-        "the model answered with something that is no number, about a record or a variant of it; explaining asks about \
-         empty texts, flat pictures and mixtures of rows"
+        "the model returned a non-numeric value for a record or a perturbed copy of it; explanations run the model on empty \
+         texts, single-colour images and mixtures of rows"
     )]
     NotANumber,
     /// Another number of answers than of questions.
-    #[error("the model was asked {asked} questions, and gave {answered} answers")]
+    #[error("the model returned {answered} predictions for {asked} inputs")]
     Answers { asked: usize, answered: usize },
 }

@@ -34,7 +34,7 @@ pub fn study<M: Model>(
         return Err(ExplainError::NoRecords.into());
     }
     let views: usize = examples.iter().map(|example| example.views.len()).sum();
-    model.begin("asking about the records", examples.len() + views);
+    model.begin("evaluating records", examples.len() + views);
     let inputs = examples.iter().map(|example| example.input.clone());
     let answers = ask_all(model, inputs, |_, answer| answer)?;
     let loss = |(answer, example): (&Answer, &Example)| answer.loss(example.truth.as_ref());
@@ -125,11 +125,11 @@ impl Studied {
             [first, again].concat()
         };
         let [mistake, high, low] = match self.answers.first() {
-            Some(Answer::Value(_)) => ["among the furthest off", "a usual error", "among the closest"],
+            Some(Answer::Value(_)) => ["among the largest errors", "a typical error", "among the smallest errors"],
             Some(answer) if answer.certainty().is_some() => {
-                ["wrong and sure of it", "right and sure of it", "barely right"]
+                ["wrong with high confidence", "correct with high confidence", "correct with low confidence"]
             }
-            _ => ["a wrong answer", "a right answer", "a right answer"],
+            _ => ["a wrong prediction", "a correct prediction", "a correct prediction"],
         };
         let mistakes = count.div_ceil(2).max(count.saturating_sub(right.len()));
         let mut chosen: Vec<_> = varied(&wrong)

@@ -75,7 +75,7 @@ impl Parts {
             }
             (Cut::Regions(_), View::Picture(picture)) => {
                 picture.bytes = mean_colour(picture).repeat(picture.width * picture.height);
-                Some((blank, "a flat picture of its mean colour"))
+                Some((blank, "a solid image of its mean colour"))
             }
             _ => None,
         }

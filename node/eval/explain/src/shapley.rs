@@ -77,8 +77,8 @@ pub fn explain<M: Model>(
         baseline,
         baseline_of: match (&blank, plan.others.len()) {
             (Some((_, what)), _) => (*what).to_owned(),
-            (None, 1) => "one other record".to_owned(),
-            (None, count) => format!("{count} records on average"),
+            (None, 1) => "one background record".to_owned(),
+            (None, count) => format!("the mean of {count} background records"),
         },
         kind: parts.kind,
         parts: parts.named.into_iter().zip(estimates).map(measured).collect(),

@@ -124,11 +124,11 @@ impl Tally<'_> {
         self.each(|example| {
             let mut phrases: BTreeSet<String> = example.slices.iter().cloned().collect();
             if let Some(Truth::Label(label)) = &example.truth {
-                phrases.insert(format!("the truth is {label}"));
+                phrases.insert(format!("the label is {label}"));
             }
             phrases
         });
-        self.ends("the truth", |example| match example.truth {
+        self.ends("the target value", |example| match example.truth {
             Some(Truth::Value(value)) => Some(value),
             _ => None,
         });
@@ -211,7 +211,7 @@ impl Tally<'_> {
         let of = |value: &dyn Fn(&Light) -> Option<f64>| lights.iter().map(value).collect();
         both(
             of(&|light| Some(light.mean)),
-            ["a dark picture", "a bright picture"].map(str::to_owned),
+            ["a dark image", "a bright image"].map(str::to_owned),
         );
         both(
             of(&|light| Some(light.contrast)),

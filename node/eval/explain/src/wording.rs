@@ -65,10 +65,10 @@ impl Explanation {
             }
         };
         format!(
-            "What each {} added to {}{}: from {} for {} to {}.",
+            "Contribution of each {} to {}{}: from {} for {} to {}.",
             self.kind.noun(),
             self.quantity,
-            if self.is_share { ", in points" } else { "" },
+            if self.is_share { ", in percentage points" } else { "" },
             told(self.baseline),
             self.baseline_of,
             told(self.value)
@@ -108,7 +108,7 @@ impl Explanation {
     #[must_use]
     pub fn method(&self) -> String {
         format!(
-            "Shapley values ± their standard error, from {} orders and {} questions.",
+            "Shapley values ± standard error, from {} permutations and {} model calls.",
             self.orders, self.questions
         )
     }
@@ -146,11 +146,11 @@ impl Overview {
         let (records, wrong) = (self.records, self.wrong);
         match self.wrong_beyond {
             None => format!(
-                "{:.1}% of {records} records are right, {wrong} wrong",
+                "Accuracy is {:.1}% on {records} records, {wrong} wrong",
                 100.0 * self.score
             ),
             Some(error) => format!(
-                "R² is {:.3} on {records} records; the {wrong} that are off by more than {} count as wrong",
+                "R² is {:.3} on {records} records; the {wrong} with an absolute error above {} count as wrong",
                 self.score,
                 number(error)
             ),
@@ -172,11 +172,12 @@ impl Overview {
     #[must_use]
     pub fn shuffling(&self, shuffled: &Shuffled) -> String {
         format!(
-            "How far {} when a {} is shuffled among {} records, with its 95% interval over {} repeats.",
+            "Permutation importance: the drop in {} when a {} is shuffled across {} records, with a 95% confidence interval \
+             over {} repeats.",
             if self.wrong_beyond.is_some() {
-                "R² falls"
+                "R²"
             } else {
-                "accuracy falls, in points,"
+                "accuracy (percentage points)"
             },
             if shuffled.map.is_some() {
                 "region"
@@ -229,7 +230,7 @@ impl Correlated {
     pub fn summary(&self) -> String {
         let up_to = if self.columns.len() > 2 { "up to " } else { "" };
         format!(
-            "{} are correlated ({up_to}{:.2}): changing one alone makes rows that never occur, so read them together.",
+            "{} are correlated ({up_to}{:.2}): changing only one creates unrealistic rows, so interpret them together.",
             listed(&self.columns),
             self.strength
         )
@@ -242,13 +243,13 @@ impl Suspects {
     pub fn summary(&self) -> String {
         let tried = self.tried;
         match (tried, self.found.len() + self.unlisted) {
-            (0, _) => "There are too few records to tell what goes with wrong answers.".to_owned(),
+            (0, _) => "There are too few records for error analysis.".to_owned(),
             (_, 0) => {
-                format!("Of {tried} things tried, none goes with wrong answers more than chance explains.")
+                format!("None of the {tried} conditions tested is significantly associated with errors.")
             }
             (_, found) => format!(
-                "Of {tried} things tried, {found} {} with wrong answers more than chance explains; that shows no cause.",
-                if found == 1 { "goes" } else { "go" }
+                "Of {tried} conditions tested, {found} {} significantly associated with errors. This does not imply causation.",
+                if found == 1 { "is" } else { "are" }
             ),
         }
     }
@@ -258,7 +259,7 @@ impl Suspects {
     pub fn nearest_told(&self) -> Option<String> {
         let nearest = self.nearest.as_ref().filter(|_| self.found.is_empty())?;
         Some(format!(
-            "The nearest, which may be chance: {}, with {} of {} wrong.",
+            "Strongest association (not significant): {}, with {} of {} wrong.",
             nearest.what, nearest.with.wrong, nearest.with.records
         ))
     }

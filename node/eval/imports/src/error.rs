@@ -10,9 +10,9 @@ use crate::format::Format;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScoresError {
-    #[error("no file with scores is named")]
+    #[error("no score file was given")]
     NoFiles,
-    #[error("{path} cannot be read")]
+    #[error("cannot read {path}")]
     Io {
         path: PathBuf,
         #[source]
@@ -20,10 +20,11 @@ pub enum ScoresError {
     },
     #[error(transparent)]
     Table(#[from] DataError),
-    #[error("{path} holds only totals, and models are compared record by record: {fix}")]
+    #[error("{path} contains only aggregate scores, but comparing models requires per-record scores: {fix}")]
     Totals { path: PathBuf, fix: &'static str },
     #[error(
-        "{first} is {first_format}, but {second} is {second_format}: their records cannot be matched. Name files of one tool"
+        "{first} is {first_format}, but {second} is {second_format}, so their records cannot be matched. Pass files from the \
+         same tool"
     )]
     MixedFormats {
         first: PathBuf,
@@ -32,7 +33,7 @@ pub enum ScoresError {
         second_format: Format,
     },
     #[error(
-        "line {line} of {path} is not what {format} writes: {source}. Write the file anew, or delete the line"
+        "line {line} of {path} is not in the format of {format}: {source}. Regenerate the file, or delete the line"
     )]
     Line {
         path: PathBuf,
@@ -40,7 +41,7 @@ pub enum ScoresError {
         format: Format,
         source: serde_json::Error,
     },
-    #[error("{place} of {path} is not what {format} writes: {source}. Write the file anew")]
+    #[error("{place} of {path} is not in the format of {format}: {source}. Regenerate the file")]
     Json {
         path: PathBuf,
         /// The part of the file, such as `summaries.json`.
@@ -48,33 +49,33 @@ pub enum ScoresError {
         format: Format,
         source: serde_json::Error,
     },
-    #[error("{path} cannot be unpacked: {source}. Copy it again, or write it anew")]
+    #[error("cannot extract {path}: {source}. Copy or generate the file again")]
     Archive {
         path: PathBuf,
         source: zip::result::ZipError,
     },
     #[error(
-        "{place} of {path} is larger than {limit} MiB, which no file of scores should be: it is not read"
+        "{place} of {path} exceeds the size limit of {limit} MiB for score files"
     )]
     Large {
         path: PathBuf,
         place: String,
         limit: u64,
     },
-    #[error("{path} has no scores of single records{reason}")]
+    #[error("{path} has no per-record scores{reason}")]
     NoScores {
         path: PathBuf,
         /// Why, and what to do, as the end of the clause.
         reason: String,
     },
-    #[error("{path} has no metric `{asked}`. It has {}", list(known))]
+    #[error("{path} has no metric `{asked}`. Available metrics: {}", list(known))]
     UnknownMetric {
         path: PathBuf,
         asked: String,
         known: Vec<String>,
     },
     #[error(
-        "`{metric}` in {path} is better the lower it is, and verdicts need scores that are better the higher they are{}",
+        "`{metric}` in {path} is a lower-is-better metric, but comparing models requires a higher-is-better metric{}",
         instead(others)
     )]
     LowerIsBetter {
@@ -84,8 +85,8 @@ pub enum ScoresError {
         others: Vec<String>,
     },
     #[error(
-        "`{metric}` of record `{record}` is {value} for {model}: scores go from 0 (wrong) to 1 (right), from 0 to 100, or \
-         from 1 to 5 or 10. Choose another metric, or convert the scores"
+        "`{metric}` of record `{record}` is {value} for {model}: expected a score from 0 (wrong) to 1 (correct), from 0 to 100, \
+         or from 1 to 5 or 10. Choose another metric, or rescale the scores"
     )]
     Scale {
         metric: String,
@@ -94,7 +95,7 @@ pub enum ScoresError {
         value: f32,
     },
     #[error(
-        "{first} has scores of `{first_metric}` and {second} of `{second_metric}`: name a metric that both have"
+        "{first} uses the metric `{first_metric}`, but {second} uses `{second_metric}`: choose a metric that both have"
     )]
     DifferentMetrics {
         first: PathBuf,
@@ -103,8 +104,8 @@ pub enum ScoresError {
         second_metric: String,
     },
     #[error(
-        "record `{record}` is another one in {first} than in {second}: the files are not about the same records. Run both \
-         models on the same data"
+        "record `{record}` differs between {first} and {second}, so the files do not cover the same records. Run both models on \
+         the same data"
     )]
     DifferentRecords {
         record: String,
@@ -112,8 +113,8 @@ pub enum ScoresError {
         second: PathBuf,
     },
     #[error(
-        "no record is in all files: {first} is about {first_has}, {second} about {second_has}. Run the models on the same \
-         task"
+        "the files have no records in common: {first} covers {first_has}, and {second} covers {second_has}. Run the models on \
+         the same task"
     )]
     NothingCommon {
         first: PathBuf,

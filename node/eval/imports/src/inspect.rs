@@ -89,7 +89,7 @@ fn whole(path: &Path, header: Header, answers: Answers<'_>) -> Result<FileRuns, 
     let mut notes: Vec<String> = answers.choice.note().into_iter().collect();
     if status != "success" {
         notes.push(format!(
-            "Inspect's log of {} has the status `{status}`: only the samples that it has are compared.",
+            "The Inspect log of {} has the status `{status}`, so only the samples it contains are compared.",
             eval.model
         ));
     }

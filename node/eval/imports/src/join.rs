@@ -27,7 +27,7 @@ pub(crate) fn join(mut runs: Vec<Run>) -> Result<Samples, ScoresError> {
     for run in runs {
         if run.failed > 0 {
             notes.push(format!(
-                "{} of {} answers of {} are missing because of errors, and count as wrong.",
+                "{} of {} responses from {} are missing because of errors and count as wrong.",
                 run.failed,
                 run.answers.len(),
                 run.model
@@ -250,7 +250,7 @@ impl Joined {
         for (model, lacking) in self.models.iter().zip(lacking) {
             if lacking > 0 {
                 notes.push(format!(
-                    "{lacking} of {all} records lack an answer of {model} and are left out."
+                    "{lacking} of {all} records have no response from {model} and are excluded."
                 ));
             }
         }

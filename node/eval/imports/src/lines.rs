@@ -91,7 +91,7 @@ pub(crate) fn each(
 /// What is told of a file whose last line is half there.
 pub(crate) fn torn(path: &Path) -> String {
     format!(
-        "The last line of {} is only half there, as after a crash, and is left out.",
+        "The last line of {} is truncated, possibly by a crash, and was skipped.",
         path.display()
     )
 }

@@ -96,7 +96,7 @@ impl Reading<'_> {
             return Err(if self.other_filters.is_empty() {
                 ScoresError::NoScores {
                     path: self.path.to_owned(),
-                    reason: ": its metrics, such as perplexity, are about all of them together".to_owned(),
+                    reason: ": its metrics, such as perplexity, are computed over the whole dataset".to_owned(),
                 }
             } else {
                 ScoresError::UnknownMetric {
@@ -114,7 +114,7 @@ impl Reading<'_> {
         let metric = self.choice.chosen.unwrap_or_default();
         if let Some(other) = self.other_filters.first() {
             notes.push(format!(
-                "Answers are read by the filter `{filter}`. `--metric {metric},{other}` takes another."
+                "Responses are parsed with the filter `{filter}`. Use `--metric {metric},{other}` to select another."
             ));
         }
         let name = FileName::of(self.path);

@@ -144,7 +144,7 @@ impl<'o> Choice<'o> {
             .collect();
         (!others.is_empty()).then(|| {
             format!(
-                "Models are compared by `{chosen}`. There is also {}: `--metric` chooses.",
+                "Models are compared by `{chosen}`. Use `--metric` to select another metric: {}.",
                 list(&others)
             )
         })
@@ -195,10 +195,10 @@ mod tests {
     #[test]
     fn metrics_that_cannot_be_compared_are_refused_with_those_that_can() {
         let unknown = choose(Some("bleu"), &["acc", "f1"]).unwrap_err();
-        assert_eq!(unknown, "a.jsonl has no metric `bleu`. It has `acc`, `f1`");
+        assert_eq!(unknown, "a.jsonl has no metric `bleu`. Available metrics: `acc`, `f1`");
         let lower = choose(Some("wer"), &["wer", "f1"]).unwrap_err();
         assert!(
-            lower.contains("better the lower") && lower.ends_with("Choose another: `f1`"),
+            lower.contains("lower-is-better") && lower.ends_with("Choose another: `f1`"),
             "{lower}"
         );
         assert!(choose(None, &["byte_perplexity", "bits_per_byte"]).is_err());

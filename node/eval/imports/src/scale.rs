@@ -27,7 +27,7 @@ pub(crate) fn to_unit(samples: &mut Samples) -> Result<(), ScoresError> {
         answer.score = (answer.score - scale.lowest) / (scale.highest - scale.lowest);
     }
     samples.notes.push(format!(
-        "Scores of `{}` are on a scale from {} to {}; here {} is 0 and {} is 1.",
+        "`{}` scores range from {} to {} and were rescaled so that {} is 0 and {} is 1.",
         samples.metric, scale.lowest, scale.highest, scale.lowest, scale.highest
     ));
     Ok(())

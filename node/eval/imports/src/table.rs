@@ -68,7 +68,7 @@ fn of_cells(
     };
     if columns.with(Role::Id).is_none() {
         notes.push(format!(
-            "{} has no column `id`: records are known by their row.",
+            "{} has no `id` column, so records are identified by row number.",
             path.display()
         ));
     }
@@ -162,7 +162,7 @@ impl Table<'_> {
             .collect();
         if !names.is_empty() {
             notes.push(format!(
-                "These columns of {} are not scores like the others, and are left out: {}.",
+                "These columns of {} do not look like the other score columns and are ignored: {}.",
                 self.path.display(),
                 list(&names)
             ));
@@ -178,8 +178,8 @@ impl Table<'_> {
             (0..self.rows.len()).all(|row| matches!(self.cell(row, truth), "0" | "1" | "0.0" | "1.0" | ""));
         if alike {
             notes.push(format!(
-                "`{}` has only 0 and 1, as the models have. Their columns are read as scores, where 1 is a right answer. If \
-                 they are answers, write names of classes into the file instead of 0 and 1.",
+                "`{}` contains only 0 and 1, like the model columns. The model columns are read as scores, where 1 means \
+                 correct. If they are predictions, use class names instead of 0 and 1.",
                 self.name(truth)
             ));
         }
@@ -228,13 +228,13 @@ impl Table<'_> {
             return Err(ScoresError::NoScores {
                 path: self.path.to_owned(),
                 reason: format!(
-                    ": it needs a column for each model with 0 and 1, shares or percentages, and has {}",
+                    ": expected one column per model with 0 and 1, fractions or percentages, found {}",
                     list(self.names)
                 ),
             });
         };
         notes.push(format!(
-            "The columns of the models are answers: right are those that equal `{}`.",
+            "The model columns are read as predictions, which are correct if they equal `{}`.",
             self.name(truth)
         ));
         let runs = self.columns.answers.iter().enumerate().map(|(at, &column)| {

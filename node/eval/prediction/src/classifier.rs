@@ -78,26 +78,26 @@ impl Classifier {
                 stated => format!("each of the model's {stated} classes"),
             };
             return Err(Unfit::Answer(format!(
-                "no output has scores for {classes}, or names a class: {}",
+                "no output contains scores for {classes} or a predicted class: {}",
                 listed(outputs)
             )));
         }
         if let Some(scores) = scores.as_ref().filter(|scores| scores.is_unclear()) {
             return Err(Unfit::Answer(format!(
-                "output '{}' is one number for two classes, and it is not said whether it is a probability: the model's \
-                 author states role = \"probabilities\" or \"logits\" in [[output]]",
+                "output '{}' is a single number for two classes, and could be a probability or a logit; the model's author must \
+                 set role = \"probabilities\" or \"logits\" in [[output]]",
                 scores.output
             )));
         }
         if let Some(unknown) = labels.iter().find(|label| !classes.contains(label)) {
             return Err(Unfit::Answer(if assumed {
                 format!(
-                    "the data has the label '{unknown}', and the model states no labels: its {} classes are taken for the \
-                     numbers 0, 1, …; its author states labels in [model]",
+                    "the data has the label '{unknown}', but the model declares no labels, so its {} classes are assumed to be \
+                     0, 1, …; the model's author can set labels in [model]",
                     classes.len()
                 )
             } else {
-                format!("the data has the label '{unknown}', the model knows {classes:?}")
+                format!("the data has the label '{unknown}', but the model's labels are {classes:?}")
             }));
         }
         Ok(Self {
@@ -156,7 +156,7 @@ impl Classifier {
         if answers.len() != classes.len() {
             return Err(broken(
                 &name.output,
-                "it is not about as many records as the scores",
+                "its number of records differs from that of the scores",
             ));
         }
         for (answer, class) in answers.iter_mut().zip(classes) {
@@ -302,8 +302,8 @@ fn name(output: &Output, classes: &[String], has_scores: bool) -> Result<Option<
         None if has_scores => return Ok(None),
         None => {
             return Err(Unfit::Answer(format!(
-                "output '{}' is a number, and it is not said whether that is one of the labels {classes:?} or its place \
-                 among them: the model's author states role = \"class\" or \"index\" in [[output]]",
+                "output '{}' is a number, and could be one of the labels {classes:?} or an index into them; the model's author \
+                 must set role = \"class\" or \"index\" in [[output]]",
                 output.name
             )));
         }

@@ -11,8 +11,8 @@ pub(crate) const FIXED_BYTES_MAX: usize = 512 << 20;
 pub enum Unfit {
     /// Another number of columns than an input takes.
     #[error(
-        "input '{input}' has the shape {shape:?}, the data has {found} columns for it: {columns}; name those that the model does \
-         not take with --attributes, fill empty ones with --fill, or have its author name its columns in the manifest"
+        "input '{input}' has the shape {shape:?}, but the data has {found} columns for it: {columns}; exclude extra columns \
+         with --attributes, fill empty ones with --fill, or ask the model's author to list the columns in the manifest"
     )]
     Columns {
         input: String,
@@ -22,7 +22,7 @@ pub enum Unfit {
         columns: String,
     },
     /// A column that the model names is not in the data.
-    #[error("input '{input}' takes the column '{column}', which the data does not have; it has {found}")]
+    #[error("input '{input}' requires the column '{column}', which is not in the data; available columns: {found}")]
     NoColumn {
         input: String,
         column: String,
@@ -30,7 +30,7 @@ pub enum Unfit {
         found: String,
     },
     /// Texts that cannot be told from other columns.
-    #[error("input '{input}' reads texts, and the data has {found}: {fix}")]
+    #[error("input '{input}' expects text, but the data has {found}: {fix}")]
     Text {
         input: String,
         /// The columns there are.
@@ -38,7 +38,7 @@ pub enum Unfit {
         fix: &'static str,
     },
     /// Pictures for a model that takes none, or the reverse.
-    #[error("input '{input}' is {datatype} {shape:?}, which takes no {what}")]
+    #[error("input '{input}' is {datatype} {shape:?}, which does not accept {what}")]
     Kind {
         input: String,
         datatype: String,
@@ -47,10 +47,10 @@ pub enum Unfit {
         what: &'static str,
     },
     /// An input of a size that nobody has memory for.
-    #[error("input '{input}' has the shape {shape:?}, which is more than {} MiB for one request", FIXED_BYTES_MAX >> 20)]
+    #[error("input '{input}' has the shape {shape:?}, which exceeds the limit of {} MiB per request", FIXED_BYTES_MAX >> 20)]
     Large { input: String, shape: Vec<i64> },
     /// Several inputs that do not have as many records each.
-    #[error("the model's inputs take different numbers of records at once: {0}")]
+    #[error("the model's inputs have different batch sizes: {0}")]
     Rows(String),
     /// Outputs that say nothing about right or wrong.
     #[error("{0}")]
@@ -63,8 +63,8 @@ pub enum Unfit {
 pub enum RecordError {
     /// A value that an input cannot hold.
     #[error(
-        "column '{column}' holds '{found}', the model takes {datatype}; where words stand for numbers, the manifest says \
-         which under categories"
+        "column '{column}' contains '{found}', but the model expects {datatype}; to encode strings as numbers, list them under \
+         categories in the manifest"
     )]
     Value {
         column: String,
@@ -80,7 +80,7 @@ pub enum RecordError {
         detail: String,
     },
     /// Outputs about another number of records than the request.
-    #[error("the model was asked about {asked} records, and its outputs are about {answered}")]
+    #[error("the model returned outputs for {answered} records, expected {asked}")]
     Answered {
         /// Records of the request.
         asked: usize,

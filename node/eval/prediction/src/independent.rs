@@ -80,7 +80,7 @@ impl Independent {
             place(name).ok_or_else(|| {
                 let labels = &self.labels;
                 Unfit::Answer(format!(
-                    "the data has the label '{name}', the model tells whether each of {labels:?} holds"
+                    "the data has the label '{name}', but the multi-label model's labels are {labels:?}"
                 ))
             })
         });

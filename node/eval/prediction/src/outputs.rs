@@ -50,7 +50,7 @@ impl Share {
         Err(broken(
             &output.name,
             format!(
-                "it has the shape {:?}, which is not {each} for each record",
+                "it has the shape {:?}, expected {each} per record",
                 output.shape
             ),
         ))

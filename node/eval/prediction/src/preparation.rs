@@ -277,7 +277,7 @@ fn feed(input: &Input, given: &DatasetSchema, inputs: &[Input]) -> Result<(Datat
     }
     if given.kind == DataKind::Pictures {
         let pixels = Pixels::new(input, datatype, given.range, given.image);
-        let (pixels, rows) = pixels.ok_or_else(|| unfit("pictures"))?;
+        let (pixels, rows) = pixels.ok_or_else(|| unfit("images"))?;
         return Ok((datatype, Feed::Pixels(pixels), rows));
     }
     if given.kind == DataKind::Texts && inputs.len() == 1 && datatype != Datatype::Bytes {

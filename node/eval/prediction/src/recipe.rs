@@ -80,7 +80,7 @@ fn scaling(input: &Input, datatype: Datatype, range: Option<PixelRange>) -> Stri
         return scaled;
     }
     format!(
-        "({scaled} − {:?}) / {:?}, by channel",
+        "({scaled} − {:?}) / {:?}, per channel",
         or(picture.mean, 0.0),
         or(picture.deviation, 1.0)
     )

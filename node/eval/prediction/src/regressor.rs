@@ -30,7 +30,7 @@ impl Regressor {
         });
         found.ok_or_else(|| {
             Unfit::Answer(format!(
-                "no output is one number for each record: {}",
+                "no output has exactly one number per record: {}",
                 listed(outputs)
             ))
         })

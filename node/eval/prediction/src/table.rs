@@ -212,7 +212,7 @@ impl DatasetSchema {
         let others: Vec<String> = others.cloned().collect();
         match others.as_slice() {
             [] => listed(names),
-            others => format!("{} (not numbers: {})", listed(names), listed(others)),
+            others => format!("{} (non-numeric: {})", listed(names), listed(others)),
         }
     }
 
@@ -273,7 +273,7 @@ fn names(
         && second.name == TEXT_PAIR
     {
         let [first, other] = given.pair.as_ref().ok_or_else(|| {
-            unclear("it compares two texts: name the columns that have them with --text and --text-pair")
+            unclear("the model compares two texts; select their columns with --text and --text-pair")
         })?;
         return Ok(Some(vec![
             if input.name == TEXT_PAIR { other } else { first }.clone(),
@@ -296,9 +296,9 @@ fn names(
         _ => None,
     };
     let fix = if given.words.is_empty() {
-        "none of these columns has any"
+        "none of these columns contains text"
     } else {
-        "name the column that has them with --text"
+        "select the text column with --text"
     };
     Ok(Some(vec![text.ok_or_else(|| unclear(fix))?.clone()]))
 }

@@ -411,7 +411,7 @@ fn without_labels_classes_are_numbers_and_that_is_told() {
         .unwrap_err()
         .to_string();
     assert!(
-        refused.contains("'cat'") && refused.contains("states labels"),
+        refused.contains("'cat'") && refused.contains("can set labels"),
         "{refused}"
     );
 }

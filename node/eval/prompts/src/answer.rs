@@ -41,13 +41,13 @@ impl std::fmt::Display for Unread {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Empty => "empty",
-            Self::Unfinished => "reasoning that did not end",
-            Self::NamesNone => "names none",
-            Self::NamesSeveral => "names several",
+            Self::Unfinished => "unfinished reasoning",
+            Self::NamesNone => "no label found",
+            Self::NamesSeveral => "several labels found",
             Self::NoJson => "no JSON",
-            Self::NoMatch => "nothing that the pattern finds",
-            Self::NoLikelihood => "no log-probabilities of the labels",
-            Self::SharedToken => "several labels start with the likeliest token",
+            Self::NoMatch => "no match for the pattern",
+            Self::NoLikelihood => "no log-probabilities for the labels",
+            Self::SharedToken => "several labels start with the most likely token",
         })
     }
 }

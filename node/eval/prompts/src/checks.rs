@@ -94,7 +94,7 @@ impl Check {
         let kind = self.kind.strip_prefix("not-").unwrap_or(&self.kind);
         if !self.is_known() {
             return Some(format!(
-                "'{}' is not supported; there are {}, each also with not-",
+                "'{}' is not supported; supported checks are {}, each with an optional not- prefix",
                 self.kind,
                 KINDS.join(", ")
             ));

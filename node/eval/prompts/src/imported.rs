@@ -18,7 +18,7 @@ pub(crate) fn read(path: &Path, text: &str) -> Result<Loaded, TaskError> {
         lm_eval::read(&source)
     } else {
         let detail =
-            "neither promptfoo's configuration, which has prompts, nor lm-eval's, which has doc_to_text";
+            "expected a promptfoo configuration (with prompts) or an lm-eval task (with doc_to_text)";
         Err(source.wrong(1, detail))
     }
 }

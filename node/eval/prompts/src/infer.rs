@@ -52,12 +52,13 @@ impl Task {
             .flatten()
         {
             if !columns.contains(column) {
-                return Err(data.unclear(format!("there is no column '{column}'")));
+                return Err(data.unclear(format!("column '{column}' not found")));
             }
         }
         if let Some((source, target, language)) = data.languages(stated) {
             let note = format!(
-                "'{target}' is taken for translations of '{source}'; --text {target} --label {source} turns it round"
+                "assuming '{target}' contains translations of '{source}'; use --text {target} --label {source} to reverse the \
+                 direction"
             );
             return Ok((Task::translations(source, target, language), vec![note]));
         }
@@ -77,7 +78,7 @@ impl Task {
                 data.named(&[&LABELS, &ANSWERS, &SUMMARIES], &taken)
                     .or_else(|| data.only_labels(&taken))
                     .ok_or_else(|| {
-                        data.unclear("which column holds the right answers? Name it with --label".to_owned())
+                        data.unclear("cannot detect the label column; select it with --label".to_owned())
                     })?
             }
         };
@@ -87,7 +88,7 @@ impl Task {
             None => data
                 .named(&[&TEXTS], &taken)
                 .or_else(|| data.longest(&taken))
-                .ok_or_else(|| data.unclear("which column is asked about? Name it with --text".to_owned()))?,
+                .ok_or_else(|| data.unclear("cannot detect the input column; select it with --text".to_owned()))?,
         };
         data.task(
             data.asked(text, stated.text_pair.as_deref(), &taken),
@@ -111,12 +112,12 @@ impl<'a> Data<'a> {
         choices: &[String],
     ) -> Result<(Task, Vec<String>), TaskError> {
         let other = asked.other.map(|other| format!(" and '{other}'"));
-        let about = format!("asked about '{}'{}", asked.text, other.unwrap_or_default());
+        let about = format!("with input from '{}'{}", asked.text, other.unwrap_or_default());
         let note = |what: &str| vec![format!("{what} '{answer}', {about}")];
         if !choices.is_empty() {
             let (answer_is, told) = self.told_by(answer, choices);
             let task = Task::choices_of_record(asked, choices, answer, answer_is);
-            return Ok((task, note(&format!("the right choice is told by {told} in"))));
+            return Ok((task, note(&format!("the correct choice is given by {told} in"))));
         }
         if self.all(answer, |value| object(value).is_some()) {
             let task = Task::json_of(asked, Some(answer), None).map_err(TaskError::from)?;
@@ -130,21 +131,21 @@ impl<'a> Data<'a> {
         }
         let (labels, merged) = labels_in(self.records, answer);
         if !self.are_labels(answer, &labels) {
-            let mut notes = note("answers are compared with");
+            let mut notes = note("responses are compared with");
             let pattern = self.solutions(answer);
             if pattern.is_some() {
-                notes.push(format!("the right answer is what follows '####' in '{answer}'"));
+                notes.push(format!("the ground truth is the text after '####' in '{answer}'"));
             }
             return Ok((Task::answers_of(asked, answer, pattern), notes));
         }
         if let [only] = labels.as_slice() {
             return Err(self.unclear(format!(
-                "'{answer}' says '{only}' for every record, so there is nothing to choose"
+                "'{answer}' is '{only}' for every record; classification needs at least two labels"
             )));
         }
         if let Some((column, names)) = self.names_of(&labels, answer, &asked) {
             let told =
-                format!("labels are those of '{column}', which names the numbers of '{answer}', {about}");
+                format!("labels come from '{column}', which has the names of the class indices in '{answer}', {about}");
             return Ok((Task::labels_of(asked, column, names), vec![told]));
         }
         // The title of the task says the rest.
@@ -223,7 +224,7 @@ impl<'a> Data<'a> {
             records: &records,
         };
         let (labels, merged) = labels_in(&records, column);
-        let note = format!("the last message of '{column}' is the right answer to those before it");
+        let note = format!("the last message in '{column}' is the reference response to the preceding messages");
         let labels = if labels.len() > 1 && answers.are_labels(column, &labels) {
             labels
         } else {
@@ -367,9 +368,9 @@ impl<'a> Data<'a> {
         } else if every(&is_place(AnswerIs::Letter)) {
             (AnswerIs::Letter, "its letter")
         } else if every(&is_place(AnswerIs::Index)) {
-            (AnswerIs::Index, "its place from 0")
+            (AnswerIs::Index, "its 0-based index")
         } else if every(&is_place(AnswerIs::Number)) {
-            (AnswerIs::Number, "its place from 1")
+            (AnswerIs::Number, "its 1-based index")
         } else {
             (AnswerIs::Text, "its text")
         }

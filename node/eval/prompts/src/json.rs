@@ -8,9 +8,9 @@ use serde_json::Value;
 /// # Errors
 /// The text is no JSON, or no schema.
 pub(crate) fn schema(text: &str) -> Result<(Value, Validator), String> {
-    let schema: Value = serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?;
+    let schema: Value = serde_json::from_str(text).map_err(|error| format!("invalid JSON: {error}"))?;
     let validator =
-        jsonschema::validator_for(&schema).map_err(|error| format!("not a JSON schema: {error}"))?;
+        jsonschema::validator_for(&schema).map_err(|error| format!("invalid JSON schema: {error}"))?;
     Ok((schema, validator))
 }
 

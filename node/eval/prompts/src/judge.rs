@@ -55,7 +55,7 @@ impl Judge {
     /// Whose opinion the scores are, for every place that shows them.
     #[must_use]
     pub fn opinion(&self) -> String {
-        format!("opinion of {}", self.model)
+        format!("LLM-judge scores from {}", self.model)
     }
 
     /// Asks how good an answer to a question is. `truth` is a right answer, where the data has one.

@@ -115,7 +115,7 @@ impl Task {
         }
         if let Some(column) = self.conversation_column() {
             let conversation = conversation::of(record, column)
-                .ok_or_else(|| wrong(format!("'{column}' is no conversation that ends with an answer")))?;
+                .ok_or_else(|| wrong(format!("'{column}' is not a conversation that ends with an assistant message")))?;
             messages.extend(conversation.asked);
         }
         let mut parameters = self.definition.parameters.clone();
@@ -350,7 +350,7 @@ impl Task {
         let needs_answer = self.definition.metric != Metric::Judge;
         let truth = match (self.truth(record), &self.definition.answer) {
             (None, Some(column)) if needs_answer => {
-                return Err(format!("it has no right answer in '{column}'"));
+                return Err(format!("it has no ground truth in '{column}'"));
             }
             (Some(truth), _) if self.definition.metric == Metric::Accuracy => truth,
             _ => return Ok(()),
@@ -361,14 +361,14 @@ impl Task {
             return if is_choice {
                 Ok(())
             } else {
-                Err(format!("'{truth}' is none of its {} choices", choices.len()))
+                Err(format!("'{truth}' is not one of its {} choices", choices.len()))
             };
         }
         if self.labels.names().contains(&truth) {
             return Ok(());
         }
         Err(format!(
-            "'{truth}' is none of the task's {} labels",
+            "'{truth}' is not one of the task's {} labels",
             self.labels.names().len()
         ))
     }
@@ -394,9 +394,9 @@ fn checks(definition: &Definition, record: &Record) -> Result<Checks, String> {
         .as_str()
         .map(serde_json::from_str)
         .transpose()
-        .map_err(|error| format!("its checks are no JSON: {error}"))?;
+        .map_err(|error| format!("its checks are not valid JSON: {error}"))?;
     let checks = Checks::deserialize(parsed.as_ref().unwrap_or(cell))
-        .map_err(|error| format!("its checks: {error}"))?;
+        .map_err(|error| format!("invalid checks: {error}"))?;
     checks
         .checks
         .iter()

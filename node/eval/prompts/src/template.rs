@@ -77,10 +77,10 @@ impl Template {
                 .find(|name| values.get_attr(name).is_ok_and(|value| value.is_undefined()));
             match (error.kind(), missing) {
                 (ErrorKind::UndefinedError, Some(name)) => {
-                    format!("the template reads '{name}', which is no column or has nothing in it here")
+                    format!("the template uses '{name}', which is not a column or is empty in this record")
                 }
                 (ErrorKind::UndefinedError, None) => {
-                    "the template reads a column that is none or has nothing in it here".to_owned()
+                    "the template uses a column that does not exist or is empty in this record".to_owned()
                 }
                 _ => told(&error),
             }
@@ -216,7 +216,7 @@ mod tests {
     fn mistakes_are_named() {
         assert_eq!(
             filled("{{ txt }}"),
-            Err("the template reads 'txt', which is no column or has nothing in it here".into())
+            Err("the template uses 'txt', which is not a column or is empty in this record".into())
         );
         assert!(
             filled("a\n{{ text")

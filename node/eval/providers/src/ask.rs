@@ -197,16 +197,16 @@ fn broken(error: &ureq::Error, longest: Duration) -> AskError {
     use std::io::ErrorKind::{ConnectionRefused, NotFound};
     match error {
         ureq::Error::Timeout(ureq::Timeout::Global) => {
-            AskError::Failed(format!("no answer within {} seconds", longest.as_secs()))
+            AskError::Failed(format!("no response within {} seconds", longest.as_secs()))
         }
         ureq::Error::Io(error) if !matches!(error.kind(), ConnectionRefused | NotFound) => {
-            AskError::Failed(format!("it broke off its answer ({error})"))
+            AskError::Failed(format!("incomplete response ({error})"))
         }
-        ureq::Error::Protocol(error) => AskError::Failed(format!("it broke off its answer ({error})")),
+        ureq::Error::Protocol(error) => AskError::Failed(format!("incomplete response ({error})")),
         // Nobody is there; a server that restarts comes back.
         _ => AskError::Busy {
             wait: None,
-            reason: format!("it does not answer ({error})"),
+            reason: format!("no response ({error})"),
         },
     }
 }

@@ -60,7 +60,7 @@ impl Response {
         };
         let words: Vec<&str> = said.split_whitespace().collect();
         let line: String = words.join(" ").chars().take(300).collect();
-        format!("it answers {}: {line}", self.status)
+        format!("the server returned {}: {line}", self.status)
     }
 }
 
@@ -128,7 +128,7 @@ impl Client {
         if let Some(key) = &self.key
             && !response.status().is_success()
         {
-            text = text.replace(key.as_str(), "(the key)");
+            text = text.replace(key.as_str(), "(API key)");
         }
         Ok(Response {
             status: response.status().as_u16(),
@@ -178,13 +178,13 @@ mod tests {
         };
         assert_eq!(
             reason(r#"{"error":{"message":"too\nlong"}}"#),
-            "it answers 500: too long"
+            "the server returned 500: too long"
         );
         assert_eq!(
             reason(r#"{"error":"no such model"}"#),
-            "it answers 500: no such model"
+            "the server returned 500: no such model"
         );
-        assert_eq!(reason("<!DOCTYPE html><p>Oh"), "it answers 500: a web page");
-        assert_eq!(reason(""), "it answers 500: ");
+        assert_eq!(reason("<!DOCTYPE html><p>Oh"), "the server returned 500: a web page");
+        assert_eq!(reason(""), "the server returned 500: ");
     }
 }

@@ -70,12 +70,12 @@ pub struct ModelServers {
 pub enum NoModel {
     /// None at all is there.
     #[error(
-        "no server of language models answers on this machine, which '{0}' could be asked of; start Ollama, LM Studio, llama.cpp or \
-         vLLM, or name one with --endpoint URL"
+        "no language model server was found on this machine to run '{0}'; start Ollama, LM Studio, llama.cpp or vLLM, or \
+         specify a server with --endpoint URL"
     )]
     NoServer(String),
     /// Others are there.
-    #[error("no server here has '{named}'; {there}")]
+    #[error("model '{named}' not found on any local server; {there}")]
     Unlisted {
         named: String,
         /// What the servers have, the most similar names first.
@@ -123,7 +123,7 @@ impl Server {
             .post("api/show", &json!({ "model": model.name }), SHOW_MAX);
         match shown.ok().and_then(|shown| shown.json()) {
             Some(shown) => text(&shown, "/remote_host"),
-            None => Some("a place that it does not tell".to_owned()),
+            None => Some("an unknown host".to_owned()),
         }
     }
 }
@@ -208,7 +208,7 @@ fn there(named: &str, lists: &[(&Server, Vec<Listed>)]) -> String {
         let more = names.len().saturating_sub(NAMES_MAX);
         names.truncate(NAMES_MAX);
         match (names.is_empty(), more) {
-            (true, _) => format!("{} has no model", server.title()),
+            (true, _) => format!("{} has no models", server.title()),
             (_, 0) => format!("{} has {}", server.title(), names.join(", ")),
             _ => format!("{} has {} and {more} more", server.title(), names.join(", ")),
         }

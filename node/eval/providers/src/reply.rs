@@ -13,15 +13,15 @@ pub(crate) fn read(body: &str, model: &str) -> Result<Reply, AskError> {
     let failed = |reason: &str| AskError::Failed(reason.to_owned());
     let answer: Value = serde_json::from_str(body).map_err(|_| {
         failed(if body.trim_start().starts_with('<') {
-            "it answers with a web page"
+            "the server returned a web page"
         } else {
-            "it broke off its answer"
+            "incomplete response"
         })
     })?;
     let other = answer.get("model").and_then(Value::as_str);
     if let Some(other) = other.filter(|other| !is_same(other, model)) {
         return Err(AskError::Useless(format!(
-            "'{other}' answers in place of '{model}'"
+            "the response came from '{other}' instead of '{model}'"
         )));
     }
     let choice = answer.pointer("/choices/0").unwrap_or(&answer);
@@ -30,7 +30,7 @@ pub(crate) fn read(body: &str, model: &str) -> Result<Reply, AskError> {
         let told = ["/error/message", "/error"]
             .iter()
             .find_map(|path| answer.pointer(path)?.as_str());
-        return Err(failed(told.unwrap_or("its answer has no message")));
+        return Err(failed(told.unwrap_or("the response has no message")));
     };
     let reasoning = ["thinking", "reasoning_content", "reasoning"]
         .iter()
@@ -41,7 +41,7 @@ pub(crate) fn read(body: &str, model: &str) -> Result<Reply, AskError> {
         .find_map(|name| choice.get(name)?.as_str());
     let text = written(message.get("content"));
     if text.is_none() && reasoning.is_none() && ended.is_none() {
-        return Err(failed("its answer has no text"));
+        return Err(failed("the response has no text"));
     }
     let count = |paths: [&str; 2]| paths.iter().find_map(|path| answer.pointer(path)?.as_u64());
     Ok(Reply {
@@ -144,15 +144,15 @@ mod tests {
     #[test]
     fn what_is_no_answer_says_why() {
         let reason = |body: &str| read(body, "smol").unwrap_err().to_string();
-        assert_eq!(reason(LLAMA.get(..90).unwrap()), "it broke off its answer");
-        assert_eq!(reason("<html>"), "it answers with a web page");
-        assert_eq!(reason(r#"{"choices":[]}"#), "its answer has no message");
+        assert_eq!(reason(LLAMA.get(..90).unwrap()), "incomplete response");
+        assert_eq!(reason("<html>"), "the server returned a web page");
+        assert_eq!(reason(r#"{"choices":[]}"#), "the response has no message");
         assert_eq!(
             reason(r#"{"choices":[{"message":{"content":null}}]}"#),
-            "its answer has no text"
+            "the response has no text"
         );
         assert_eq!(reason(r#"{"error":"no model is loaded"}"#), "no model is loaded");
-        assert_eq!(reason(r#"{"model":"tiny"}"#), "'tiny' answers in place of 'smol'");
+        assert_eq!(reason(r#"{"model":"tiny"}"#), "the response came from 'tiny' instead of 'smol'");
     }
 
     #[test]

@@ -73,40 +73,40 @@ pub struct Server {
 #[non_exhaustive]
 pub enum ServerError {
     /// Not an address that can be used.
-    #[error("'{0}' is not the address of a server; write one such as http://127.0.0.1:11434")]
+    #[error("'{0}' is not a valid server URL; expected a URL such as http://127.0.0.1:11434")]
     Address(String),
     /// The address would be shown with the key in it.
     #[error(
-        "the address of a server must not contain a user or a password; pass a key by its environment variable"
+        "the server URL must not contain a user name or password; pass an API key through its environment variable"
     )]
     Credentials,
     /// Records would leave this machine.
     #[error(
-        "{host} is not this machine, so nothing was sent; if records may go there, add --send-data-to {host}"
+        "{host} is not this machine, so nothing was sent; to allow sending records there, add --send-data-to {host}"
     )]
     Elsewhere { host: String },
     /// Somebody else would read the records.
     #[error(
-        "the server at port {port} belongs to another user of this machine (number {user}), who could read the records, so nothing \
-         was sent; if they may, add --send-data-to {host}"
+        "the server on port {port} belongs to another user of this machine (UID {user}), who could read the records, so nothing \
+         was sent; to allow this, add --send-data-to {host}"
     )]
     Stranger { host: String, port: u16, user: u32 },
     /// Nobody is seen to listen.
     #[error(
-        "no server is seen at port {port} of this machine, so nothing was sent; start it, or add --send-data-to {host} if it runs in a \
-         container or outside this virtual machine and may have the records"
+        "no server was found on port {port} of this machine, so nothing was sent; start it, or add --send-data-to {host} if it \
+         runs in a container or outside this virtual machine and may receive the records"
     )]
     Unseen { host: String, port: u16 },
     /// It does not answer.
-    #[error("{url} does not answer ({reason}); check that the server runs and listens there")]
+    #[error("{url} is not responding ({reason}); check that the server is running and listening on that address")]
     Silent { url: String, reason: String },
     /// It wants a key, or another one.
     #[error(
-        "{url} refuses the key, or wants one ({reason}); set it as the environment variable OPENAI_API_KEY"
+        "{url} rejected the API key or requires one ({reason}); set the environment variable OPENAI_API_KEY"
     )]
     Key { url: String, reason: String },
     /// Something else listens there.
-    #[error("{url} is not a server of language models: at /v1/models {reason}")]
+    #[error("{url} is not a language model server: at /v1/models, {reason}")]
     Other { url: String, reason: String },
 }
 
@@ -195,7 +195,7 @@ impl Server {
             Some(_) => {
                 return Err(ServerError::Other {
                     url,
-                    reason: "it lists no models".to_owned(),
+                    reason: "the server lists no models".to_owned(),
                 });
             }
             None if matches!(listed.status, 401 | 403) => return Err(ServerError::Key { url, reason }),

@@ -53,7 +53,7 @@ pub struct Unanswered {
 /// Why no more questions are asked.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{server} does not answer questions to '{model}': {reason}; see what the server says, then run the same command again"
+    "requests to '{model}' on {server} failed: {reason}; check the server's log, then run the same command again"
 )]
 pub struct Stopped {
     /// Engine and address.

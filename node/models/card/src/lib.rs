@@ -15,17 +15,17 @@ pub fn card(markdown: &str) -> Markup {
     html! {
         @if let Ok(card) = Card::parse(markdown) { (header(&card)) }
         (body(text))
-        @if markdown.len() >= CARD_BYTES_MAX { p.note { "The card is longer; it is cut here." } }
+        @if markdown.len() >= CARD_BYTES_MAX { p.note { "The model card is truncated here." } }
     }
 }
 
 /// What the header says and the release does not.
 fn header(card: &Card) -> Markup {
     let lists = [
-        ("Made from", &card.base_models),
+        ("Base models", &card.base_models),
         ("Languages", &card.languages),
         ("Trained on", &card.datasets),
-        ("Measured by", &card.metrics),
+        ("Metrics", &card.metrics),
     ];
     html! {
         dl.facts {
@@ -174,6 +174,6 @@ mod tests {
     fn headings_go_below_the_pages_own_and_a_long_card_is_cut() {
         assert!(rendered("# Title").contains("<h3>Title</h3>"));
         let page = rendered(&"é".repeat(CARD_BYTES_MAX));
-        assert!(page.contains("cut here") && page.len() < CARD_BYTES_MAX + 200);
+        assert!(page.contains("truncated here") && page.len() < CARD_BYTES_MAX + 200);
     }
 }

@@ -220,7 +220,7 @@ pub(crate) fn board() -> Board {
         },
         models: models(),
         caveats: vec!["privacy".to_owned(), "visibility".to_owned()],
-        notices: vec!["Anyone may contribute, so the minimum batch protects nobody.".into()],
+        notices: vec!["Anyone may contribute, so the minimum batch size gives no protection.".into()],
         inputs: (0..19).map(|n| id(&format!("input {n}"))).collect(),
     }
 }

@@ -10,16 +10,16 @@ type Column = (&'static str, fn(&Answering) -> Option<String>);
 const COLUMNS: [Column; 9] = [
     ("Engine", |model| model.engine.clone()),
     ("Quantization", |model| model.quantization.clone()),
-    ("Answers a second", |model| {
+    ("Responses/s", |model| {
         model.answers_per_second.map(|rate| short(rate, ""))
     }),
-    ("Half within", |model| {
+    ("Median latency (p50)", |model| {
         model.half_within.map(|seconds| short(seconds, " s"))
     }),
-    ("Tokens read", |model| model.tokens_in.map(text::count)),
-    ("Tokens written", |model| model.tokens_out.map(text::count)),
+    ("Input tokens", |model| model.tokens_in.map(text::count)),
+    ("Output tokens", |model| model.tokens_out.map(text::count)),
     ("Cost", |model| model.cost.map(|cost| format!("{cost:.2}"))),
-    ("Unclear answers", |model| {
+    ("Unparsed responses", |model| {
         (model.unread > 0).then(|| text::count(model.unread))
     }),
     ("Weights", |model| model.digest.clone()),
@@ -37,7 +37,7 @@ pub(super) fn section(models: &[&LocalScores]) -> Markup {
     html! {
         @if !columns.is_empty() {
             section aria-labelledby="answering" {
-                h2 #answering { "Times and tokens" }
+                h2 #answering { "Latency and token usage" }
                 div.scroll.fit role="region" aria-labelledby="answering" tabindex="0" {
                     table.plain {
                         thead { tr {

@@ -37,8 +37,8 @@ pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Markup {
     html! {
         @if !rows.is_empty() {
             section aria-labelledby="classes" {
-                h2 #classes { "By right answer" }
-                p.note { "The worst first. The darker a cell, the more is wrong." }
+                h2 #classes { "Accuracy by class" }
+                p.note { "Worst class first. Darker cells have more errors." }
                 (table(shown, models, "classes"))
                 @if !more.is_empty() {
                     details {
@@ -65,7 +65,7 @@ pub(super) fn slices(models: &[&LocalScores]) -> Markup {
         @if rows.len() > 1 {
             section aria-labelledby="slices" {
                 h2 #slices { "Slices" }
-                p.note { "The darker a cell, the more is wrong." }
+                p.note { "Darker cells have more errors." }
                 (table(&rows, models, "slices"))
             }
         }

@@ -27,11 +27,11 @@ pub(super) fn section(found: &Evaluated, samples: &Samples) -> Markup {
     html! {
         @if samples.models.len() > 1 {
             section aria-labelledby="disputed" {
-                h2 #disputed { "Where they disagree" }
+                h2 #disputed { "Disagreements" }
                 p.note {
-                    @if disputed.is_empty() { "On no record is one model right where another is wrong." }
+                    @if disputed.is_empty() { "There are no records where one model is correct and another is wrong." }
                     @else {
-                        "On " (text::plural(disputed.len() as u64, "record")) " one model is right where another is wrong."
+                        "On " (text::plural(disputed.len() as u64, "record")) ", one model is correct and another is wrong."
                     }
                     @if held < disputed.len() { (left_out(found, held)) }
                 }
@@ -39,7 +39,7 @@ pub(super) fn section(found: &Evaluated, samples: &Samples) -> Markup {
                     (search())
                     p.meta #records-place role="status" {
                         @if disputed.len() > SHOWN {
-                            "The first " (SHOWN) " of them. With scripts this page finds the others."
+                            "Showing the first " (SHOWN) ". Enable JavaScript to browse the rest."
                         }
                     }
                     div #records-list { @for record in disputed.iter().take(SHOWN) { (shown(samples, record)) } }
@@ -52,10 +52,10 @@ pub(super) fn section(found: &Evaluated, samples: &Samples) -> Markup {
 
 fn left_out(found: &Evaluated, held: usize) -> Markup {
     html! {
-        " This page has the first " (text::count(held as u64))
+        " This page includes the first " (text::count(held as u64))
         @match &found.disagreements_file {
-            Some(file) => { "; all are in " code { (file.display()) } "." },
-            None => { ", so that browsers can open it." },
+            Some(file) => { "; the full list is in " code { (file.display()) } "." },
+            None => { ", to keep it small enough for a browser." },
         }
     }
 }
@@ -64,12 +64,12 @@ fn left_out(found: &Evaluated, held: usize) -> Markup {
 fn search() -> Markup {
     html! {
         form.search #records-search hidden {
-            label for="records-who" { "Who is wrong" }
+            label for="records-who" { "Model with a wrong prediction" }
             select #records-who { option value="" { "any model wrong" } }
-            label for="records-truth" { "Right answer" }
-            select #records-truth { option value="" { "any right answer" } }
-            label for="records-words" { "Words in the record or an answer" }
-            input #records-words type="search" placeholder="Words in the record or an answer";
+            label for="records-truth" { "Ground truth" }
+            select #records-truth { option value="" { "any label" } }
+            label for="records-words" { "Search records and predictions" }
+            input #records-words type="search" placeholder="Search records and predictions";
             button #records-before type="button" { "Previous" }
             button #records-next type="button" { "Next" }
         }
@@ -81,7 +81,7 @@ fn shown(samples: &Samples, record: &Scored) -> Markup {
         article.disputed {
             h3 { bdi { (record.id) } }
             @if let Some(text) = &record.text { p.asked dir="auto" { (text) } }
-            @if let Some(truth) = &record.truth { p.truth { "Right: " bdi { (truth) } } }
+            @if let Some(truth) = &record.truth { p.truth { "Ground truth: " bdi { (truth) } } }
             ul {
                 @for (at, (name, answers)) in samples.models.iter().zip(&record.answers).enumerate() {
                     @let score = record.score(at);

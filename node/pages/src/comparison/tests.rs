@@ -73,10 +73,10 @@ fn found(name: &str) -> Evaluated {
 #[test]
 fn verdicts_are_in_words_and_opinions_are_called_so() {
     let page = comparison(&found("llama"), &samples(3, "llama"));
-    let words = "<strong><bdi>llama</bdi></strong> is better than <bdi>other</bdi> by <span class=\"score\">30.0 points</span>";
+    let words = "<strong><bdi>llama</bdi></strong> is significantly better than <bdi>other</bdi> by <span class=\"score\">30.0 points</span>";
     assert!(page.contains(words), "{page}");
-    assert!(page.contains("a model's opinion") && page.contains("0.2 s"));
-    assert!(page.contains("On 3 records one model is right where another is wrong."));
+    assert!(page.contains("LLM-judge score") && page.contains("0.2 s"));
+    assert!(page.contains("On 3 records, one model is correct and another is wrong."));
 }
 
 #[test]
@@ -105,10 +105,10 @@ fn few_records_are_drawn_and_a_bounded_number_is_held() {
     found.disagreements_file = Some("a.disagree.csv".into());
     let page = comparison(&found, &samples(20_100, "a"));
     assert_eq!(page.matches("<article").count(), 50);
-    assert!(page.contains("This page has the first 20,000; all are in <code>a.disagree.csv</code>."));
+    assert!(page.contains("This page includes the first 20,000; the full list is in <code>a.disagree.csv</code>."));
     let long = comparison(&found, &samples(2_000, &"long ".repeat(1_000)));
     assert!(
-        long.len() < 34 << 20 && long.contains("This page has the first"),
+        long.len() < 34 << 20 && long.contains("This page includes the first"),
         "{}",
         long.len()
     );
@@ -121,6 +121,6 @@ fn a_single_model_is_told_without_records() {
     alone.comparisons.clear();
     let page = comparison(&alone, &Samples::default());
     assert!(
-        page.contains("gets <span class=\"score\">50.0%</span>") && !page.contains("Where they disagree")
+        page.contains("scores <span class=\"score\">50.0%</span>") && !page.contains("Disagreements")
     );
 }

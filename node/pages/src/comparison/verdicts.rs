@@ -17,7 +17,7 @@ pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Markup {
                 @match (pairs.next(), &best.overall) {
                     (Some(pair), _) => (verdict(found, pair)),
                     (None, Some(overall)) => {
-                        strong { bdi { (best.name) } } " gets " span.score { (text::percent(overall.value)) }
+                        strong { bdi { (best.name) } } " scores " span.score { (text::percent(overall.value)) }
                     },
                     (None, None) => "There is nothing to compare.",
                 }
@@ -45,12 +45,12 @@ fn verdict(found: &Evaluated, pair: &Compared) -> Markup {
     html! {
         strong { bdi { (better) } }
         @if pair.lo > 0.0 {
-            " is better than " bdi { (worse) } " by "
+            " is significantly better than " bdi { (worse) } " by "
             span.score { (points(pair.difference)) " points" } " "
             span.interval { "[" (points(pair.lo)) ", " (points(pair.hi)) "]" }
         } @else {
-            " and " bdi { (worse) } " cannot be told apart"
-            @if let Some(needed) = pair.records_needed { "; about " (text::count(rounded(needed))) " records would" }
+            " and " bdi { (worse) } " show no significant difference"
+            @if let Some(needed) = pair.records_needed { "; about " (text::count(rounded(needed))) " records needed" }
         }
     }
 }

@@ -37,7 +37,7 @@ pub(super) fn key(positive: &str, negative: &str) -> Markup {
         ul.legend {
             li { span.word.(class(SHADE_MAX).unwrap_or_default()) { "+" } (positive) }
             li { span.word.(class(-SHADE_MAX).unwrap_or_default()) { "−" } (negative) }
-            li { "no colour: little, or within its error" }
+            li { "no colour: small or within the margin of error" }
         }
     }
 }
@@ -98,7 +98,7 @@ pub(super) fn map(map: &Map, cells: &[(i8, String)], caption: &str) -> Markup {
             figure {
                 div.over {
                     img src=(address) alt="";
-                    svg width="100%" height="100%" role="img" aria-label="The regions of the picture; the table has the strongest" {
+                    svg width="100%" height="100%" role="img" aria-label="Image regions; the table lists the most important ones" {
                         @for (at, (shade, title)) in cells.iter().enumerate() {
                             @let [left, right] = [0, 1].map(|next| edge(at % map.across + next, map.across, map.width));
                             @let [top, bottom] = [0, 1].map(|next| edge(at / map.across + next, map.down, map.height));

@@ -10,8 +10,8 @@ pub(super) fn section(board: &Board) -> Markup {
         section aria-labelledby="committee" {
             h2 #committee { "Committee" }
             p.note {
-                "This reader's trust policy names " (trusted) " of " (board.committee.len()) " aggregators. \
-                 A board is accepted when it names all of them."
+                "Your trust policy includes " (trusted) " of " (board.committee.len()) " aggregators. \
+                 A leaderboard is accepted only if the policy includes all of them."
             }
             ul.committee { @for (at, seat) in board.committee.iter().enumerate() { (member(at, seat)) } }
         }
@@ -28,8 +28,8 @@ fn member(at: usize, seat: &Seat) -> Markup {
             div.marks {
                 @if seat.trusted { span.badge.good { span aria-hidden="true" { "✓" } " trusted" } }
                 @else { span.badge.warn { span aria-hidden="true" { "✕" } " not trusted" } }
-                @if seat.silent { " " span.badge.bad { span aria-hidden="true" { "…" } " silent: share missing" } }
-                @else if !seat.faults.is_empty() { " " span.badge.bad { span aria-hidden="true" { "✕" } " not honest" } }
+                @if seat.silent { " " span.badge.bad { span aria-hidden="true" { "…" } " unresponsive: share missing" } }
+                @else if !seat.faults.is_empty() { " " span.badge.bad { span aria-hidden="true" { "✕" } " protocol violation" } }
             }
             @if !seat.faults.is_empty() { ul.faults { @for fault in &seat.faults { li { (fault) } } } }
             code.hash { (seat.identity) }

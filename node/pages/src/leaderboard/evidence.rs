@@ -12,17 +12,17 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
         @if board.phase == "released" { (precision(board)) } @else { (plan(board)) }
         section aria-labelledby="check" {
-            h2 #check { "Check it yourself" }
+            h2 #check { "Reproduce this leaderboard" }
             p {
-                "A board is a pure function of signed records and of the reader's trust policy. Any node with the same \
-                 records prints the same bytes:"
+                "The leaderboard is computed deterministically from signed records and your trust policy. Any node with the \
+                same records and policy prints identical output:"
             }
             pre tabindex="0" { code { "fieldmark leaderboard " (board.challenge.short()) " --json" } }
             @if setting.host != PageHost::File {
                 p {
-                    "This board as " (download(board, "board.json", "JSON")) ", " (download(board, "board.csv", "CSV")) " or "
+                    "Download as " (download(board, "board.json", "JSON")) ", " (download(board, "board.csv", "CSV")) " or "
                     (download(board, "board.parquet", "Parquet")) "; "
-                    (download(board, "provenance.json", "where every cell comes from")) "."
+                    (download(board, "provenance.json", "provenance of each cell")) "."
                 }
             }
             dl.facts {
@@ -33,7 +33,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
             }
             @if !board.inputs.is_empty() {
                 details {
-                    summary { "The " (board.inputs.len()) " records behind this board" }
+                    summary { "Signed input records (" (board.inputs.len()) ")" }
                     ul.inputs { @for id in &board.inputs { li { code.hash { (id) } } } }
                 }
             }
@@ -71,25 +71,25 @@ fn precision(board: &Board) -> Markup {
         .collect();
     html! {
         section aria-labelledby="precision" {
-            h2 #precision { "How sure it is" }
+            h2 #precision { "Uncertainty" }
             div.scroll.fit role="region" aria-labelledby="precision" tabindex="0" {
                 table.plain {
                     caption {
-                        "Half-widths of 95% intervals: what the task alone promised, for "
-                        (text::plural(board.expected.records, "record")) ", and what came out"
+                        "Half-widths of the 95% confidence intervals: expected for "
+                        (text::plural(board.expected.records, "record")) ", and observed"
                     }
                     thead { tr {
-                        th scope="col" { "Score" } th.number scope="col" { "Expected" } th.number scope="col" { "Obtained" }
+                        th scope="col" { "Score" } th.number scope="col" { "Expected" } th.number scope="col" { "Observed" }
                     } }
                     tbody {
                         (width_row("Field score", board.expected.field, &fields))
-                        (width_row("One slice", board.expected.slice, &slices))
+                        (width_row("Slice score", board.expected.slice, &slices))
                     }
                 }
             }
             @if let Some(influence) = board.influence {
                 p {
-                    "One contributor, lying as much as the proofs allow, could have moved a field score by at most "
+                    "The validity proofs limit the effect of one dishonest contributor on a field score to at most "
                     strong { (format!("{:.3}", text::float(influence))) } "."
                 }
             }
@@ -101,11 +101,11 @@ fn precision(board: &Board) -> Markup {
 fn plan(board: &Board) -> Markup {
     html! {
         section aria-labelledby="precision" {
-            h2 #precision { "How sure it can be" }
+            h2 #precision { "Expected uncertainty" }
             p {
-                "With " (text::plural(board.expected.records, "record")) ", 95% intervals of about "
+                "With " (text::plural(board.expected.records, "record")) ", expect 95% confidence intervals of about "
                 strong { "±" (format!("{:.3}", text::float(board.expected.field))) } " for a field score and "
-                strong { "±" (format!("{:.3}", text::float(board.expected.slice))) } " for one slice are to be expected."
+                strong { "±" (format!("{:.3}", text::float(board.expected.slice))) } " for a slice score."
             }
         }
     }

@@ -32,14 +32,14 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
         section aria-labelledby="field" {
             h2 #field { "Field scores" }
             p.note {
-                "The field score is a model's mean over all slices. Ranks are sets: with 95% certainty for all \
-                 models together, a model's rank lies in its set."
-                @if board.in_use.is_none() { " “" (board.clean_slice) "” stands for the lab." }
-                @else { " It comes from real use: nothing of it was measured in a lab." }
+                "The field score is a model's mean score over all slices. A rank set is the range of ranks a model could have, \
+                with simultaneous 95% confidence across all models."
+                @if board.in_use.is_none() { " The “" (board.clean_slice) "” slice is the lab baseline." }
+                @else { " These scores come from production traffic, so there is no lab baseline." }
             }
             (legend(board))
             table.field role="table" {
-                caption.hidden { "Field scores with rank sets and 95% intervals, best first" }
+                caption.hidden { "Field scores with rank sets and 95% confidence intervals, best first" }
                 thead role="rowgroup" { (heads(&table.scale, board.in_use.is_none())) }
                 tbody role="rowgroup" {
                     @for (at, row) in board.models.iter().enumerate() { (table.line(at, row)) }
@@ -65,11 +65,11 @@ fn heads(scale: &Scale, lab: bool) -> Markup {
         tr role="row" {
             th.rank role="columnheader" scope="col" { "Rank" }
             th.name role="columnheader" scope="col" { "Model" }
-            th.plot role="columnheader" scope="col" { span.hidden { "Interval" } (axis(scale)) }
+            th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(scale)) }
             th.number role="columnheader" scope="col" { "Field" }
             @if lab {
                 th.number role="columnheader" scope="col" { "Lab" }
-                th.number role="columnheader" scope="col" { "Lab to field" }
+                th.number role="columnheader" scope="col" { "Field − lab" }
             }
         }
     }
@@ -109,7 +109,7 @@ impl Table<'_> {
                 }
             }
             td.number.change role="cell" {
-                span.label aria-hidden="true" { "Lab to field " }
+                span.label aria-hidden="true" { "Field − lab " }
                 @match change(self.board, row) {
                     Some(change) => (self.digits.change(change)),
                     None => "–",
@@ -142,12 +142,12 @@ fn marks(row: &ModelRow) -> Markup {
     html! {
         @if row.withdrawn { " " span.badge.bad { span aria-hidden="true" { "✕" } " withdrawn" } }
         @if row.field.conservative {
-            " " abbr.badge title="Wider than 95% ask for, to be safe: a worst case or a large margin stands in for what noise hides." {
+            " " abbr.badge title="Wider than 95% coverage requires: a worst case or a large margin replaces a value obscured by noise." {
                 "conservative"
             }
         }
         @if row.field.bound {
-            " " abbr.badge title="The interval ends at 0 or 1 and may cover more than 95%." { "at the end" }
+            " " abbr.badge title="The interval is clipped at 0 or 1, so its coverage may exceed 95%." { "clipped" }
         }
         @if let Some(author) = row.author { span.by { "by " code title=(author) { (author.short()) } } }
     }
@@ -201,7 +201,7 @@ pub(super) fn interval(scale: &Scale, cell: &Cell, y: u32, thickness: u32) -> Ma
 fn description(row: &ModelRow, clean: Option<&Cell>, digits: Digits) -> String {
     let mut words = format!("{}: field {}", row.name, digits.cell(&row.field));
     if let (Some(lo), Some(hi)) = (row.field.noise_lo, row.field.noise_hi) {
-        words.push_str(&format!(", from noise alone {}", digits.interval(lo, hi)));
+        words.push_str(&format!(", privacy noise only {}", digits.interval(lo, hi)));
     }
     if let Some(clean) = clean {
         words.push_str(&format!("; lab {}", digits.cell(clean)));
@@ -216,10 +216,10 @@ fn legend(board: &Board) -> Markup {
         ul.legend aria-label="How to read the plots" {
             li { (key(12, html! { circle.dot cx="6" cy="8" r="5" {} })) "field score" }
             li {
-                (key(32, html! { rect.noise x="0" y="3" width="32" height="10" rx="2" {} })) "95% interval, noise alone"
+                (key(32, html! { rect.noise x="0" y="3" width="32" height="10" rx="2" {} })) "95% CI, privacy noise only"
             }
-            li { (key(42, whiskers(false))) "95% interval, noise and sampling" }
-            @if conservative { li { (key(42, whiskers(true))) "the same, conservative" } }
+            li { (key(42, whiskers(false))) "95% CI, privacy noise and sampling error" }
+            @if conservative { li { (key(42, whiskers(true))) "conservative 95% CI" } }
             @if board.in_use.is_none() {
                 li { (key(12, html! { circle.lab cx="6" cy="8" r="5" {} })) "lab (" (board.clean_slice) ")" }
             }

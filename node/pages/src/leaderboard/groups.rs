@@ -13,16 +13,16 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
     };
     html! {
         section aria-labelledby="groups" {
-            h2 #groups { "Without one group" }
+            h2 #groups { "Leave-one-group-out analysis" }
             p.statement { (statement(board)) }
             div.scroll role="region" aria-labelledby="groups" tabindex="0" {
                 table.slices {
-                    caption.hidden { "Field score and ranks of every model without each of the replicate groups" }
+                    caption.hidden { "Field score and rank set of each model with one replicate group left out" }
                     thead {
                         tr {
                             th.name scope="col" { "Model" }
                             th scope="col" { "All groups" }
-                            @for group in 1..=groups.groups { th scope="col" { "Without " (group) } }
+                            @for group in 1..=groups.groups { th scope="col" { "Without group " (group) } }
                             th scope="col" { "Range" }
                         }
                     }
@@ -37,9 +37,9 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
 fn statement(board: &Board) -> &'static str {
     let mut without = board.models.iter().filter_map(|row| row.without_groups.as_ref());
     if without.any(|without| without.rank_changes) {
-        "Some rank sets are others when one group of contributors is left out."
+        "Some rank sets change when one group of contributors is left out."
     } else {
-        "No rank set is another when one group of contributors is left out."
+        "No rank set changes when one group of contributors is left out."
     }
 }
 
@@ -68,7 +68,7 @@ fn score(score: Option<String>, rank: [u16; 2], changed: bool) -> Markup {
         }
         span.interval {
             "rank " (text::ranks(rank))
-            @if changed { " " span.mark { "≠" span.hidden { " not as with all groups" } } }
+            @if changed { " " span.mark { "≠" span.hidden { " differs from the rank with all groups" } } }
         }
     }
 }
@@ -87,9 +87,9 @@ fn drawn(groups: &Groups) -> String {
     let reports: Vec<String> = groups.reports.iter().map(u64::to_string).collect();
     let names: Vec<&str> = reports.iter().map(String::as_str).collect();
     format!(
-        "The reports were divided into {} groups of {} after joining had closed, by lot from nonces that all \
-         aggregators had committed to. Each group carries the whole noise of every aggregator, so the board's \
-         noise has {} times the variance; what is left without a group has fewer records, and wider intervals.",
+        "After joining closed, the reports were split at random into {} groups of {}, using nonces that all aggregators \
+        had committed to. Every aggregator adds its full noise to each group, so the leaderboard has {} times the noise \
+        variance. Leaving out a group reduces the number of records and widens the confidence intervals.",
         groups.groups,
         text::list(&names),
         groups.groups,

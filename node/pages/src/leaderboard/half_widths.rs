@@ -16,8 +16,8 @@ pub(crate) fn half_widths(rows: &[HalfWidth]) -> Markup {
     let scale = Scale::over(values.map(Fixed::from_f64));
     html! {
         section aria-labelledby="half-widths" {
-            h2 #half-widths { "Precision" }
-            p.note { "Half-widths of the 95% intervals of field scores: the smaller, the more precise." }
+            h2 #half-widths { "Uncertainty" }
+            p.note { "Half-widths of the 95% confidence intervals of the field scores. Smaller is more precise." }
             ul.legend aria-label="How to read the plots" {
                 li { (key(12, html! { circle.dot cx="6" cy="8" r="5" {} })) "simulated" }
                 li { (key(12, html! { circle.lab cx="6" cy="8" r="5" {} })) "planned" }

@@ -40,17 +40,17 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
         @if !overall.is_empty() {
             section aria-labelledby="metrics" {
-                h2 #metrics { "Further metrics" }
+                h2 #metrics { "Additional metrics" }
                 p.note {
-                    "From the same noisy sums as the scores, each with its 95% interval from sampling and noise. “c” marks \
-                     intervals that take a worst case for something not measured. Formulas and costs stand in the guide \
-                     to metrics."
+                    "Computed from the same noisy sums as the scores. Each 95% confidence interval covers sampling error and \
+                    privacy noise. “c” marks a conservative interval, which assumes the worst case for an unmeasured quantity. \
+                    See the metrics guide for formulas and costs."
                 }
                 @if drift {
                     p.note {
-                        "Drift is the distance of the answers, or of how far out inputs lie, from what the release declares: 0 \
-                         where they are alike. A PSI below 0.1 is usually called small, one above 0.25 large. Inputs of a slice \
-                         that stands for bad conditions are meant to be far away."
+                        "Drift measures how far the distribution of predictions, or of input outlier scores, is from the release's \
+                        reference; 0 means no drift. A PSI below 0.1 is usually considered small, and above 0.25 large. High input \
+                        drift is expected on slices that represent degraded conditions."
                     }
                 }
                 (table(board, setting, &overall, "metrics"))

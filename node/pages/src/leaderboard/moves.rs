@@ -29,13 +29,13 @@ pub(super) fn section(board: &Board, digits: Digits) -> Markup {
     let field: Vec<&Placed<'_>> = field.iter().collect();
     html! {
         section aria-labelledby="moves" {
-            h2 #moves { "What the field changed" }
+            h2 #moves { "Lab vs. field ranking" }
             p.statement { (statement(board, &lab, &field, digits)) }
-            p.note { "Orders are by estimate; the rank sets above say which differences are certain." }
+            p.note { "Models are ordered by point estimate. The rank sets above show which differences are significant." }
             div.moves {
-                (side("Order in the lab", &lab, |model| model.lab, digits))
+                (side("Lab ranking", &lab, |model| model.lab, digits))
                 (slopes(&lab, &field))
-                (side("Order on the field", &field, |model| model.field, digits))
+                (side("Field ranking", &field, |model| model.field, digits))
             }
         }
     }
@@ -81,7 +81,7 @@ fn slopes(lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Markup {
     let middle = |at: usize| at * ROW + ROW / 2;
     html! {
         svg.slopes width="100%" height=(height) role="img" aria-labelledby="slopes-title slopes-desc" {
-            title #slopes-title { "From the order in the lab to the order on the field" }
+            title #slopes-title { "Change from the lab ranking to the field ranking" }
             desc #slopes-desc { (spoken(lab, field)) }
             @for (from, model) in lab.iter().enumerate() {
                 @let to = position(field, model);
@@ -127,15 +127,15 @@ fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>], digits: 
     html! {
         @if let (Some(best_lab), Some(best_field)) = (lab.first(), field.first()) {
             @if best_lab.row.release == best_field.row.release {
-                strong { (best_field.row.name) } " is first in the lab and on the field. "
+                strong { (best_field.row.name) } " ranks first in the lab and in the field. "
             } @else {
-                strong { (best_lab.row.name) } " is first in the lab, " strong { (best_field.row.name) } " on the field. "
+                strong { (best_lab.row.name) } " ranks first in the lab, " strong { (best_field.row.name) } " in the field. "
             }
         }
-        @if moved == 0 { "No model changes its place. " }
-        @else { (moved) " of " (lab.len()) " models change their place. " }
+        @if moved == 0 { "No model changes rank. " }
+        @else { (moved) " of " (lab.len()) " models change rank. " }
         @if let Some((model, change)) = loser.and_then(|model| Some((model, change(board, model.row)?))) {
-            strong { (model.row.name) } @if change < 0.0 { " loses most, " } @else { " gains least, " }
+            strong { (model.row.name) } @if change < 0.0 { " has the largest drop: " } @else { " has the smallest gain: " }
             (digits.change(change)) "."
         }
     }

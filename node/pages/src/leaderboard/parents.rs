@@ -13,14 +13,14 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
     }
     html! {
         section aria-labelledby="parents" {
-            h2 #parents { "Beside its parent" }
+            h2 #parents { "Comparison with parent release" }
             div.scroll role="region" aria-labelledby="parents" tabindex="0" {
                 table.slices {
-                    caption.hidden { "Field score of a release less that of the release it was made from" }
+                    caption.hidden { "Field score of each release minus that of its parent" }
                     thead {
                         tr {
                             th.name scope="col" { "Model" }
-                            th scope="col" { "Made from" }
+                            th scope="col" { "Parent" }
                             th scope="col" { "Difference" }
                             th scope="col" { "Verdict" }
                         }
@@ -28,7 +28,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
                     tbody { @for row in &board.models { (line(row, setting, digits)) } }
                 }
             }
-            p.note { "Both were measured on the same records. The intervals of all pairs on this board hold together with 95%." }
+            p.note { "Both were evaluated on the same records. Intervals have simultaneous 95% confidence across all pairs." }
         }
     }
 }
@@ -51,10 +51,10 @@ fn line(row: &ModelRow, setting: &Setting<'_>, digits: Digits) -> Markup {
 
 fn verdict(difference: &Estimate) -> &'static str {
     if difference.hi.to_f64() < 0.0 {
-        "worse"
+        "significantly worse"
     } else if difference.lo.to_f64() > 0.0 {
-        "better"
+        "significantly better"
     } else {
-        "not separable"
+        "no significant difference"
     }
 }

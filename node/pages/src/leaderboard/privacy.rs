@@ -9,32 +9,35 @@ use crate::text;
 pub(super) fn section(board: &Board) -> Markup {
     html! {
         section aria-labelledby="privacy" {
-            h2 #privacy { "What is private, and what is not" }
+            h2 #privacy { "Privacy" }
             div.columns {
                 div {
                     h3 { span.sign aria-hidden="true" { "✓ " } "Protected" }
                     p { (promise(board)) }
                     p {
-                        "Reports are split into " (board.committee.len()) " sealed shares. What a contributor sent is \
-                         seen by nobody: no reader, no aggregator by itself."
+                        "Each report is split into " (board.committee.len()) " encrypted shares. No reader and no single \
+                        aggregator can see a contributor's report."
                     }
                 }
                 div {
                     h3 { span.sign aria-hidden="true" { "✕ " } "Not protected" }
                     ul {
-                        li { "Who took part, and when: the values are hidden, the identities are not." }
-                        li { "How many reports there are." }
-                        li { "A contributor as a whole: the promise is for one " (super::unit(board)) ", and weakens for many at once." }
+                        li { "Who contributed and when. Values are hidden, but identities are public." }
+                        li { "The number of reports." }
+                        li {
+                            "A contributor's dataset as a whole. The guarantee covers one " (super::unit(board))
+                            " and weakens for groups of records."
+                        }
                         li { "Latency, energy and memory, which are measured on public inputs." }
                     }
                 }
                 div {
-                    h3 { span.sign aria-hidden="true" { "! " } "What must hold" }
+                    h3 { span.sign aria-hidden="true" { "! " } "Trust assumptions" }
                     ul {
-                        li { strong { "Privacy needs one honest aggregator" } " of the " (board.committee.len()) "." }
+                        li { strong { "Privacy requires one honest aggregator" } " out of " (board.committee.len()) "." }
                         li {
-                            strong { "Correctness needs all " (board.committee.len()) "." }
-                            " One liar among them can shift a cell undetectably."
+                            strong { "Correctness requires all " (board.committee.len()) " to be honest." }
+                            " A single dishonest aggregator can change a score without being detected."
                         }
                         li { (eligibility(board)) }
                     }
@@ -46,8 +49,8 @@ pub(super) fn section(board: &Board) -> Markup {
 
 fn promise(board: &Board) -> Markup {
     html! {
-        "Any one " (super::unit(board)) " of a contributor, with everything derived from it: all its views, on all models and \
-         slices. Adding or removing it changes the probability of anything published by at most a factor e"
+        "Differential privacy protects each " (super::unit(board)) " and everything derived from it: all its views, across all \
+        models and slices. Adding or removing it changes the probability of any published result by at most a factor of e"
         sup { "ε" } ", plus δ: "
         strong.nobreak { "ε = " (board.epsilon) } ", " strong.nobreak { "δ = " (text::power(board.delta)) } "."
     }
@@ -57,10 +60,10 @@ fn eligibility(board: &Board) -> Markup {
     let least = text::plural(board.min_batch.into(), "report");
     html! {
         @if board.eligibility == "open" {
-            strong { "Anyone may contribute" } ", so the minimum batch of " (least) " protects nobody: all but one of \
-            them could come from a single party. Only the noise protects."
+            strong { "Anyone may contribute" } ", so the minimum batch size of " (least) " gives no protection: all but \
+            one could come from a single party. Privacy relies on the noise alone."
         } @else {
-            "Only listed identities may contribute; below " (least) " nothing is released."
+            "Only listed identities may contribute. No results are released with fewer than " (least) "."
         }
     }
 }

@@ -21,20 +21,20 @@ pub(crate) fn ranked(models: &[&LocalScores], scores: &str) -> Markup {
     let balanced = models.iter().any(|model| model.balanced.is_some());
     html! {
         section aria-labelledby="ranks" {
-            h2 #ranks { "Ranks" }
+            h2 #ranks { "Ranking" }
             p.note {
-                "A score is " (scores) ", with its 95% interval. Ranks are sets: a model may have any rank of its set."
-                @if balanced { " “Balanced” counts every class alike, however many records it has." }
+                "Metric: " (scores) ", with 95% confidence intervals. A rank set is the range of ranks a model could have."
+                @if balanced { " Balanced accuracy weights all classes equally, regardless of their size." }
             }
             table.field role="table" {
-                caption.hidden { "Models with their ranks, scores and 95% intervals, best first" }
+                caption.hidden { "Models with their ranks, scores and 95% confidence intervals, best first" }
                 thead role="rowgroup" {
                     tr role="row" {
                         th.rank role="columnheader" scope="col" { "Rank" }
                         th.name role="columnheader" scope="col" { "Model" }
-                        th.plot role="columnheader" scope="col" { span.hidden { "Interval" } (axis(&scale)) }
+                        th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(&scale)) }
                         th.number role="columnheader" scope="col" { "Score" }
-                        @if balanced { th.number role="columnheader" scope="col" { "Balanced" } }
+                        @if balanced { th.number role="columnheader" scope="col" { "Balanced accuracy" } }
                     }
                 }
                 tbody role="rowgroup" {
@@ -83,7 +83,7 @@ fn line(model: &LocalScores, count: usize, scale: &Scale, balanced: bool) -> Mar
             }
             @if balanced {
                 td.number.lab role="cell" {
-                    span.label aria-hidden="true" { "Balanced " }
+                    span.label aria-hidden="true" { "Balanced accuracy " }
                     (model.balanced.map_or_else(|| "–".to_owned(), text::percent))
                 }
             }

@@ -16,7 +16,7 @@ pub(super) fn section(board: &Board, digits: Digits) -> Markup {
                     @if !rivals.is_empty() { p { (rivals) } }
                 },
                 None => p.headline {
-                    "No score can be estimated: the records of those who took part drown in the noise."
+                    "No scores can be estimated: there are too few records relative to the privacy noise."
                 },
             }
         }
@@ -25,9 +25,9 @@ pub(super) fn section(board: &Board, digits: Digits) -> Markup {
 
 fn lead(board: &Board, first: &ModelRow, digits: Digits) -> Markup {
     let words = match (board.models.len(), first.rank) {
-        (1, _) => "scores on the field:",
-        (_, [1, _]) if board.separable => "leads on the field:",
-        _ => "has the highest estimate on the field:",
+        (1, _) => "has a field score of",
+        (_, [1, _]) if board.separable => "leads with a field score of",
+        _ => "has the highest estimated field score:",
     };
     html! {
         strong { (first.name) } " " (words) " "
@@ -48,10 +48,10 @@ fn rivals(board: &Board, first: &ModelRow) -> String {
         return String::new();
     }
     if close == 0 {
-        return "Separated from every other model.".into();
+        return "Significantly better than every other model.".into();
     }
     if !board.separable {
-        return "Not yet separable: no difference between any two models is certain.".into();
+        return "No significant difference between any two models.".into();
     }
     let named: Vec<&str> = board
         .models
@@ -61,9 +61,9 @@ fn rivals(board: &Board, first: &ModelRow) -> String {
         .map(|row| row.name.as_str())
         .collect();
     match close.saturating_sub(named.len()) {
-        0 => format!("Not separable from {}.", text::list(&named)),
-        more if named.is_empty() => format!("Not separable from {}.", others_of(more)),
-        more => format!("Not separable from {} and {} more.", named.join(", "), more),
+        0 => format!("No significant difference from {}.", text::list(&named)),
+        more if named.is_empty() => format!("No significant difference from {}.", others_of(more)),
+        more => format!("No significant difference from {} and {} more.", named.join(", "), more),
     }
 }
 

@@ -37,12 +37,12 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
         section aria-labelledby="slices" {
             h2 #slices { "Slices" }
             p.note {
-                "Score per condition with its 95% interval; the stronger the tint, the lower the score. ▼ marks each model's worst \
-                 slice. Intervals hold for one cell at a time; that in the second column holds for the lowest of a model’s scores and \
-                 is wider. One marked c or e is wider than 95% ask for (conservative) or ends \
-                 at 0 or 1, and may cover more."
+                "Score per slice; stronger shading means a lower score. ▼ marks each model's worst slice. Each cell has its own \
+                95% confidence interval. The worst-slice interval is wider, because it covers the minimum over all slices. \
+                Intervals marked c (conservative) or e (clipped at 0 or 1) may have more than 95% coverage."
                 @if cells(board).any(|cell| cell.hidden.is_some()) {
-                    " A cell is hidden where its records may be fewer than " (CELL_RECORDS_MIN) ": so few say nothing, and the cell never counts as a worst slice."
+                    " Cells that may have fewer than " (CELL_RECORDS_MIN) " records are too unreliable to show, and never \
+                    count as the worst slice."
                 }
             }
             div.scroll role="region" aria-labelledby="slices" tabindex="0" {
@@ -51,7 +51,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
                         th.name scope="col" { "Model" }
                         th.worst scope="col" { "Worst slice" }
                         @for slice in &board.slices { (slice_head(board, slice)) }
-                        @if calibrated { th.gap scope="col" { "Confidence less score" } }
+                        @if calibrated { th.gap scope="col" { "Calibration gap" span.key { " mean confidence − score" } } }
                     } }
                     tbody { @for row in &board.models { (table.line(setting, row, calibrated)) } }
                 }
@@ -118,7 +118,7 @@ impl Table<'_> {
                     strong { (self.digits.score(score)) }
                     @if worst { span.mark { span aria-hidden="true" { "▼" } span.hidden { " worst slice" } } }
                     @if cell.conservative { abbr.mark title="conservative interval" { "c" } }
-                    @if cell.bound { abbr.mark title="the interval ends at 0 or 1" { "e" } }
+                    @if cell.bound { abbr.mark title="interval clipped at 0 or 1" { "e" } }
                 }
                 svg.intervals.small width="100%" height="12" aria-hidden="true" {
                     line.track x1="0%" x2="100%" y1="6" y2="6" {}
@@ -149,7 +149,7 @@ impl Table<'_> {
         } else if hi < 0.0 {
             "under-confident"
         } else {
-            "no gap seen"
+            "no significant gap"
         };
         html! {
             strong { (self.digits.change(text::float(gap.value))) }
@@ -167,7 +167,7 @@ fn descriptions(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
         @if described {
             details {
-                summary { "What the slices are" }
+                summary { "Slice descriptions" }
                 dl.slices-list {
                     @for slice in &board.slices { div { dt { (slice) } dd { (description(setting, slice)) } } }
                 }

@@ -13,17 +13,17 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
         section aria-labelledby="speed" {
             h2 #speed { "Latency and energy" }
             p.note {
-                "Timed on this node with each model's public sample: nothing private is in it, so nothing protects it, and \
-                 another machine has other figures. It is no part of the checkpoint. "
+                "Measured on this node with each model's public sample input, so no privacy protection is needed. Results \
+                vary by machine and are not part of the checkpoint. "
                 @if setting.speeds.is_empty() {
-                    "Nobody measured here yet: " code { "fieldmark leaderboard " (board.challenge.short()) " --speed" } "."
+                    "Not measured on this node yet. Run " code { "fieldmark leaderboard " (board.challenge.short()) " --speed" } "."
                 }
             }
             div.scroll role="region" aria-labelledby="speed" tabindex="0" {
                 table.plain.speed {
                     thead { tr {
                         th scope="col" { "Model" }
-                        @for name in ["Half within", "95% within", "99% within", "Memory", "Energy a request"] {
+                        @for name in ["Median latency (p50)", "p95", "p99", "Memory", "Energy per request"] {
                             th.number scope="col" { (name) }
                         }
                     } }

@@ -13,12 +13,12 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     };
     html! {
         section aria-labelledby="strengths" {
-            h2 #strengths { "Strength in pairs" }
+            h2 #strengths { "Pairwise strength" }
             p.note {
-                "Bradley–Terry: a model beats another with odds of e to the difference of their strengths; 1.1 is three wins to \
-                 one loss. Strengths sum to zero. Intervals are of 95% for each by itself, from chance and noise; rank sets \
-                 hold together."
-                @if all.conservative { " Pairs were compared on the same records, so the worst-case dependence is taken." }
+                "Bradley–Terry strengths, which sum to zero. The difference between two strengths is the log-odds of winning: \
+                1.1 means three wins per loss. Each strength has its own 95% confidence interval, covering sampling error and \
+                privacy noise. Rank sets have simultaneous 95% confidence."
+                @if all.conservative { " Pairs were compared on the same records, so worst-case dependence is assumed." }
             }
             @match &all.reason {
                 Some(reason) => p.empty { "Hidden: " (reason) "." },
@@ -40,7 +40,7 @@ fn table(board: &Board, all: &Strengths, setting: &Setting<'_>) -> Markup {
             table.plain.strengths {
                 thead { tr {
                     th scope="col" { "Rank" } th scope="col" { "Model" }
-                    th.number scope="col" { "Strength" } th.number scope="col" { "95% interval" }
+                    th.number scope="col" { "Strength" } th.number scope="col" { "95% CI" }
                 } }
                 tbody {
                     @for (row, strength) in rows {
@@ -54,7 +54,7 @@ fn table(board: &Board, all: &Strengths, setting: &Setting<'_>) -> Markup {
                 }
             }
         }
-        @if !all.separable { p { "Not yet separable: no difference in strength is certain." } }
+        @if !all.separable { p { "No significant difference in strength." } }
     }
 }
 
@@ -62,7 +62,7 @@ fn interval(strength: &Strength) -> Markup {
     html! {
         "[" (signed(text::float(strength.lo))) ", " (signed(text::float(strength.hi))) "]"
         @if strength.separated {
-            " " abbr.badge title="It never clearly won, or never clearly lost: an end leans on the prior." { "prior" }
+            " " abbr.badge title="The model has no clear wins or no clear losses, so one bound depends on the prior." { "prior" }
         }
     }
 }

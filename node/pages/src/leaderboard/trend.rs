@@ -55,9 +55,9 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
         section aria-labelledby="trend" {
             h2 #trend { "Trend over windows" }
             p.note {
-                "Field score of each window with its 95% interval. ▲ rose and ▼ fell mark changes between neighbouring windows that \
-                 are certain with 95% for all models together, whatever the windows' records have in common; the others are \
-                 not certain. ≠ marks a window with other contributors than the one before, which can explain its change."
+                "Field score per window, with 95% confidence intervals. ▲ and ▼ mark significant changes between consecutive \
+                windows (simultaneous 95% confidence across all models, even if windows share records). ≠ marks a window whose \
+                contributors differ from the previous window's, which may explain a change."
             }
             @if points().next().is_none() { p.empty { "No window has been released yet." } }
             @else {
@@ -82,10 +82,10 @@ impl Chart<'_> {
                     @if setting.host == PageHost::File { (text::reference(&model.name)) }
                     @else { a href={ "/models/" (model.release) } { (text::reference(&model.name)) } }
                     @if let Some(last) = model.points.last() {
-                        span.interval { "last " (self.digits.cell(&last.field)) }
+                        span.interval { "latest " (self.digits.cell(&last.field)) }
                     }
                     @if let Some(pooled) = &model.pooled {
-                        span.interval { "all alike " (self.digits.cell(pooled)) }
+                        span.interval { "mean over windows " (self.digits.cell(pooled)) }
                     }
                 }
                 (self.drawing(&course, "trend-plot"))
@@ -109,7 +109,7 @@ impl Chart<'_> {
             };
             html! {
                 div.trend-slice {
-                    div { (slice) span.interval { "last " (self.digits.cell(last)) } }
+                    div { (slice) span.interval { "latest " (self.digits.cell(last)) } }
                     (self.drawing(&course, "trend-plot by-slice"))
                 }
             }
@@ -118,7 +118,7 @@ impl Chart<'_> {
             @if let Some(slices) = newest.filter(|slices| slices.len() > 1) {
                 details {
                     summary { "By slice" }
-                    p.note { "Each with its own 95% interval; which of their changes are certain is not tested." }
+                    p.note { "Each point has its own 95% confidence interval. Changes are not tested for significance." }
                     @for slice in slices { (course(slice)) }
                 }
             }
@@ -225,7 +225,7 @@ fn said(trend: &Trend, model: &ModelTrend, digits: Digits) -> Markup {
                 "[" (digits.change(text::float(change.lo))) ", " (digits.change(text::float(change.hi))) "] in " (name(change.to))
             }
         } @else if newest.is_none() { span.none { "one window" } }
-        @else if others.is_none() { span.none { "no certain change" } }
+        @else if others.is_none() { span.none { "no significant change" } }
         @if let Some((others, window)) = others { span.interval { "≠ " (others) " in " (name(window)) } }
     }
 }
@@ -241,7 +241,7 @@ fn windows(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Markup {
                         @else { a href={ "/challenges/" (window.challenge) } { (window.name) } }
                         " · opened " (text::day(window.opens_at_ms)) " · " (window.phase)
                         @if window.contributors > 0 { " · " (text::plural(window.contributors, "report")) }
-                        @if !window.trusted { " · committee not accepted by this reader's policy" }
+                        @if !window.trusted { " · committee not accepted by your trust policy" }
                     }
                 }
             }

@@ -126,7 +126,7 @@ fn unclear() -> Vec<(&'static str, Vec<u8>, &'static [&'static str])> {
         (
             "a rounded id",
             row("record_id,label,a\n1.58221819562594E+18,0,1\n"),
-            &["rounded", "texts or whole"],
+            &["rounded", "strings or integers"],
         ),
         (
             "another rounded id",
@@ -136,7 +136,7 @@ fn unclear() -> Vec<(&'static str, Vec<u8>, &'static [&'static str])> {
         (
             "a total with a label",
             row("record_id,label,a\np1,1,1\nTotal,1,1\n"),
-            &["line 3", "adds up"],
+            &["line 3", "totals row"],
         ),
         (
             "no id",
@@ -213,7 +213,7 @@ fn columns_of_other_names_are_found_or_named() {
     assert_eq!(report.summary.columns, ["y", "a"]);
     let notes = report.profile.notes.join("\n");
     assert!(
-        notes.contains("'record_id'; 'id'") && notes.contains("'label', and 'y'"),
+        notes.contains("'record_id' as the id and 'id'") && notes.contains("'label' as the label and passing 'y'"),
         "{notes}"
     );
     let stated = options(|o| (o.id, o.label) = (Some("ID".into()), Some("y".into())));
@@ -276,7 +276,7 @@ fn dates_become_one_form_and_are_compared_as_dates() {
         assert_eq!(slices(&text).unwrap(), [2, 1], "{dates:?}");
     }
     let error = slices("id,label,a,visited\n1,0,1,01/02/2025\n2,1,1,02/03/2026\n").unwrap_err();
-    assert!(error.to_string().contains("write dates as 2026-12-20"), "{error}");
+    assert!(error.to_string().contains("use the format 2026-12-20"), "{error}");
 }
 
 #[test]
@@ -333,7 +333,7 @@ fn how_a_file_is_read_stays_with_its_later_versions() {
     assert!(
         file.profile()
             .read
-            .contains("UTF-8, ';' between values, decimal comma; id 'ID', label 'target'")
+            .contains("UTF-8, delimiter ';', decimal comma; id 'ID', label 'target'")
     );
     // Alone, these rows would say that `site` is a number and leave the sign open.
     std::fs::write(&path, "ID;target;dose;site\n4;no;1.234;7\n5;yes;x;8\n").unwrap();
@@ -444,11 +444,11 @@ fn names_that_are_one_written_in_two_ways_are_told() {
     let found = checked(text.as_bytes(), &ReadOptions::default()).unwrap();
     let warnings = found.profile.warnings.join("\n");
     assert!(
-        warnings.contains("the labels 'Ill.' and 'ill' count as two"),
+        warnings.contains("the labels 'Ill.' and 'ill' are treated as different"),
         "{warnings}"
     );
     assert!(
-        warnings.contains("the groups 'north' and 'ｎｏｒｔｈ' count as two"),
+        warnings.contains("the groups 'north' and 'ｎｏｒｔｈ' are treated as different"),
         "{warnings}"
     );
     assert!(!warnings.contains("'-1'"), "{warnings}");
@@ -550,7 +550,7 @@ fn other_formats_are_refused_with_the_line_that_converts_them() {
     for (name, words) in [
         ("loans.xlsx", "pandas.read_excel("),
         ("loans.jsonl", "lines=True).to_parquet("),
-        ("loans.csv.gz", "unpack"),
+        ("loans.csv.gz", "extract"),
         ("loans.xyz", "convert it"),
     ] {
         let (_dir, path) = written(name, b"x");

@@ -47,7 +47,7 @@ fn parts_of_a_score_are_metrics() {
         .unwrap_err()
         .to_string();
     assert!(
-        unknown.ends_with("It has `includes`, `tone`, `length`"),
+        unknown.ends_with("Available metrics: `includes`, `tone`, `length`"),
         "{unknown}"
     );
 }

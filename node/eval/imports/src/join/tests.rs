@@ -52,8 +52,8 @@ fn records_are_joined_by_id_in_any_order() {
     assert_eq!(
         joined.notes,
         [
-            "1 of 4 records lack an answer of a and are left out.",
-            "1 of 4 records lack an answer of b and are left out."
+            "1 of 4 records have no response from a and are excluded.",
+            "1 of 4 records have no response from b and are excluded."
         ]
     );
 }
@@ -93,20 +93,20 @@ fn files_about_other_records_are_refused_by_name() {
     ]);
     assert_eq!(
         tasks,
-        "no record is in all files: a.jsonl is about `arc`, b.jsonl about `boolq`. Run the models on the same task"
+        "the files have no records in common: a.jsonl covers `arc`, and b.jsonl covers `boolq`. Run the models on the same task"
     );
     let mut other = run("b", "b.jsonl", "t", &[("1", 1.0)]);
     other.answers[0].print = Some(7);
     let texts = refused(vec![run("a", "a.jsonl", "t", &[("1", 1.0)]), other]);
     assert!(
-        texts.starts_with("record `1` is another one in a.jsonl than in b.jsonl"),
+        texts.starts_with("record `1` differs between a.jsonl and b.jsonl"),
         "{texts}"
     );
     let mut f1 = run("b", "b.jsonl", "t", &[("1", 1.0)]);
     f1.metric = "f1".to_owned();
     let metrics = refused(vec![run("a", "a.jsonl", "t", &[("1", 1.0)]), f1]);
     assert!(
-        metrics.contains("scores of `acc` and b.jsonl of `f1`"),
+        metrics.contains("the metric `acc`, but b.jsonl uses `f1`"),
         "{metrics}"
     );
 }

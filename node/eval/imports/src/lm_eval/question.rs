@@ -226,7 +226,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Written<'a> {
             type Value = Written<'de>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("what the model wrote")
+                f.write_str("a model response")
             }
 
             fn visit_borrowed_str<E: de::Error>(self, text: &'de str) -> Result<Self::Value, E> {

@@ -22,7 +22,7 @@ fn a_choice_among_texts_is_the_likeliest_text() {
     );
     assert_eq!(
         read.notes,
-        ["Models are compared by `acc`. There is also `acc_norm`: `--metric` chooses."]
+        ["Models are compared by `acc`. Use `--metric` to select another metric: `acc_norm`."]
     );
     for found in &run.answers {
         let is_truth = found.answer.read == found.truth;
@@ -44,7 +44,7 @@ fn filters_are_not_repetitions() {
     assert_eq!(
         first.notes,
         [
-            "Answers are read by the filter `strict-match`. `--metric exact_match,flexible-extract` takes another."
+            "Responses are parsed with the filter `strict-match`. Use `--metric exact_match,flexible-extract` to select another."
         ]
     );
     let other = read(&fixture(WRITTEN), Some("exact_match,flexible-extract"), false).unwrap();
@@ -53,7 +53,7 @@ fn filters_are_not_repetitions() {
     assert!(
         unknown
             .to_string()
-            .ends_with("It has `exact_match,strict-match`, `exact_match,flexible-extract`"),
+            .ends_with("Available metrics: `exact_match,strict-match`, `exact_match,flexible-extract`"),
         "{unknown}"
     );
 }
@@ -81,11 +81,11 @@ fn broken_lines_are_named_and_a_half_last_one_is_told() {
     std::fs::write(&path, format!("{line}\n{{\"doc_id\": 2, \"ac")).unwrap();
     let torn = read(&path, None, true).unwrap();
     assert_eq!((torn.runs[0].answers.len(), torn.runs[0].failed), (1, 1));
-    assert!(torn.notes[0].contains("half there"), "{:?}", torn.notes);
+    assert!(torn.notes[0].contains("truncated"), "{:?}", torn.notes);
     std::fs::write(&path, format!("{line}\n{{\"doc_id\": 2,}}\n{line}\n")).unwrap();
     let broken = read(&path, None, true).unwrap_err().to_string();
     assert!(
-        broken.starts_with("line 2 of ") && broken.contains("is not what lm-eval writes"),
+        broken.starts_with("line 2 of ") && broken.contains("is not in the format of lm-eval"),
         "{broken}"
     );
 }

@@ -41,7 +41,7 @@ fn columns_of_scores_are_models() {
     );
     assert_eq!(
         read.notes,
-        ["These columns of scores.csv are not scores like the others, and are left out: `length`."]
+        ["These columns of scores.csv do not look like the other score columns and are ignored: `length`."]
     );
 }
 
@@ -53,7 +53,7 @@ fn rows_without_ids_are_known_by_their_number() {
         [("gpt2", vec![("1", 0.5)]), ("llama", vec![("1", 0.25)])]
     );
     assert_eq!(read.runs[0].metric, "score");
-    assert!(read.notes[0].contains("no column `id`"), "{:?}", read.notes);
+    assert!(read.notes[0].contains("no `id` column"), "{:?}", read.notes);
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn answers_are_compared_with_the_truth() {
         ]
     );
     assert!(
-        read.notes[0].contains("right are those that equal `label`"),
+        read.notes[0].contains("correct if they equal `label`"),
         "{:?}",
         read.notes
     );
@@ -96,13 +96,13 @@ fn a_table_per_model_is_named_after_its_file() {
 fn what_cannot_be_told_is_said() {
     let read = table("id;label;gpt2;llama\n1;1;1;0\n2;0;1;1\n").unwrap();
     assert!(
-        read.notes[0].contains("`label` has only 0 and 1"),
+        read.notes[0].contains("`label` contains only 0 and 1"),
         "{:?}",
         read.notes
     );
     let refused = table("id;text\n1;Hello\n").unwrap_err();
     assert!(
-        refused.contains("needs a column for each model") && refused.ends_with("has `id`, `text`"),
+        refused.contains("expected one column per model") && refused.ends_with("found `id`, `text`"),
         "{refused}"
     );
 }

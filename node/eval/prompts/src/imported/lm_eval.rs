@@ -32,7 +32,7 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
         if let Some(node) = root.get(key) {
             return Err(source.wrong(
                 node.line,
-                format!("{key} is not supported; write its effect into this file, as a template or text"),
+                format!("{key} is not supported; replace it with an equivalent template or text in this file"),
             ));
         }
     }
@@ -40,7 +40,7 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
         root.get(key)
             .map_or(Ok(()), |node| source.refuse_programs(node))?;
     }
-    let mut notes = vec!["the dataset is the one that the command names".to_owned()];
+    let mut notes = vec!["the dataset given on the command line is used".to_owned()];
     let text = root
         .get("doc_to_text")
         .ok_or_else(|| source.wrong(1, "doc_to_text is missing"))?;
@@ -55,7 +55,7 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
         .unwrap_or_else(|| "generate_until".to_owned());
     let answer = target
         .text()
-        .ok_or_else(|| source.wrong(target.line, "doc_to_target is a column or a template"))?;
+        .ok_or_else(|| source.wrong(target.line, "doc_to_target must be a column name or a template"))?;
     // A number is the place of the right choice of every record.
     let answer = if target.number().is_some() {
         format!("{{{{ {answer} }}}}")
@@ -69,7 +69,7 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
             let line = root.get("output_type").map_or(1, |node| node.line);
             return Err(source.wrong(
                 line,
-                format!("{other} is not supported; there are multiple_choice and generate_until"),
+                format!("{other} is not supported; use multiple_choice or generate_until"),
             ));
         }
     };
@@ -109,7 +109,7 @@ fn multiple_choice(
         .get("doc_to_choice")
         .ok_or_else(|| source.wrong(1, "doc_to_choice is missing"))?;
     notes.push(format!(
-        "line {}: models are asked for their choice, where lm-eval compares likelihoods; scores differ",
+        "line {}: models are prompted for their choice, whereas lm-eval compares likelihoods, so scores will differ",
         choices.line
     ));
     let texts: Option<Vec<String>> = choices
@@ -126,7 +126,7 @@ fn multiple_choice(
         }
         (None, Some(column)) => (Vec::new(), vec![column], CHOICES.to_owned()),
         (None, None) => {
-            return Err(source.wrong(choices.line, "doc_to_choice is a list, a column or a template"));
+            return Err(source.wrong(choices.line, "doc_to_choice must be a list, a column name or a template"));
         }
     };
     Ok(Definition {
@@ -169,7 +169,7 @@ fn generation(
                     .filter(|text| !text.is_empty())
                     .collect();
                 notes.push(format!(
-                    "line {}: answers end at these texts, also inside reasoning",
+                    "line {}: these stop sequences also apply inside reasoning",
                     node.line
                 ));
             }
@@ -203,13 +203,13 @@ fn metric(source: &Source, notes: &mut Vec<String>) -> Result<(Metric, Ignore), 
         };
         match metric {
             Some(metric) => found = Some((metric, ignore(item))),
-            None => notes.push(format!("line {}: {name} is not measured", item.line)),
+            None => notes.push(format!("line {}: {name} is not computed", item.line)),
         }
     }
     found.ok_or_else(|| {
         source.wrong(
             list.line,
-            "none of these metrics is supported; there are exact_match, chrf and rougeL",
+            "none of these metrics is supported; use exact_match, chrf or rougeL",
         )
     })
 }
@@ -266,7 +266,7 @@ fn pattern(source: &Source, notes: &mut Vec<String>) -> Result<Option<String>, T
                     Some(_) => {
                         return Err(source.wrong(
                             filter.line,
-                            "group_select is 0 for the first or -1 for the last match",
+                            "group_select must be 0 (first match) or -1 (last match)",
                         ));
                     }
                 });
@@ -274,7 +274,7 @@ fn pattern(source: &Source, notes: &mut Vec<String>) -> Result<Option<String>, T
             _ => {
                 return Err(source.wrong(
                     filter.line,
-                    format!("the filter {name} is not supported; there are one regex and take_first"),
+                    format!("the filter {name} is not supported; only a single regex and take_first are supported"),
                 ));
             }
         }
@@ -299,7 +299,7 @@ fn examples(source: &Source, notes: &mut Vec<String>) -> Result<Vec<Map<String, 
     let Some(samples) = samples else {
         if let Some(count) = count.filter(|count| count.number().is_some_and(|number| number > 0.0)) {
             notes.push(format!(
-                "line {}: examples of another split are not shown; write them under fewshot_config: samples:",
+                "line {}: few-shot examples from another split are not used; list them under fewshot_config: samples:",
                 count.line
             ));
         }
@@ -383,7 +383,7 @@ filter_list:
             loaded
                 .notes
                 .iter()
-                .any(|note| note.starts_with("line 14: examples")),
+                .any(|note| note.starts_with("line 14: few-shot examples")),
             "{:?}",
             loaded.notes
         );
@@ -418,7 +418,7 @@ filter_list:
         let error = |from: &str, to: &str| read(&GRADE_SCHOOL.replace(from, to)).unwrap_err();
         assert!(
             error("doc_to_target: ", "doc_to_target: !function utils.target #")
-                .starts_with("task.yaml, line 5: !function runs a program")
+                .starts_with("task.yaml, line 5: !function runs code")
         );
         assert!(
             error("task: gsm8k", "include: other.yaml")

@@ -46,7 +46,7 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
     let records = tests_of::records(source, &mut notes)?;
     if source.root.get("providers").is_some() || source.root.get("targets").is_some() {
         notes.push(
-            "providers are not read: the command names the models, and parameters are the defaults"
+            "providers are ignored: models come from the command line and use default parameters"
                 .to_owned(),
         );
     }
@@ -66,7 +66,7 @@ fn prompt(source: &Source, prompts: &Node, notes: &mut Vec<String>) -> Result<(P
     let first = prompts.items().first().unwrap_or(prompts);
     if let Some(second) = prompts.items().get(1) {
         notes.push(format!(
-            "line {}: only the first of {} prompts is asked",
+            "line {}: only the first of {} prompts is used",
             second.line,
             prompts.items().len()
         ));
@@ -77,7 +77,7 @@ fn prompt(source: &Source, prompts: &Node, notes: &mut Vec<String>) -> Result<(P
         .find_map(|key| first.get(key))
         .unwrap_or(first)
         .text();
-    let text = text.ok_or_else(|| source.wrong(first.line, "a prompt is a text, or file://FILE"))?;
+    let text = text.ok_or_else(|| source.wrong(first.line, "a prompt must be a string or file://FILE"))?;
     let Some(path) = file(source, first.line, &text)? else {
         return Ok((conversation(&text), first.line));
     };
@@ -96,7 +96,7 @@ fn prompt(source: &Source, prompts: &Node, notes: &mut Vec<String>) -> Result<(P
             let prompt = conversation(parts.next().unwrap_or_default());
             if parts.next().is_some() {
                 notes.push(format!(
-                    "line {}: only the first prompt of {} is asked",
+                    "line {}: only the first prompt of {} is used",
                     first.line,
                     path.display()
                 ));
@@ -105,7 +105,7 @@ fn prompt(source: &Source, prompts: &Node, notes: &mut Vec<String>) -> Result<(P
         }
         other => Err(source.wrong(
             first.line,
-            format!("prompts from .{other} files are not supported; write a text, .txt, .json or .yaml"),
+            format!("prompts from .{other} files are not supported; use a string or a .txt, .json or .yaml file"),
         )),
     }
 }
@@ -126,7 +126,7 @@ fn file(source: &Source, line: usize, text: &str) -> Result<Option<PathBuf>, Tas
     {
         return Err(source.wrong(
             line,
-            format!("{scheme}:// is not read; save it as a file beside this one"),
+            format!("{scheme}:// is not supported; save the content as a file next to this one"),
         ));
     }
     let Some(name) = text.strip_prefix("file://") else {
@@ -147,7 +147,7 @@ fn file(source: &Source, line: usize, text: &str) -> Result<Option<PathBuf>, Tas
     if !inside.starts_with(folder.canonicalize().map_err(unreadable)?) {
         return Err(source.wrong(
             line,
-            format!("{name} is outside the folder of this file; copy it beside this one"),
+            format!("{name} is outside this file's directory; copy it next to this file"),
         ));
     }
     Ok(Some(path))

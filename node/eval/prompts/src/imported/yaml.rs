@@ -48,7 +48,7 @@ impl Source {
             },
         };
         let documents =
-            documents(text).map_err(|(line, detail)| source.wrong(line, format!("not YAML: {detail}")))?;
+            documents(text).map_err(|(line, detail)| source.wrong(line, format!("invalid YAML: {detail}")))?;
         if let Some(document) = documents.first() {
             source.root = Node::new(document).map_err(|(line, detail)| source.wrong(line, detail))?;
         }
@@ -69,7 +69,7 @@ impl Source {
         if let Some(tag) = &node.tag {
             return Err(self.wrong(
                 node.line,
-                format!("{tag} runs a program, which is not supported; write a template instead"),
+                format!("{tag} runs code, which is not supported; use a template instead"),
             ));
         }
         node.items()
@@ -122,7 +122,7 @@ impl Node {
                     *style,
                     tag.clone().map(Cow::Owned).as_ref(),
                 );
-                let scalar = scalar.ok_or((line, "a value that is not what its tag says"))?;
+                let scalar = scalar.ok_or((line, "a value does not match its tag"))?;
                 let tag = tag.as_ref().filter(|tag| !tag.is_yaml_core_schema());
                 return Ok(Self {
                     line,
@@ -131,7 +131,7 @@ impl Node {
                 });
             }
             YamlDataOwned::Alias(_) | YamlDataOwned::BadValue => {
-                return Err((line, "a value that cannot be read"));
+                return Err((line, "invalid value"));
             }
         };
         Ok(Self {
@@ -222,7 +222,7 @@ fn documents(text: &str) -> Result<Vec<MarkedYamlOwned>, (usize, String)> {
             _ => {}
         }
         if depth > DEPTH_MAX {
-            return Err((span.start.line(), "lists inside lists go too deep".to_owned()));
+            return Err((span.start.line(), "lists are nested too deeply".to_owned()));
         }
         loader.on_event(event, span);
     }

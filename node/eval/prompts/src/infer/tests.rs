@@ -122,9 +122,9 @@ fn what_cannot_be_told_is_asked() {
     assert!(unclear(&[json!({"a1": "x", "b1": "y"})], &Stated::default()).contains("--label"));
     assert_eq!(
         unclear(&[json!({"a1": "x"})], &stated("c")),
-        "there is no column 'c'; the columns are a1"
+        "column 'c' not found; the columns are a1"
     );
-    assert!(unclear(&[json!({"label": "x", "text": "y"})], &Stated::default()).contains("nothing to choose"));
+    assert!(unclear(&[json!({"label": "x", "text": "y"})], &Stated::default()).contains("at least two labels"));
 }
 
 /// What is asked about the first record, and the notes.
@@ -217,7 +217,7 @@ fn a_label_written_in_several_ways_is_one() {
     let (task, records, _, notes) = asked(&rows, &Stated::default());
     assert_eq!(task.label_names(), ["other", "refund"]);
     assert!(
-        notes.contains("'Refund', 'refund.' in 'label' counts as 'refund'"),
+        notes.contains("'Refund', 'refund.' in 'label' is treated as 'refund'"),
         "{notes}"
     );
     for record in &records[..4] {
@@ -278,7 +278,7 @@ fn a_translation_can_be_turned_round() {
     ] {
         let (task, _, _, notes) = asked(&rows, &stated);
         assert_eq!((task.title().as_str(), task.metric()), (title, "chrf"));
-        assert!(notes.contains("turns it round"), "{notes}");
+        assert!(notes.contains("reverse the direction"), "{notes}");
     }
 }
 

@@ -14,47 +14,49 @@ const BYTES_MAX: u64 = 16 << 20;
 const COMMENTS: [(&str, &str); 15] = [
     (
         "metric",
-        "How a record becomes a question for a language model, and its answer a score.\n# accuracy, exact_match, f1, rouge_l, chrf, json, equal, tests_passed or judge",
+        "Defines how a record becomes a prompt for a language model, and how the response is scored.\n# accuracy, exact_match, \
+         f1, rouge_l, chrf, json, equal, tests_passed or judge",
     ),
-    ("answer", "The column with the right answer."),
+    ("answer", "The column with the ground truth."),
     (
         "answer_is",
-        "How the data says which one is right: text, letter, index (from 0) or number (from 1).",
+        "How the data identifies the correct choice: text, letter, index (from 0) or number (from 1).",
     ),
-    ("labels", "What a model chooses from."),
+    ("labels", "The labels that the model chooses from."),
     (
         "choices",
-        "The column with the choices of a record, or a column for each.",
+        "The column with a record's choices, or one column per choice.",
     ),
     (
         "read",
-        "text: what the model writes. likeliest: the log-probabilities of its first token.",
+        "text: parse the generated text. likeliest: use the log-probabilities of the first token.",
     ),
     (
         "pattern",
-        "The last place that this regular expression finds is the answer. exact_match and f1 also use it for the right answer.",
+        "The last match of this regular expression is the prediction. exact_match and f1 also apply it to the ground truth.",
     ),
-    ("schema", "The JSON schema of an answer."),
-    ("hold_to_schema", "Whether servers hold the answer to the schema."),
-    ("judge", "The model that judges answers."),
-    ("rubric", "What the judge goes by."),
+    ("schema", "The JSON schema of a response."),
+    ("hold_to_schema", "Whether the server constrains responses to the schema."),
+    ("judge", "The LLM judge that scores responses."),
+    ("rubric", "The criteria that the judge applies."),
     (
         "prompt",
-        "What is asked. {{ column }} is a column of the data. { messages = \"column\" } asks what stands before the last message.",
+        "The prompt template. {{ column }} inserts a column of the data. { messages = \"column\" } sends all but the last \
+         message.",
     ),
-    ("ignore", "What the metric equal takes out of both texts."),
-    ("parameters", "How models answer."),
+    ("ignore", "What the equal metric removes from both texts before comparing them."),
+    ("parameters", "Generation parameters."),
     (
         "examples",
-        "Records whose answers are shown before the question. They are never scored.",
+        "Few-shot examples, shown before the prompt. They are never scored.",
     ),
 ];
 
 /// How examples are written, for a task that has none.
 const EXAMPLES: &str = "
-# Records whose answers are shown before the question. They are never scored.
+# Few-shot examples, shown before the prompt. They are never scored.
 # [[examples]]
-# column = \"what it says\"
+# column = \"example value\"
 ";
 
 /// A task from a file.
@@ -127,7 +129,7 @@ pub(crate) fn read_text(path: &Path) -> Result<String, TaskError> {
     };
     let size = std::fs::metadata(path).map_err(unreadable)?.len();
     if size > BYTES_MAX {
-        let detail = format!("{size} bytes are more than the {BYTES_MAX} of a task's file");
+        let detail = format!("the task file is {size} bytes, which exceeds the limit of {BYTES_MAX}");
         return Err(unreadable(std::io::Error::other(detail)));
     }
     std::fs::read_to_string(path).map_err(unreadable)

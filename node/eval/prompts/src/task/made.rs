@@ -367,26 +367,26 @@ fn check(definition: &Definition) -> Result<(), DefinitionError> {
     if has_labels && has_choices {
         return wrong(
             "choices",
-            "a task has labels for all records or choices for each; remove one of them",
+            "a task cannot have both labels and per-record choices; remove one of them",
         );
     }
     if !is_accuracy && definition.read == Read::Likeliest {
         return wrong(
             "read",
-            "log-probabilities choose between labels or choices; write metric = \"accuracy\"",
+            "log-probabilities can only select a label or choice; set metric = \"accuracy\"",
         );
     }
     if definition.metric == Metric::Judge && definition.judge.is_none() {
         return wrong(
             "judge",
-            "the metric judge needs the model that judges: judge = \"MODEL\"",
+            "the judge metric requires a judge model; set judge = \"MODEL\"",
         );
     }
     let needs_answer = !matches!(definition.metric, Metric::Judge | Metric::Json);
     if needs_answer && definition.answer.is_none() {
         return wrong(
             "answer",
-            "name the column with the right answers: answer = \"COLUMN\"",
+            "the ground-truth column is not set; set answer = \"COLUMN\"",
         );
     }
     if definition.labels.iter().any(|label| label.trim().is_empty()) {
@@ -395,10 +395,10 @@ fn check(definition: &Definition) -> Result<(), DefinitionError> {
     let mut labels: Vec<&String> = definition.labels.iter().collect();
     labels.sort_unstable();
     if let Some([label, _]) = labels.array_windows().find(|[one, next]| one == next) {
-        return wrong("labels", &format!("'{label}' is there twice"));
+        return wrong("labels", &format!("'{label}' is listed twice"));
     }
     if matches!(&definition.prompt, Prompt::Conversation(messages) if messages.is_empty()) {
-        return wrong("prompt", "there is no message");
+        return wrong("prompt", "the prompt has no messages");
     }
     Ok(())
 }
@@ -426,7 +426,7 @@ fn examples(task: &Task) -> Result<Vec<Message>, DefinitionError> {
         };
         messages.push(Message {
             role: Role::Assistant,
-            content: answer.ok_or_else(|| wrong("it lacks its right answer".to_owned()))?,
+            content: answer.ok_or_else(|| wrong("it has no ground truth".to_owned()))?,
         });
     }
     Ok(messages)
@@ -448,7 +448,7 @@ pub(crate) fn labels_in(records: &[Record], column: &str) -> (Vec<String>, Vec<S
         let Some(name) = written.next() else { continue };
         let others: Vec<String> = written.map(|other| format!("'{other}'")).collect();
         if !others.is_empty() {
-            notes.push(format!("{} in '{column}' counts as '{name}'", others.join(", ")));
+            notes.push(format!("{} in '{column}' is treated as '{name}'", others.join(", ")));
         }
         names.push(name);
     }

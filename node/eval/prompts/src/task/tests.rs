@@ -54,9 +54,9 @@ fn a_saved_task_is_read_again() {
         assert_eq!(read(&text).unwrap().to_toml(), text);
     }
     let text = every_task()[0].to_toml();
-    assert!(text.starts_with("# How a record becomes"), "{text}");
+    assert!(text.starts_with("# Defines how a record becomes"), "{text}");
     assert!(
-        text.contains("\n# What a model chooses from.\nlabels = ["),
+        text.contains("\n# The labels that the model chooses from.\nlabels = ["),
         "{text}"
     );
 }
@@ -115,11 +115,11 @@ fn mistakes_in_a_file_are_named_by_their_lines() {
     assert!(changed("{{ text }}", "{{ text").starts_with("task.toml, line 6: prompt: "));
     assert_eq!(
         changed("\"other\"]", "\"refund\"]"),
-        "task.toml, line 4: labels: 'refund' is there twice"
+        "task.toml, line 4: labels: 'refund' is listed twice"
     );
     assert_eq!(
         changed("label = \"refund\"", "label = \"bill\""),
-        "task.toml, line 11: examples: example 1: 'bill' is none of the task's 2 labels"
+        "task.toml, line 11: examples: example 1: 'bill' is not one of the task's 2 labels"
     );
     assert!(changed("labels = [\"refund\", \"other\"]", "").contains("labels: accuracy needs labels = "));
 }
@@ -130,15 +130,15 @@ fn records_that_cannot_be_asked_about_are_named() {
     let error = |fields| task.question(&record(fields), 0).unwrap_err().to_string();
     assert_eq!(
         error(json!({"label": "other"})),
-        "record 5: the template reads 'text', which is no column or has nothing in it here"
+        "record 5: the template uses 'text', which is not a column or is empty in this record"
     );
     assert_eq!(
         error(json!({"text": "x"})),
-        "record 5: it has no right answer in 'label'"
+        "record 5: it has no ground truth in 'label'"
     );
     assert_eq!(
         error(json!({"text": "x", "label": "bill"})),
-        "record 5: 'bill' is none of the task's 2 labels"
+        "record 5: 'bill' is not one of the task's 2 labels"
     );
 }
 

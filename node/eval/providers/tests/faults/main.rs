@@ -128,8 +128,8 @@ fn a_refused_question_leaves_the_others_alone() {
     let (replies, ended) = ask(&[&server], 40, 1);
     ended.unwrap();
     let refused = |at: usize| replies[at].clone().unwrap().unwrap_err().reason;
-    assert_eq!(refused(20), "it answers 400: the input is too long");
-    assert_eq!(refused(21), "it answers 500: no grammar");
+    assert_eq!(refused(20), "the server returned 400: the input is too long");
+    assert_eq!(refused(21), "the server returned 500: no grammar");
     assert_eq!(replies.iter().flatten().filter(|reply| reply.is_ok()).count(), 38);
 }
 
@@ -144,7 +144,7 @@ fn a_server_that_refuses_everything_is_given_up() {
     let (replies, ended) = ask(&[&server], 100, 1);
     let stopped = ended.unwrap_err();
     assert_eq!((stopped.model.as_str(), server.asked().len()), ("smol", 10));
-    assert_eq!(stopped.reason, "it answers 400: logprobs are not supported");
+    assert_eq!(stopped.reason, "the server returned 400: logprobs are not supported");
     assert_eq!(replies.iter().flatten().count(), 10);
 }
 
@@ -154,7 +154,7 @@ fn another_model_than_asked_for_ends_the_run() {
     let answer = json!({ "model": "tiny", "choices": [{ "message": message }] });
     let server = Faulty::start(move |_, _| full(200, &answer));
     let (replies, ended) = ask(&[&server], 10, 1);
-    assert_eq!(ended.unwrap_err().reason, "'tiny' answers in place of 'smol'");
+    assert_eq!(ended.unwrap_err().reason, "the response came from 'tiny' instead of 'smol'");
     assert!(replies.iter().all(Option::is_none));
 }
 
@@ -244,7 +244,7 @@ fn what_is_missing_is_said_with_what_there_is() {
     let place = server.url().replace("http://", "");
     assert_eq!(
         missing.to_string(),
-        format!("no server here has 'smoll'; a server at {place} has smol")
+        format!("model 'smoll' not found on any local server; a server at {place} has smol")
     );
     assert!(matches!(that_have("smol", &[]), Err(NoModel::NoServer(_))));
 }
@@ -283,7 +283,7 @@ fn a_key_is_in_no_message() {
     let refused = served[0]
         .ask(&questions(1)[0], Duration::from_secs(60))
         .unwrap_err();
-    assert_eq!(refused.to_string(), "it answers 401: wrong key: (the key)");
+    assert_eq!(refused.to_string(), "the server returned 401: wrong key: (API key)");
     assert!(!format!("{served:?} {refused:?}").contains("secret-key"));
 }
 

@@ -71,10 +71,10 @@ fn a_configuration_becomes_a_task_with_its_tests() {
     assert_eq!(
         loaded.notes,
         [
-            "line 6: only the first of 2 prompts is asked",
-            "promptfooconfig.yaml, line 19: llm-rubric is not supported and does not count",
-            "promptfooconfig.yaml, line 27: latency is told for each model and does not count",
-            "providers are not read: the command names the models, and parameters are the defaults",
+            "line 6: only the first of 2 prompts is used",
+            "promptfooconfig.yaml, line 19: llm-rubric is not supported and is not scored",
+            "promptfooconfig.yaml, line 27: latency is reported per model and is not scored",
+            "providers are ignored: models come from the command line and use default parameters",
         ]
     );
     let records = loaded.records.as_ref().unwrap();
@@ -120,7 +120,7 @@ fn prompts_and_tests_are_read_from_files_beside_it() {
     assert_eq!(scores(&loaded, "Paris"), [0.0, 1.0, 1.0]);
     assert_eq!(
         loaded.notes,
-        ["record 3: grade is not supported and does not count"]
+        ["record 3: grade is not supported and is not scored"]
     );
 }
 
@@ -138,19 +138,19 @@ fn what_is_not_supported_is_named_by_its_line() {
     );
     assert!(
         error("prompts: [hi]\ntests: huggingface://datasets/x\n")
-            .starts_with("promptfooconfig.yaml, line 2: huggingface:// is not read")
+            .starts_with("promptfooconfig.yaml, line 2: huggingface:// is not supported")
     );
     assert!(
         error("prompts: [hi]\ntests:\n  - vars: {a: 1}\n    assert: [{type: python, value: x}]\n")
-            .contains("no test has a check")
+            .contains("no test has a supported check")
     );
     assert!(
         error("prompts: [hi]\ntests:\n  - assert: [{type: regex, value: '('}]\n")
             .starts_with("promptfooconfig.yaml, line 3: regex")
     );
     assert!(error(&format!("prompts: ['{{{{ a']\n{tests}")).starts_with("promptfooconfig.yaml, line 1: "));
-    assert!(error("prompts: [\n").contains("not YAML"));
-    assert!(error(&format!("prompts: {}", "[".repeat(100_000))).contains("not YAML"));
+    assert!(error("prompts: [\n").contains("invalid YAML"));
+    assert!(error(&format!("prompts: {}", "[".repeat(100_000))).contains("invalid YAML"));
     assert!(
         Task::read(Path::new("/nowhere/promptfooconfig.yaml"))
             .unwrap_err()

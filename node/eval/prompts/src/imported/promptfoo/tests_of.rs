@@ -47,7 +47,7 @@ pub(super) fn records(source: &Source, notes: &mut Vec<String>) -> Result<Vec<Re
     let node = source
         .root
         .get("tests")
-        .ok_or_else(|| source.wrong(1, "there are no tests; write them under tests:"))?;
+        .ok_or_else(|| source.wrong(1, "there are no tests; add them under tests:"))?;
     let mut records = Vec::new();
     let mut unchecked = 0;
     for test in tests(source, node, notes)? {
@@ -78,12 +78,12 @@ pub(super) fn records(source: &Source, notes: &mut Vec<String>) -> Result<Vec<Re
     if records.is_empty() {
         return Err(source.wrong(
             node.line,
-            "no test has a check that is supported here, such as equals or contains",
+            "no test has a supported check, such as equals or contains",
         ));
     }
     if unchecked > 0 {
         notes.push(format!(
-            "{unchecked} tests without a supported check are not asked"
+            "{unchecked} tests without a supported check are skipped"
         ));
     }
     Ok(records)
@@ -137,7 +137,7 @@ fn tests(source: &Source, node: &Node, notes: &mut Vec<String>) -> Result<Vec<Te
         }
         other => Err(source.wrong(
             node.line,
-            format!("tests from .{other} files are not supported; write .csv, .yaml, .json or .jsonl"),
+            format!("tests from .{other} files are not supported; use .csv, .yaml, .json or .jsonl"),
         )),
     }
 }
@@ -148,7 +148,7 @@ fn test(source: &Source, node: &Node, notes: &mut Vec<String>) -> Result<Test, T
     if let Some(transform) = node.get("options").and_then(|options| options.get("transform")) {
         return Err(source.wrong(
             transform.line,
-            "transform runs a program, which is not supported; remove it",
+            "transform runs code, which is not supported; remove it",
         ));
     }
     let mut variables = Map::new();
@@ -156,7 +156,7 @@ fn test(source: &Source, node: &Node, notes: &mut Vec<String>) -> Result<Test, T
         if let Some(text) = vars.text() {
             return Err(source.wrong(
                 vars.line,
-                format!("vars from '{text}' are not supported; write them here"),
+                format!("vars from '{text}' are not supported; define them inline"),
             ));
         }
         for (name, value) in vars.entries() {
@@ -191,7 +191,7 @@ fn file_variable(source: &Source, line: usize, text: &str) -> Result<Option<Valu
         .extension()
         .is_some_and(|extension| matches!(extension.to_str(), Some("js" | "ts" | "py" | "cjs" | "mjs")))
     {
-        return Err(source.wrong(line, format!("{text} is a program, which is not supported")));
+        return Err(source.wrong(line, format!("{text} is a script, which is not supported")));
     }
     read_text(&path).map(|text| Some(Value::from(text)))
 }
@@ -212,19 +212,19 @@ fn check(source: &Source, node: &Node, notes: &mut Vec<String>) -> Result<Option
     if let Some(text) = check.value.as_str().filter(|text| text.starts_with("file://")) {
         return Err(source.wrong(
             node.line,
-            format!("a value from {text} is not supported; write it here"),
+            format!("a value from {text} is not supported; define it inline"),
         ));
     }
     if check.is_known() {
         return Ok(Some(check));
     }
     let reason = if TOLD_ELSEWHERE.contains(&check.kind.as_str()) {
-        "is told for each model and"
+        "is reported per model and"
     } else {
         "is not supported and"
     };
     notes.push(format!(
-        "{}, line {}: {} {reason} does not count",
+        "{}, line {}: {} {reason} is not scored",
         source.path.display(),
         node.line,
         check.kind
@@ -239,7 +239,7 @@ fn table(
     content: &str,
     notes: &mut Vec<String>,
 ) -> Result<Vec<Test>, TaskError> {
-    let wrong = |error: csv::Error| source.wrong(line, format!("the table of tests: {error}"));
+    let wrong = |error: csv::Error| source.wrong(line, format!("invalid test table: {error}"));
     let mut reader = csv::ReaderBuilder::new().from_reader(content.trim_start_matches('\u{feff}').as_bytes());
     let columns = reader.headers().map_err(wrong)?.clone();
     let mut tests = Vec::new();
@@ -260,7 +260,7 @@ fn table(
                     let check = Some(cell).filter(|cell| !cell.trim().is_empty()).map(expected);
                     if let Some(unknown) = check.as_ref().filter(|check| !check.is_known()) {
                         notes.push(format!(
-                            "record {}: {} is not supported and does not count",
+                            "record {}: {} is not supported and is not scored",
                             tests.len() + 1,
                             unknown.kind
                         ));
