@@ -23,22 +23,35 @@ use crate::text;
 
 mod feedback;
 mod node;
+mod overview;
 pub(crate) mod privacy;
 
 pub(crate) use feedback::{Feedback, FeedbackAction, Label};
 pub(crate) use models::{Infer, Model, ModelAction, Package, Reference, Search};
 pub(crate) use node::{IsolationArg, Node, NodeAction, NodeView, Run};
 
-/// Publish, run and compare models on private data; see how they do in the field.
+/// Evaluate, serve and share models, and compare them on private real-world data
 #[derive(Debug, Parser)]
 #[command(
     name = "fieldmark",
     version,
     arg_required_else_help = true,
-    after_help = "\
-Commands of `model` and `node` work without that word too: `fieldmark publish`.
-Exit codes: 0 done, 1 failed, 2 wrong use, 3 not found, 4 no node runs, 5 privacy budget, 6 network, 7 timed out,
-130 ended by Ctrl-C"
+    after_help = "Use `fieldmark --help` for all commands and exit codes, or `fieldmark COMMAND -h` for one command.",
+    after_long_help = "\
+Use `fieldmark COMMAND -h` for a summary of a command, or `--help` for all options and examples.
+The `model` prefix is optional, as is `node` before `status`, `events` and `ps`:
+`fieldmark bench` is the same as `fieldmark model bench`.
+
+Exit codes:
+  0    success
+  1    failure
+  2    invalid usage
+  3    not found
+  4    no node is running
+  5    privacy budget exceeded
+  6    network error
+  7    timeout
+  130  interrupted by Ctrl-C"
 )]
 pub(crate) struct Cli {
     #[command(flatten)]
@@ -47,21 +60,22 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// The whole command line. Help shows a command where it belongs, and not a second time at the top.
+/// The whole command line. Subcommands of `model` and `node` are hidden at the top level, unless the overview lists them.
 pub(crate) fn command() -> clap::Command {
     let hidden = ModelAction::augment_subcommands(NodeView::augment_subcommands(clap::Command::new("")));
     let names = hidden
         .get_subcommands()
-        .map(|command| command.get_name().to_owned());
-    names.fold(Cli::command(), |all, name| {
+        .map(|command| command.get_name().to_owned())
+        .filter(|name| !overview::is_listed(name));
+    overview::lay_out(names.fold(Cli::command(), |all, name| {
         all.mut_subcommand(name, |command| command.hide(true))
-    })
+    }))
 }
 
 /// Options of every command.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Global {
-    /// Data folder [default: $XDG_DATA_HOME/fieldmark or ~/.local/share/fieldmark]
+    /// Data directory [default: $XDG_DATA_HOME/fieldmark or ~/.local/share/fieldmark]
     #[arg(
         long,
         alias = "data",
@@ -71,94 +85,101 @@ pub(crate) struct Global {
         hide_env_values = true
     )]
     pub(crate) home: Option<PathBuf>,
-    /// Print JSON, and errors as JSON on standard error
+    /// Print results as JSON, and errors as JSON on stderr
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// With --json: print the progress of long work, too, as lines of JSON on standard error
+    /// With --json, also print progress as JSON lines on stderr
     #[arg(long, global = true, requires = "json", hide_short_help = true)]
     pub(crate) progress: bool,
-    /// Print results only
+    /// Print only results
     #[arg(short, long, global = true)]
     pub(crate) quiet: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// See the whole loop on this machine: three models, five companies, one leaderboard
+    /// Run an end-to-end demo locally: three models, five companies, one leaderboard
     #[command(after_help = "Examples:\n  fieldmark demo\n  fieldmark demo --exit --keep ./demo")]
     Demo(fieldmark_demo::scenario::Options),
-    /// Make a data folder with fresh keys
+    /// Create a data directory with new keys
     #[command(after_help = "Example:\n  fieldmark init --name acme --role aggregator --role contributor")]
     Init(Init),
-    /// Join the network that an invite is to
+    /// Join a network with an invite
     #[command(after_help = "Example:\n  fieldmark join fieldmark://join/aefai3lb… --name acme")]
     Join(network::JoinNetwork),
-    /// Print the line by which others join this network, or a challenge in it
+    /// Print an invite to this network or to one of its challenges
     #[command(after_help = "Examples:\n  fieldmark invite\n  fieldmark invite digits-in-the-field")]
     Invite(network::Invite),
-    /// Choose whom to trust as aggregators, and as authors of Python models
+    /// Manage trusted aggregators and trusted authors of Python models
     Trust(Trust),
-    /// Keep this identity: back it up, restore it, revoke a lost node's key
+    /// Back up or restore your identity, or revoke a lost node's key
     Identity(network::Identity),
-    /// Run a node, and look at it
+    /// Run and monitor a node
     Node(Node),
-    /// Models: import, check, publish, search, pull, run, serve, bench and more
+    /// All model commands, including run, bench, compress, export and list
     Model(Model),
-    /// Private datasets
+    /// Register, validate and list private datasets
     #[command(name = "data", alias = "dataset")]
     Dataset(datasets::Dataset),
-    /// Compare models on private data; nothing leaves, no budget is spent, no node is needed
+    /// Evaluate and compare models on your own data
+    ///
+    /// The data stays on this machine unless you pass --send-data-to. Evaluation needs no node and spends no privacy budget.
     #[command(
         after_help = "Examples:\n  fieldmark evaluate qwen3:8b gemma3:12b --dataset tickets.csv\n  fieldmark evaluate ./risk.onnx ./risk-forest --dataset loans.csv\n  fieldmark evaluate digits-cnn digits-mlp --dataset ward-7"
     )]
     Evaluate(Box<Evaluate>),
-    /// Tell why a model answers as it does: what its score rests on, what goes with wrong answers, what made one answer
+    /// Explain a model: feature importance, error analysis and Shapley values
+    ///
+    /// Computes feature importance and error analysis for a dataset, or Shapley values for a single prediction (--record).
     #[command(
         after_help = "Examples:\n  fieldmark explain ./risk.onnx --dataset loans.csv --html why.html\n  fieldmark explain digits-cnn --dataset ward-7 --record 1043\n  fieldmark explain qwen3:8b --dataset tickets.csv --record 17"
     )]
     Explain(Box<explain::Explain>),
-    /// Show and limit what privacy budgets spend
+    /// Show and limit privacy budgets
     #[command(
-        after_help = "Example:\n  fieldmark budget ward-7\n\nBudgets belong to this data folder. The same data at a second node, or in a folder put back from a copy, has a budget\nof its own and can spend again: report about it from one folder."
+        after_help = "Example:\n  fieldmark budget ward-7\n\n\
+                      Privacy budgets are tracked per data directory. The same data on a second node, or in a directory \
+                      restored from a copy, has a separate budget that can be spent again. Submit all reports on a \
+                      dataset from one data directory."
     )]
     Budget(Budget),
-    /// The truth about served predictions
+    /// Record and report ground truth for served predictions
     Feedback(Feedback),
-    /// Say on a small page what served predictions should have been
+    /// Label served predictions in a local web page
     #[command(after_help = "Examples:\n  fieldmark label\n  fieldmark label --list --uncertain --json")]
     Label(Label),
-    /// Challenges: several models, one real scenario
+    /// Create and join challenges, which compare models on private data
     Challenge(challenges::Challenge),
-    /// Campaigns: a model gets better on data that stays with its owners
+    /// Create and join federated training campaigns
     Campaign(campaigns::Campaign),
     /// Show a challenge's leaderboard
     #[command(
-        after_help = "Example:\n  fieldmark leaderboard digits-in-the-field --wait 60 --html board.html\n  fieldmark leaderboard digits-in-the-field --weights low-light:2,blur:0\n  fieldmark leaderboard digits-in-the-field --format parquet --out board.parquet"
+        after_help = "Examples:\n  fieldmark leaderboard digits-in-the-field --wait 60 --html board.html\n  fieldmark leaderboard digits-in-the-field --weights low-light:2,blur:0\n  fieldmark leaderboard digits-in-the-field --format parquet --out board.parquet"
     )]
     Leaderboard(challenges::Leaderboard),
-    /// Subscribe to a model: results, drift, issues, releases and withdrawals
+    /// Subscribe to a model's results, drift alerts, issues, releases and withdrawals
     #[command(
         after_help = "Examples:\n  fieldmark subscribe digits-cnn --follow\n  fieldmark subscribe digits-cnn --webhook https://hooks.example.org/fieldmark"
     )]
     Subscribe(subscriptions::Subscribe),
-    /// End a subscription
+    /// Cancel a subscription
     #[command(after_help = "Example:\n  fieldmark unsubscribe digits-cnn")]
     Unsubscribe(subscriptions::Unsubscribe),
-    /// List the subscriptions of this node
+    /// List this node's subscriptions
     #[command(after_help = "Example:\n  fieldmark subscriptions")]
     Subscriptions,
-    /// Messages that a subscription posted
+    /// Verify webhook messages sent by a subscription
     Webhook(subscriptions::Webhook),
-    /// Issues: public, signed words about a model
+    /// Open and discuss public, signed issues about a model
     Issue(issues::Issue),
-    /// Sign a word for another identity, or take it back
+    /// Endorse another identity, or revoke an endorsement
     #[command(
         after_help = "Examples:\n  fieldmark endorse 4f2a… --days 90\n  fieldmark endorse 4f2a… --revoke"
     )]
     Endorse(Endorse),
-    /// What mechanisms of differential privacy cost, and what an (ε, δ) means
+    /// Differential privacy calculator: compute ε, calibrate noise, interpret (ε, δ)
     Privacy(privacy::Privacy),
-    /// Rehearse a challenge, or a network with faults
+    /// Rehearse a challenge in simulation, or simulate a network with fault injection
     #[command(
         after_help = "Examples:\n  fieldmark simulate --example hospitals --out wards\n  \
                       fieldmark simulate --from wards/wards.toml --sites wards/sites.csv --seeds 500 --out report\n  \
@@ -167,48 +188,48 @@ pub(crate) enum Command {
                       fieldmark simulate --coverage --challenges 500"
     )]
     Simulate(simulate::Simulate),
-    /// Check this machine and the data folder, and say how to fix what is wrong
+    /// Check this machine and the data directory, and suggest fixes
     #[command(after_help = "Example:\n  fieldmark doctor")]
     Doctor,
-    /// Print shell completions
+    /// Print a shell completion script
     #[command(
         after_help = "Example:\n  fieldmark completions bash > ~/.local/share/bash-completion/completions/fieldmark"
     )]
     Completions(Completions),
-    /// Write the manual pages of all commands into a folder
+    /// Write man pages for all commands to a directory
     #[command(hide = true, after_help = "Example:\n  fieldmark man ~/.local/share/man/man1")]
     Man(Man),
-    /// What `model` has, without that word.
+    /// The subcommands of `model`, also accepted at the top level.
     #[command(flatten)]
     OfModel(ModelAction),
-    /// What `node` has, without that word.
+    /// The monitoring subcommands of `node`, also accepted at the top level.
     #[command(flatten)]
     OfNode(NodeView),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Init {
-    /// Name that others see [default: made from the identity]
+    /// Public display name [default: derived from the identity]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Identity to trust as an aggregator; may be given several times
+    /// Identity to trust as an aggregator (repeatable)
     #[arg(long, value_name = "IDENTITY")]
     pub(crate) trust: Vec<String>,
-    /// What the node does for others; may be given several times [default: contributor and provider]
+    /// Role of the node (repeatable) [default: contributor and provider]
     #[arg(long, value_enum)]
     pub(crate) role: Vec<RoleArg>,
-    /// Network to join
+    /// Name of the network to join
     #[arg(long, default_value = "main")]
     pub(crate) network: String,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(crate) enum RoleArg {
-    /// Sits on committees
+    /// Serves on committees
     Aggregator,
-    /// Sends reports about its own datasets
+    /// Submits reports on its own datasets
     Contributor,
-    /// Serves the blobs it holds
+    /// Serves the model files it stores to other nodes
     Provider,
 }
 
@@ -220,14 +241,14 @@ pub(crate) struct Trust {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TrustAction {
-    /// Trust identities
+    /// Add trusted identities
     #[command(
         after_help = "Examples:\n  fieldmark trust add 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29\n  \
                       fieldmark trust add field-lab --challenge digits-on-tills\n  \
                       fieldmark trust add --author 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
     )]
     Add(TrustAdd),
-    /// No longer trust identities
+    /// Remove trusted identities
     #[command(
         after_help = "Example:\n  fieldmark trust remove 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29"
     )]
@@ -239,14 +260,18 @@ pub(crate) enum TrustAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct TrustAdd {
-    /// Identities in hex, as `fieldmark challenge show` prints them, or with --challenge names of its aggregators
+    /// Identities in hex, as printed by `fieldmark challenge show`, or aggregator names with --challenge
     #[arg(required = true, value_name = "IDENTITY")]
     pub(crate) identities: Vec<String>,
-    /// Challenge whose committee has the names: anybody can take a name, and only a challenge says who is meant
+    /// Resolve names against this challenge's committee
+    ///
+    /// Names are not unique, so a name identifies an aggregator only within a challenge.
     #[arg(long, value_name = "CHALLENGE")]
     pub(crate) challenge: Option<String>,
-    /// As authors of Python models: their models may be asked about this node's private records in challenges, though nothing
-    /// can check that such a model answers each record by that record alone
+    /// Trust the identities as authors of Python models
+    ///
+    /// Challenges may then run their models on this node's private records. Fieldmark cannot verify that a Python model's
+    /// prediction for a record depends on that record alone.
     #[arg(long)]
     pub(crate) author: bool,
 }
@@ -255,26 +280,27 @@ pub(crate) struct TrustAdd {
 pub(crate) struct TrustRemove {
     #[command(flatten)]
     pub(crate) identities: Identities,
-    /// As authors of Python models
+    /// Remove the identities from the trusted authors of Python models
     #[arg(long)]
     pub(crate) author: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Identities {
-    /// Identities in hex, as `fieldmark init` and `fieldmark status` print them
+    /// Identities in hex, as printed by `fieldmark init` and `fieldmark status`
     #[arg(required = true, value_name = "IDENTITY")]
     pub(crate) identities: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Evaluate {
-    /// Models to compare: releases, package folders, or models' files, of which write the path, such as ./risk.onnx; and language
-    /// models behind servers, such as qwen3:8b
-    #[arg(required_unless_present_any = ["scores", "forget", "save_task", "example"], value_name = "REF|PATH|MODEL")]
+    /// Releases, paths (./risk.onnx) or language models on a server (qwen3:8b)
+    ///
+    /// Write package directories and model files as paths, such as ./risk.onnx.
+    #[arg(required_unless_present_any = ["scores", "forget", "save_task", "example"], value_name = "MODEL")]
     pub(crate) references: Vec<String>,
-    /// A dataset, or any file or folder with data
-    #[arg(long, value_name = "NAME|FILE", required_unless_present_any = ["scores", "forget", "task", "example"])]
+    /// Registered dataset, or a data file or directory
+    #[arg(long, value_name = "NAME|PATH", required_unless_present_any = ["scores", "forget", "task", "example"])]
     pub(crate) dataset: Option<String>,
     #[command(flatten)]
     pub(crate) reading: datasets::Reading,
@@ -296,72 +322,78 @@ impl Evaluate {
 pub(crate) struct Budget {
     #[command(subcommand)]
     pub(crate) action: Option<BudgetAction>,
-    /// A dataset or data source [default: all]
+    /// Dataset or data source [default: all]
     pub(crate) dataset: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BudgetAction {
-    /// Set the organisation's own budget, which every charge of every data source must fit too
+    /// Set an organisation-wide privacy budget that covers all data sources
+    ///
+    /// Every charge must fit both its data source's budget and this one.
     #[command(after_help = "Example:\n  fieldmark budget limit --epsilon 8 --delta 1e-6")]
     Limit(BudgetLimit),
-    /// Give back what an aborted challenge charged while an aggregator that you trust stays silent
+    /// Refund the charge of an aborted challenge when a trusted aggregator is unresponsive
     #[command(
-        after_help = "A charge returns by itself once every aggregator that you trust has aborted. `fieldmark challenge receipt` \
-                      names who has not.\n\nExample:\n  fieldmark budget refund digits-in-the-field --one-that-aborted-is-honest"
+        after_help = "Example:\n  fieldmark budget refund digits-in-the-field --one-that-aborted-is-honest\n\n\
+                      A charge is refunded automatically once all your trusted aggregators have aborted. \
+                      `fieldmark challenge receipt` lists those that have not."
     )]
     Refund(BudgetRefund),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct BudgetLimit {
-    /// ε that all that is ever released keeps
+    /// Upper bound on ε (epsilon) for everything that is ever released
     #[arg(long, value_parser = text::finite)]
     pub(crate) epsilon: f64,
-    /// δ of the same promise
+    /// δ (delta) of that guarantee
     #[arg(long, value_parser = text::finite)]
     pub(crate) delta: f64,
-    /// Allow a limit above the one before, which gives that promise up
+    /// Allow raising the limit, which gives up the previous guarantee
     #[arg(long)]
     pub(crate) raise: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct BudgetRefund {
-    /// Its name, or the start of its id
+    /// Challenge name or ID prefix
     #[arg(value_name = "CHALLENGE")]
     pub(crate) challenge: String,
-    /// State that one of the trusted aggregators that did abort is honest; if none is, more may be known about your
-    /// records than the budget shows
+    /// Confirm that at least one trusted aggregator that aborted is honest
+    ///
+    /// If none is, the actual privacy loss of your records may exceed what the budget shows.
     #[arg(long)]
     pub(crate) one_that_aborted_is_honest: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Endorse {
-    /// The identity, in hexadecimal
+    /// Identity to endorse, in hex
     #[arg(value_name = "IDENTITY")]
     pub(crate) identity: String,
-    /// As what; challenges that name endorsers take reports of contributors
+    /// Role to endorse the identity for
+    ///
+    /// A challenge that lists endorsers accepts reports from identities they endorsed as contributors.
     #[arg(long = "as", value_name = "ROLE", default_value = "contributor")]
     pub(crate) role: String,
-    /// For how many days [default: it does not expire]
+    /// Days until the endorsement expires [default: never]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=36_500))]
     pub(crate) days: Option<u64>,
-    /// Take earlier endorsements in this role back
+    /// Revoke earlier endorsements for this role
     #[arg(long, conflicts_with = "days")]
     pub(crate) revoke: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Man {
-    /// Folder that is there
+    /// Output directory (must exist)
     pub(crate) dir: PathBuf,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Completions {
-    /// Shell
+    /// Shell to generate completions for
     #[arg(value_enum)]
     pub(crate) shell: clap_complete::Shell,
 }

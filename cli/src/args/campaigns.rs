@@ -16,48 +16,52 @@ pub(crate) struct Campaign {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CampaignAction {
-    /// Rehearse a campaign on your own data: what it would come to at each ε, and with which settings; needs no node
+    /// Simulate a campaign on your own data to estimate results and settings for each ε
+    ///
+    /// Needs no node.
     #[command(
         after_help = "Example:\n  fieldmark campaign plan digits-cnn --dataset lab.csv --train head --companies 5 --records 240 \\\n    --epsilon 1,2,4,8 --out digits-on-tills.toml"
     )]
     Plan(Box<Plan>),
-    /// Sign a campaign: companies can join from now on
+    /// Create and sign a campaign, and open it for companies to join
     #[command(after_help = "Example:\n  fieldmark campaign create digits-on-tills.toml")]
     Create(Create),
     /// List campaigns
     #[command(after_help = "Example:\n  fieldmark campaign list")]
     List,
-    /// Show a campaign: its rounds, what they cost, and what this node was charged
+    /// Show a campaign's rounds, their privacy cost, and this node's charges
     #[command(after_help = "Example:\n  fieldmark campaign show digits-on-tills")]
     Show(Reference),
-    /// Take part with a dataset in every round, within its budget
+    /// Contribute a dataset to every round, within its privacy budget
     #[command(
         after_help = "Example:\n  fieldmark campaign join digits-on-tills --dataset ward-7 --epsilon-max 5"
     )]
     Join(Join),
-    /// Take part no longer; what was reported stays
+    /// Leave a campaign; reports already submitted are kept
     #[command(after_help = "Example:\n  fieldmark campaign leave digits-on-tills")]
     Leave(Reference),
-    /// End a campaign of yours before its last round
+    /// Stop one of your campaigns before its last round
     #[command(
         after_help = "Example:\n  fieldmark campaign stop digits-on-tills --reason 'a better base is out'"
     )]
     Stop(Stop),
-    /// Compute the improved release anew from its base and the ledger, and compare it with what was published
+    /// Recompute the trained release and compare it with the published one
+    ///
+    /// The release is recomputed from the base model and the ledger.
     #[command(after_help = "Example:\n  fieldmark campaign verify digits-on-tills")]
     Verify(Reference),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Reference {
-    /// Name of the campaign, or the first digits of its record id
-    #[arg(value_name = "REF")]
+    /// Campaign name or record ID prefix
+    #[arg(value_name = "CAMPAIGN")]
     pub(crate) reference: String,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Create {
-    /// TOML file that describes the campaign
+    /// Campaign specification (TOML)
     #[arg(value_name = "FILE.toml")]
     pub(crate) file: PathBuf,
 }
@@ -66,10 +70,10 @@ pub(crate) struct Create {
 pub(crate) struct Join {
     #[command(flatten)]
     pub(crate) campaign: Reference,
-    /// Name of the dataset
+    /// Registered dataset to contribute
     #[arg(long, value_name = "NAME")]
     pub(crate) dataset: String,
-    /// Most ε that all rounds and the comparison may cost a record, rounds that are held again included
+    /// Maximum ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison
     #[arg(long, value_name = "EPSILON", value_parser = text::finite)]
     pub(crate) epsilon_max: f64,
 }
@@ -78,38 +82,44 @@ pub(crate) struct Join {
 pub(crate) struct Stop {
     #[command(flatten)]
     pub(crate) campaign: Reference,
-    /// Why, for everyone to read
+    /// Reason for stopping (public)
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Plan {
-    /// A release, or a package folder written as a path such as ./digits
-    #[arg(value_name = "REF|DIR")]
+    /// Release, or path to a package directory such as ./digits
+    #[arg(value_name = "MODEL")]
     pub(crate) model: String,
-    /// Your own data, like that of the companies: CSV, Parquet, NPZ or an image folder, with labels
-    #[arg(long, value_name = "FILE")]
+    /// Labelled data similar to the companies' data: CSV, Parquet, NPZ or an image directory
+    #[arg(long, value_name = "PATH")]
     pub(crate) dataset: PathBuf,
-    /// The part of the model that is trained: at most 1,900 numbers
+    /// Part of the model to train (at most 1,900 parameters)
     #[arg(long, value_name = "PART")]
     pub(crate) train: String,
-    /// Companies that you expect
+    /// Expected number of companies
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=100_000))]
     pub(crate) companies: u32,
-    /// Source records of one company
+    /// Source records per company
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) records: u32,
-    /// Each ε to rehearse, of all rounds together
+    /// Values of ε to simulate, each the total over all rounds
     #[arg(long, value_name = "EPSILON,…", value_delimiter = ',', default_value = "1,2,4,8", value_parser = text::finite)]
     pub(crate) epsilon: Vec<f64>,
-    /// δ of each
-    #[arg(long, default_value_t = 1e-6, value_parser = text::finite)]
+    /// δ (delta) for each ε
+    #[arg(long, default_value_t = 1e-6, value_parser = text::finite, hide_short_help = true)]
     pub(crate) delta: f64,
-    /// Aggregators of the committee; each adds noise of its own
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=5))]
+    /// Number of aggregators on the committee; each adds its own noise
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 3,
+        value_parser = clap::value_parser!(u8).range(2..=5),
+        hide_short_help = true
+    )]
     pub(crate) aggregators: u8,
-    /// Write a campaign file with the settings found; must not exist
+    /// Write the chosen settings to a new campaign file
     #[arg(long, value_name = "FILE.toml")]
     pub(crate) out: Option<PathBuf>,
     #[command(flatten)]

@@ -12,10 +12,10 @@ pub(crate) struct Challenge {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChallengeAction {
-    /// Pose a challenge: signed at once, open from now
+    /// Create, sign and open a challenge
     #[command(after_help = "Example:\n  fieldmark challenge create digits-in-the-field.toml")]
     Create(Spec),
-    /// Show what accuracy a challenge would give, before anything is signed
+    /// Estimate the precision of a challenge's scores before creating it
     #[command(
         after_help = "Examples:\n  fieldmark challenge plan digits-in-the-field.toml\n  \
                       fieldmark challenge plan wards.toml --sites sites.csv --epsilon 1,2,4\n  \
@@ -28,21 +28,21 @@ pub(crate) enum ChallengeAction {
     /// Show a challenge
     #[command(after_help = "Example:\n  fieldmark challenge show digits-in-the-field")]
     Show(ChallengeReference),
-    /// Take part with a dataset, within its privacy budget
+    /// Contribute a dataset to a challenge, within its privacy budget
     #[command(
         after_help = "Examples:\n  fieldmark challenge join digits-in-the-field --dataset ward-7 --dry-run\n  \
                       fieldmark challenge join digits-in-the-field --dataset ward-7"
     )]
     Join(Join),
-    /// Show what proves that this node's report was received and counted
+    /// Show proof that this node's report was received and counted
     #[command(after_help = "Example:\n  fieldmark challenge receipt digits-in-the-field")]
     Receipt(ChallengeReference),
-    /// Register the next window of a challenge: everything as before, with late models
+    /// Register a challenge's next window with the same settings, adding or removing models
     #[command(
         after_help = "Example:\n  fieldmark challenge next digits-in-the-field --add digits-vit --withdraw digits-logistic"
     )]
     Next(Next),
-    /// End a challenge before anything of it is public
+    /// Abort a challenge before any result is public
     #[command(
         after_help = "Example:\n  fieldmark challenge abort digits-in-the-field --reason 'wrong slice'"
     )]
@@ -51,7 +51,7 @@ pub(crate) enum ChallengeAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct Spec {
-    /// TOML file that describes the challenge
+    /// Challenge specification (TOML)
     #[arg(value_name = "SPEC.toml")]
     pub(crate) spec: PathBuf,
 }
@@ -60,12 +60,13 @@ pub(crate) struct Spec {
 pub(crate) struct ChallengePlan {
     #[command(flatten)]
     pub(crate) spec: Spec,
-    /// Who will take part: a CSV file with a row for each site, or their numbers of records, such as 80,200,2000;
-    /// `fieldmark simulate --example hospitals` writes such a file with every column explained [default: every report
-    /// counts records_max]
+    /// Expected sites: a CSV file with one row per site, or record counts such as 80,200,2000
+    ///
+    /// `fieldmark simulate --example hospitals` writes such a file with every column documented. By default, every report is
+    /// assumed to have records_max records.
     #[arg(long, value_name = "SITES.csv")]
     pub(crate) sites: Option<String>,
-    /// Values of ε to compare, such as 1,2,4 [default: that of the file]
+    /// Values of ε (epsilon) to compare, such as 1,2,4 [default: from the specification]
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub(crate) epsilon: Vec<f64>,
     #[command(flatten)]
@@ -74,19 +75,21 @@ pub(crate) struct ChallengePlan {
 
 /// What is assumed of models and records before any is measured.
 #[derive(Debug, Args)]
+#[command(next_help_heading = "Assumptions")]
 pub(crate) struct Assumptions {
-    /// Difference of field scores between models next in rank, 0 to 1 [default: 0.02]
-    #[arg(long, value_name = "PART")]
+    /// Field score gap between adjacent ranks, 0 to 1 [default: 0.02]
+    #[arg(long, value_name = "FRACTION")]
     pub(crate) gap: Option<f64>,
-    /// A typical field score, 0 to 1 [default: 0.8]
-    #[arg(long, value_name = "PART")]
+    /// Typical field score, 0 to 1 [default: 0.8]
+    #[arg(long, value_name = "FRACTION")]
     pub(crate) score: Option<f64>,
-    /// Mean correlation between being right on two views of a record, 0 to 1; the default is about that of images
-    /// under corruptions, `fieldmark evaluate` tells that of a dataset [default: 0.5]
-    #[arg(long, value_name = "PART")]
+    /// Mean correlation of correctness between two views of a record, 0 to 1 [default: 0.5]
+    ///
+    /// The default is typical of corrupted images. `fieldmark evaluate` reports the value for a dataset.
+    #[arg(long, value_name = "FRACTION", hide_short_help = true)]
     pub(crate) view_correlation: Option<f64>,
-    /// Correlation between two models' being right on a view, 0 to 1 [default: 0.5]
-    #[arg(long, value_name = "PART")]
+    /// Correlation of correctness between two models on the same view, 0 to 1 [default: 0.5]
+    #[arg(long, value_name = "FRACTION", hide_short_help = true)]
     pub(crate) model_correlation: Option<f64>,
 }
 
@@ -104,8 +107,8 @@ impl Assumptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct ChallengeReference {
-    /// Name of the challenge, or the first digits of its record id
-    #[arg(value_name = "REF")]
+    /// Challenge name or record ID prefix
+    #[arg(value_name = "CHALLENGE")]
     pub(crate) reference: String,
 }
 
@@ -113,10 +116,12 @@ pub(crate) struct ChallengeReference {
 pub(crate) struct Join {
     #[command(flatten)]
     pub(crate) challenge: ChallengeReference,
-    /// Name of the dataset
+    /// Registered dataset to contribute
     #[arg(long, value_name = "NAME")]
     pub(crate) dataset: String,
-    /// Only show what would leave, to whom, what it can reveal at most, and what it costs; joins and charges nothing
+    /// Preview without joining or spending privacy budget
+    ///
+    /// Shows what would be sent and to whom, the most it could reveal, and its privacy cost.
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
@@ -125,13 +130,13 @@ pub(crate) struct Join {
 pub(crate) struct Next {
     #[command(flatten)]
     pub(crate) challenge: ChallengeReference,
-    /// A model that comes too late for the windows before; may be given several times
+    /// Model to add from this window on (repeatable)
     #[arg(long, value_name = "MODEL")]
     pub(crate) add: Vec<String>,
-    /// A model that is not entered again; may be given several times
+    /// Model to leave out from this window on (repeatable)
     #[arg(long, value_name = "MODEL")]
     pub(crate) withdraw: Vec<String>,
-    /// Length of the window [default: as before]
+    /// Window length [default: same as the previous window]
     #[arg(long, value_name = "SECONDS")]
     pub(crate) window_seconds: Option<u64>,
 }
@@ -140,7 +145,7 @@ pub(crate) struct Next {
 pub(crate) struct Abort {
     #[command(flatten)]
     pub(crate) challenge: ChallengeReference,
-    /// Why, for everyone to read
+    /// Reason for aborting (public)
     #[arg(long, value_name = "TEXT")]
     pub(crate) reason: String,
 }
@@ -152,38 +157,39 @@ pub(crate) struct Leaderboard {
     /// Wait up to this long for the result
     #[arg(long, value_name = "SECONDS")]
     pub(crate) wait: Option<u64>,
-    /// Write the board as one HTML file, too
+    /// Also write the leaderboard as a single HTML file
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
-    /// Read the board under another trust policy than this node's
+    /// Use this trust policy instead of the node's
     #[arg(long, value_name = "FILE")]
     pub(crate) trust_policy: Option<PathBuf>,
-    /// Time its models on this machine with their public samples; alone it prints the times, with --format
-    /// or --html they are added to the board
+    /// Measure each model's latency on this machine, using its public sample input
+    ///
+    /// Prints only the timings, or adds them to the leaderboard with --format or --html.
     #[arg(long, conflicts_with = "wait")]
     pub(crate) speed: bool,
-    /// Instead of the board: scores over the windows of the challenge, and what rose or fell
+    /// Show how scores changed across windows instead of the leaderboard
     #[arg(long, conflicts_with_all = ["speed", "html", "weights", "wait"])]
     pub(crate) trend: bool,
-    /// Weight slices in field scores and ranks, like low-light:2,blur:0; slices not named weigh 1
+    /// Slice weights for field scores and ranks, such as low-light:2,blur:0; unlisted slices have weight 1
     #[arg(long, value_name = "SLICE:WEIGHT,…")]
     pub(crate) weights: Option<String>,
-    /// Print, or write to --out, in this format instead
+    /// Export in this format, to stdout or --out
     #[arg(long, value_enum)]
     pub(crate) format: Option<BoardFormat>,
-    /// File that receives --format
+    /// Output file for --format
     #[arg(long, value_name = "FILE", requires = "format")]
     pub(crate) out: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum BoardFormat {
-    /// One line per cell
+    /// One row per cell
     Csv,
-    /// The node's own bytes, the same on every node with the same records
+    /// The node's JSON, byte-identical on all nodes that have the same records
     Json,
-    /// The table of csv, for analysis; needs --out
+    /// The same table as csv; requires --out
     Parquet,
-    /// Where every cell comes from, as JSON
+    /// The provenance of every cell, as JSON
     Provenance,
 }

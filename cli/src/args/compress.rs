@@ -12,41 +12,48 @@ use crate::text;
 
 #[derive(Debug, Args)]
 pub(crate) struct Compress {
-    /// A release, or a package folder written as a path such as ./digits
-    #[arg(value_name = "REF|DIR")]
+    /// Release, or path to a package directory such as ./digits
+    #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
-    /// A dataset, or any file or folder with data, on which the original and each variant are scored
-    #[arg(long, value_name = "NAME|FILE")]
+    /// Evaluation data: a registered dataset, or a data file or directory
+    #[arg(long, value_name = "NAME|PATH")]
     pub(crate) dataset: String,
-    /// Write the smallest variant whose whole interval is within so many points of the original [default: the smallest that lost at
-    /// most 1 point on these records; the only one, if --method names one]
+    /// Maximum score loss, in percentage points
+    ///
+    /// Writes the smallest variant whose entire confidence interval is within this many points of the original. By default,
+    /// writes the smallest variant that lost at most 1 point on these records, or the only variant if --method names just one.
     #[arg(long, value_name = "POINTS", value_parser = points)]
     pub(crate) keep_within: Option<f64>,
-    /// What is tried [default: all four for ONNX and TorchScript, q8_0 and q4_k_m for GGUF]
+    /// Compression methods to try
+    ///
+    /// By default, tries all four methods for ONNX and TorchScript, and q8_0 and q4_k_m for GGUF.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = method())]
     pub(crate) method: Vec<Method>,
-    /// A new or empty folder for the result [default: ./NAME-METHOD]
+    /// New or empty output directory [default: ./NAME-METHOD]
     #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
-    /// Calibrate int8 on records of this dataset, whose ranges end up in the weights; they are not scored [default: the package's own
-    /// sample and reference]
-    #[arg(long, value_name = "NAME|FILE")]
+    /// Calibration data for int8 quantisation
+    ///
+    /// The value ranges of these records end up in the weights. The records are not scored. By default, the package's own
+    /// sample input and reference are used.
+    #[arg(long, value_name = "NAME|PATH")]
     pub(crate) calibrate_on: Option<String>,
-    /// The records of --calibrate-on are public, so nobody needs to be warned
-    #[arg(long, requires = "calibrate_on")]
+    /// Declare the --calibrate-on data public, which suppresses the privacy warning
+    #[arg(long, requires = "calibrate_on", hide_short_help = true)]
     pub(crate) public: bool,
-    /// Measure how often variants answer as the original does, whatever the labels say [default: where there are none]
-    #[arg(long)]
+    /// Measure agreement with the original model's predictions and ignore labels [default: on for unlabelled data]
+    #[arg(long, hide_short_help = true)]
     pub(crate) agreement: bool,
-    /// Score so many records, spread over the data
+    /// Evaluate on N records, spread across the dataset
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) limit: Option<u32>,
-    /// For a language model that writes: what is asked and how answers are scored, as for `evaluate` [default: follows from the data]
-    #[arg(long, value_name = "FILE")]
+    /// For generative language models, a task file with the prompt and scoring, as for `evaluate` [default: inferred from the
+    /// data]
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) task: Option<PathBuf>,
-    #[command(flatten, next_help_heading = "Reading the data")]
+    #[command(flatten)]
     pub(crate) reading: Reading,
-    #[command(flatten, next_help_heading = "Running the models")]
+    #[command(flatten)]
     pub(crate) runner: RunnerArgs,
 }
 
@@ -54,7 +61,7 @@ fn method() -> impl TypedValueParser<Value = Method> {
     PossibleValuesParser::new(Method::all().map(Method::name)).try_map(|name| {
         Method::all()
             .find(|method| method.name() == name)
-            .ok_or("there is no such method")
+            .ok_or("unknown compression method")
     })
 }
 
@@ -62,5 +69,5 @@ fn points(text: &str) -> Result<f64, String> {
     let points = text::finite(text)
         .ok()
         .filter(|points| *points > 0.0 && *points <= 100.0);
-    points.ok_or_else(|| "points of the score are needed, above 0 and at most 100, such as 0.5".to_owned())
+    points.ok_or_else(|| "expected percentage points above 0 and at most 100, such as 0.5".to_owned())
 }

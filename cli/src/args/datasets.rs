@@ -14,18 +14,20 @@ pub(crate) struct Dataset {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DatasetAction {
-    /// Tell the node of a dataset; the data stays where it is
+    /// Register a dataset with the node; the data is not copied or uploaded
     #[command(
-        after_help = "Examples:\n  fieldmark data add ward-7.csv --name ward-7 --epsilon 4\n  fieldmark data add lab.csv --name lab --epsilon 4 --order 8\n  fieldmark data add till.parquet --name till --attributes hour --slice \"night=hour >= 20 or hour < 6\"\n  fieldmark data add photos/ --name photos --size 8x8 --channels 1 --severity-of low-light=3,blur=2"
+        after_help = "Examples:\n  fieldmark data add ward-7.csv --name ward-7 --epsilon 4\n  fieldmark data add lab.csv --name lab --epsilon 4 --order 8\n  fieldmark data add till.parquet --name till --attributes hour \\\n    --slice \"night=hour >= 20 or hour < 6\"\n  fieldmark data add photos/ --name photos --size 8x8 --channels 1 --severity-of low-light=3,blur=2"
     )]
     Add(DatasetAdd),
-    /// Check a dataset and say what it holds; needs no node
+    /// Validate and summarise a dataset (no node needed)
     #[command(after_help = "Example:\n  fieldmark data check ward-7.csv --labels 0,1,2 --range 0..16")]
     Check(DatasetCheck),
-    /// List the datasets
+    /// List registered datasets
     #[command(after_help = "Example:\n  fieldmark data list")]
     List,
-    /// Write corrupted views of every record to a file; the guide on datasets lists the corruptions
+    /// Write corrupted views of every record to a file
+    ///
+    /// The datasets guide lists the available corruptions.
     #[command(
         after_help = "Example:\n  fieldmark data views digits.csv --out ward-7.csv --clean --max 16 \\\n    --severity-of low-light=3,blur=2,occlusion=3,sensor-noise=2"
     )]
@@ -38,81 +40,82 @@ fn filler(text: &str) -> Result<f64, String> {
         return Ok(f64::NAN);
     }
     text::finite(text)
-        .map_err(|_| "a number is needed, such as 0, or nan to pass gaps on to the model".to_owned())
+        .map_err(|_| "expected a number such as 0, or nan to pass missing values to the model".to_owned())
 }
 
 /// How a dataset is read.
 #[derive(Debug, Clone, Args)]
+#[command(next_help_heading = "Data options")]
 pub(crate) struct Reading {
-    /// What a label is: class, value (a number) or preference (a, b or tie)
+    /// Label type: class, value (regression) or preference (a, b or tie)
     #[arg(long, value_name = "KIND", default_value = "class")]
     pub(crate) target: String,
-    /// Column that names the source record [default: record_id or id]
-    #[arg(long, value_name = "COLUMN")]
+    /// Source record ID column [default: record_id or id]
+    #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) id: Option<String>,
-    /// Column with the truth, or with commas between them those of several labels that may hold at once [default: label, target,
-    /// class or y]
+    /// Label column [default: label, target, class or y]
+    ///
+    /// For multi-label data, separate several columns with commas.
     #[arg(long, value_name = "COLUMN")]
     pub(crate) label: Option<String>,
-    /// Column with the texts that models read [default: text, or the column of words that stands out]
+    /// Text input column [default: text, or auto-detected]
     #[arg(long, value_name = "COLUMN")]
     pub(crate) text: Option<String>,
-
-    /// Column with the texts that models compare those with, such as passages [default: found by names and lengths]
-    #[arg(long, value_name = "COLUMN")]
+    /// Second text column for text pairs, such as passages [default: detected from column names and text lengths]
+    #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) text_pair: Option<String>,
-    /// Columns that are no features, beside those called attr.NAME and those of words
-    #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
+    /// Columns to exclude from the features, in addition to attr.NAME columns and string columns
+    #[arg(long, value_name = "COLUMN", value_delimiter = ', ', hide_short_help = true)]
     pub(crate) attributes: Vec<String>,
-    /// Labels there may be [default: any]
-    #[arg(long, value_name = "LABEL", value_delimiter = ',')]
+    /// Allowed label values [default: any]
+    #[arg(long, value_name = "LABEL", value_delimiter = ', ', hide_short_help = true)]
     pub(crate) labels: Vec<String>,
-    /// Encoding of a text file, such as windows-1252 [default: UTF-8, or UTF-16 where the file says so]
-    #[arg(long, value_name = "NAME")]
+    /// Text file encoding, such as windows-1252 [default: UTF-8, or UTF-16 if detected]
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub(crate) encoding: Option<String>,
-    /// Sign before the decimals of a text file: point or comma [default: found in the file]
-    #[arg(long, value_name = "SIGN")]
+    /// Decimal separator in a text file: point or comma [default: auto-detected]
+    #[arg(long, value_name = "SEPARATOR", hide_short_help = true)]
     pub(crate) decimal: Option<String>,
-    /// Bounds of every feature, such as 0..16; for images the range of models that state none [default: 0..1]
-    #[arg(long, value_name = "LOW..HIGH", allow_hyphen_values = true)]
+    /// Value range of every feature, such as 0..16; for images, the input range of models that declare none [default: 0..1]
+    #[arg(long, value_name = "LOW..HIGH", allow_hyphen_values = true, hide_short_help = true)]
     pub(crate) range: Option<String>,
-    /// What stands for a missing feature; nan passes gaps on to the model [default: they are errors]
-    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = filler)]
+    /// Replacement for missing values; nan passes them to the model [default: missing values are errors]
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = filler, hide_short_help = true)]
     pub(crate) fill: Option<f64>,
-    /// Size that images get while they are read, such as 8x8 [default: their own; for a table of pixels a square]
-    #[arg(long, value_name = "WxH")]
+    /// Resize images on load, such as 8x8 [default: original size; square for a table of pixels]
+    #[arg(long, value_name = "WxH", hide_short_help = true)]
     pub(crate) size: Option<String>,
-    /// 1 for grey images, 3 for colour [default: as each image is; for a table of pixels 1]
-    #[arg(long, value_name = "N")]
+    /// Image channels: 1 for greyscale, 3 for colour [default: as in each image; 1 for a table of pixels]
+    #[arg(long, value_name = "N", hide_short_help = true)]
     pub(crate) channels: Option<usize>,
-    /// Slice of which others are made [default: clean, or the only one]
-    #[arg(long, value_name = "SLICE")]
+    /// Slice that other slices are derived from [default: clean, or the only slice]
+    #[arg(long, value_name = "SLICE", hide_short_help = true)]
     pub(crate) base: Option<String>,
-    /// A slice of the records for which a condition holds; may be given several times
-    #[arg(long, value_name = "NAME=CONDITION")]
+    /// Define a slice as the records that match a condition (repeatable)
+    #[arg(long, value_name = "NAME=CONDITION", hide_short_help = true)]
     pub(crate) slice: Vec<String>,
-    /// Slices of corrupted views with severities 1 to 5, such as low-light=3,dusk:low-light=1
-    #[arg(long, value_name = "[SLICE:]NAME=N", value_delimiter = ',')]
+    /// Define slices of corrupted views with severity 1 to 5, such as low-light=3,dusk:low-light=1
+    #[arg(long, value_name = "[SLICE:]NAME=N", value_delimiter = ', ', hide_short_help = true)]
     pub(crate) severity_of: Vec<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct DatasetAdd {
-    /// .csv, .parquet or .npz with an id, a label and features, or a folder of images
+    /// CSV, Parquet or NPZ file with IDs, labels and features, or an image directory
     pub(crate) file: PathBuf,
-    /// Its name
+    /// Dataset name
     #[arg(long)]
     pub(crate) name: String,
-    /// The data source whose budget it spends [default: the name]
+    /// Data source whose privacy budget the dataset uses [default: the dataset name]
     #[arg(long)]
     pub(crate) source: Option<String>,
-    /// ε of a new source's budget [default: 4]
+    /// ε (epsilon) of a new source's privacy budget [default: 4]
     #[arg(long, value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
-    /// δ of a new source's budget [default: 0.000001]
+    /// δ (delta) of a new source's privacy budget [default: 0.000001]
     #[arg(long, value_parser = text::finite)]
     pub(crate) delta: Option<f64>,
-    /// Rényi order that a new source's budget is kept at, for ever [default: zCDP, every order at once]
+    /// Rényi order at which a new source's budget is tracked; cannot be changed later [default: zCDP, which covers all orders]
     #[arg(long, value_name = "ALPHA", value_parser = text::finite)]
     pub(crate) order: Option<f64>,
     #[command(flatten)]
@@ -121,7 +124,7 @@ pub(crate) struct DatasetAdd {
 
 #[derive(Debug, Args)]
 pub(crate) struct DatasetCheck {
-    /// .csv, .parquet or .npz with an id, a label and features, or a folder of images
+    /// CSV, Parquet or NPZ file with IDs, labels and features, or an image directory
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) reading: Reading,
@@ -129,18 +132,18 @@ pub(crate) struct DatasetCheck {
 
 #[derive(Debug, Args)]
 pub(crate) struct Views {
-    /// As for `data add`
+    /// Input dataset, in any format that `data add` accepts
     pub(crate) file: PathBuf,
-    /// CSV file to write; must not exist
+    /// Output CSV file (must not exist)
     #[arg(long, value_name = "FILE")]
     pub(crate) out: PathBuf,
-    /// Write the views that are in the file too
+    /// Also write the original views
     #[arg(long)]
     pub(crate) clean: bool,
-    /// Width of the images [default: they are square]
+    /// Image width [default: images are assumed to be square]
     #[arg(long)]
     pub(crate) width: Option<usize>,
-    /// Largest value a feature can have; short for --range 0..N
+    /// Maximum feature value; shorthand for --range 0..N
     #[arg(long, value_name = "N", conflicts_with = "range")]
     pub(crate) max: Option<f32>,
     #[command(flatten)]

@@ -8,73 +8,107 @@ use super::language::Language;
 use super::{Evaluate, datasets, models};
 
 /// What the help puts the options for servers under.
-const SERVERS: &str = "Language models";
+const SERVERS: &str = "Language model options";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Explain {
-    /// A release, a package folder or a model's file, of which write the path, such as ./risk.onnx; or a language model behind a
-    /// server, such as qwen3:8b
-    #[arg(value_name = "REF|PATH|MODEL")]
+    /// Release, path (./risk.onnx) or language model on a server (qwen3:8b)
+    ///
+    /// Write a package directory or model file as a path, such as ./risk.onnx.
+    #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
-    /// A dataset, any file or folder with data, or one picture
-    #[arg(long, value_name = "NAME|FILE", required_unless_present = "task")]
+    /// Registered dataset, a data file or directory, or a single image
+    #[arg(long, value_name = "NAME|PATH", required_unless_present = "task")]
     pub(crate) dataset: Option<String>,
-    /// Explain the answer about this record, which needs no label, and not the whole dataset; may be given several times
+    /// Explain this record's prediction, not the dataset (repeatable)
+    ///
+    /// The record does not need a label.
     #[arg(long, value_name = "ID")]
     pub(crate) record: Vec<String>,
-    /// The class whose probability is explained [default: the answer]
+    /// Class whose probability is explained [default: the predicted class]
     #[arg(long, value_name = "LABEL")]
     pub(crate) class: Option<String>,
-    /// Write one page with all of it and the most instructive records; it holds those records as they are
+    /// Write an HTML report, which includes raw example records
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
-    /// Explain so many instructive records, right and wrong ones [default: with --html 6, or 4 for a large model]
-    #[arg(long, value_name = "N", conflicts_with = "record", value_parser = value_parser!(u32).range(0..=100))]
+    /// Number of informative records to explain, both correct and misclassified [default: 6 with --html, or 4 for a large
+    /// model]
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with = "record",
+        value_parser = value_parser!(u32).range(0..=100),
+        hide_short_help = true
+    )]
     pub(crate) examples: Option<u32>,
-    /// Most questions about each record, and for shuffling columns; four times as many halve the error [default: by the model's
-    /// size, such as 600 about a picture for ResNet-18]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=10_000_000))]
+    /// Maximum model calls per record, and for permutation importance
+    ///
+    /// Four times as many calls halve the estimation error. The default depends on model size, for example 600 per image for
+    /// ResNet-18.
+    #[arg(long = "max-evals", alias = "questions", value_name = "N", value_parser = value_parser!(u32).range(1..=10_000_000))]
     pub(crate) questions: Option<u32>,
-    /// Times that each column is shuffled [default: 10]
-    #[arg(long, value_name = "N", conflicts_with = "record", value_parser = value_parser!(u32).range(2..=1_000))]
+    /// Number of permutations per column [default: 10]
+    #[arg(
+        long,
+        value_name = "N",
+        conflicts_with = "record",
+        value_parser = value_parser!(u32).range(2..=1_000),
+        hide_short_help = true
+    )]
     pub(crate) repeats: Option<u32>,
-    /// Look at so many records, evenly spread over the data [default: 200 to 10,000, by the model's size]
+    /// Use N evenly spaced records [default: 200 to 10,000, by model size]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub(crate) limit: Option<u32>,
-    /// The same seed asks the same questions
-    #[arg(long, value_name = "N", default_value_t = 1)]
+    /// Random seed; the same seed gives the same model calls
+    #[arg(long, value_name = "N", default_value_t = 1, hide_short_help = true)]
     pub(crate) seed: u64,
-    /// Take the numbers of a row for a picture of this size, such as 8x8, or with `no` for columns [default: a picture where the
-    /// data or the model's input tells of one]
-    #[arg(long, value_name = "WxH|no", value_parser = picture)]
+    /// Treat each row as an image of this size, such as 8x8, or as tabular features with `no` [default: an image if the data or
+    /// the model's input indicates one]
+    #[arg(long, value_name = "WxH|no", value_parser = picture, hide_short_help = true)]
     pub(crate) picture: Option<Picture>,
-    /// Regions along a side of a picture [default: as many as the questions allow, at most 14]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]
+    /// Number of regions along each side of an image [default: as many as --max-evals allows, up to 14]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64), hide_short_help = true)]
     pub(crate) regions: Option<u32>,
-    /// The slice whose view of a record is explained [default: clean, else the first that it has]
-    #[arg(long, value_name = "SLICE")]
+    /// Slice whose view of the record is explained [default: clean, or the record's first slice]
+    #[arg(long, value_name = "SLICE", hide_short_help = true)]
     pub(crate) view: Option<String>,
     #[command(flatten)]
     pub(crate) reading: datasets::Reading,
     #[command(flatten)]
     pub(crate) runner: models::RunnerArgs,
-    /// A server that speaks OpenAI's API; several share the work [default: those that answer on this machine at the usual ports]
+    /// OpenAI-compatible server (repeatable) [default: local servers]
+    ///
+    /// Requests are distributed across all servers given. By default, Fieldmark looks for servers on this machine at the usual
+    /// ports.
     #[arg(long, value_name = "URL", help_heading = SERVERS)]
     pub(crate) endpoint: Vec<String>,
-    /// Another machine, or another user's server on this one, that may read the records
-    #[arg(long, value_name = "HOST", help_heading = SERVERS)]
+    /// Allow sending records to this host: another machine, or another user's server on this one
+    #[arg(long, value_name = "HOST", help_heading = SERVERS, hide_short_help = true)]
     pub(crate) send_data_to: Vec<String>,
-    /// Environment variable with the key for --endpoint
-    #[arg(long, value_name = "VARIABLE", default_value = "FIELDMARK_ENDPOINT_KEY", help_heading = SERVERS)]
+    /// Environment variable that holds the API key for --endpoint
+    #[arg(
+        long,
+        value_name = "VARIABLE",
+        default_value = "FIELDMARK_ENDPOINT_KEY",
+        help_heading = SERVERS,
+        hide_short_help = true
+    )]
     pub(crate) key_from: String,
-    /// What is asked and how answers are scored, as for `evaluate` [default: follows from the data]
-    #[arg(long, value_name = "FILE", help_heading = SERVERS)]
+    /// Task file with the prompt and scoring, as for `evaluate` [default: inferred from the data]
+    #[arg(long, value_name = "FILE", help_heading = SERVERS, hide_short_help = true)]
     pub(crate) task: Option<PathBuf>,
-    /// Questions at a time on each server [default: as many as keep it busy]
-    #[arg(long, value_name = "N", help_heading = SERVERS, value_parser = value_parser!(u32).range(1..=10_000))]
+    /// Concurrent requests per server [default: enough to saturate it]
+    #[arg(
+        long = "concurrency",
+        alias = "at-once",
+        value_name = "N",
+        help_heading = SERVERS,
+        value_parser = value_parser!(u32).range(1..=10_000),
+        hide_short_help = true
+    )]
     pub(crate) at_once: Option<u32>,
-    /// Ask everything again, also what earlier runs have answers to
-    #[arg(long, help_heading = SERVERS)]
+    /// Ignore cached responses and send every request again
+    #[arg(long = "no-cache", alias = "fresh", help_heading = SERVERS, hide_short_help = true)]
     pub(crate) fresh: bool,
 }
 
@@ -92,7 +126,7 @@ fn picture(text: &str) -> Result<Picture, String> {
         None if text == "no" => Some(Picture::No),
         sides => sides.and_then(|(width, height)| Some(Picture::Of(side(width)?, side(height)?))),
     }
-    .ok_or_else(|| "write WIDTHxHEIGHT, such as 8x8, or no".to_owned())
+    .ok_or_else(|| "expected WIDTHxHEIGHT, such as 8x8, or `no`".to_owned())
 }
 
 impl Explain {

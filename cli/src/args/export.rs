@@ -9,26 +9,26 @@ use serde::Serialize;
 use super::models::{RunnerArgs, range};
 
 pub(crate) const HELP: &str = "Examples:\n  fieldmark model export digits-cnn --for web site\n  fieldmark model export ./resnet18-int8 --for ort app/model\n\n\
-The page works from any web server and folder. Browsers keep it for visits without a network only if it comes by https or\n\
-from localhost, and run no model in a page that is opened as a file. An earlier export in DIR is replaced.";
+Any web server can host the page, under any path. Browsers cache it for offline use only if it is served over HTTPS or \
+from localhost, and cannot run the model if the page is opened as a local file. A previous export in DIR is replaced.";
 
 #[derive(Debug, Args)]
 pub(crate) struct Export {
-    /// A release, or a package folder or model's file written as a path such as ./digits
-    #[arg(value_name = "REF|PACKAGE")]
+    /// Release, or path to a package directory or model file such as ./digits
+    #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
-    /// What it is for
+    /// Target platform
     #[arg(long = "for", value_enum, value_name = "TARGET")]
     pub(crate) target: Target,
-    /// Folder to write
+    /// Output directory
     pub(crate) dir: PathBuf,
-    /// Take photos for an input of numbers that describes none, and make black to white these, such as 0..16
+    /// Accept photos for a numeric input that is not declared as an image, scaling pixels to this range, such as 0..16
     #[arg(long, value_name = "LOW..HIGH", value_parser = range, allow_hyphen_values = true)]
     pub(crate) range: Option<Range>,
-    /// Folder with the files that `npm pack` writes, for a machine without npm or network [default: ask npm, once]
+    /// Directory of `npm pack` archives, for machines without npm or network access [default: download once with npm]
     #[arg(long, value_name = "DIR", env = "FIELDMARK_NPM_PACKAGES")]
     pub(crate) npm_packages: Option<PathBuf>,
-    /// Do not try the page in Node.js first; it still checks itself when it is opened
+    /// Skip the test run in Node.js; the page still tests itself when opened
     #[arg(long)]
     pub(crate) no_trial: bool,
     #[command(flatten)]
@@ -38,8 +38,8 @@ pub(crate) struct Export {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Target {
-    /// A page that runs the model in the browser
+    /// A web page that runs the model in the browser
     Web,
-    /// ONNX Runtime's mobile format, for an Android or iOS app
+    /// ONNX Runtime mobile format, for an Android or iOS app
     Ort,
 }

@@ -6,16 +6,16 @@ use crate::text;
 
 #[derive(Debug, Args)]
 pub(crate) struct Label {
-    /// Only predictions of this release, with --list
-    #[arg(value_name = "REF")]
+    /// With --list, show only predictions of this release
+    #[arg(value_name = "MODEL")]
     pub(crate) reference: Option<String>,
-    /// Print what waits for a truth instead of a page's address
+    /// List unlabelled predictions instead of printing the page's URL
     #[arg(long)]
     pub(crate) list: bool,
-    /// With --list: least certain first; truths given so never enter a report
+    /// With --list, show the least confident predictions first; labels given in this order are never included in a report
     #[arg(long, requires = "list")]
     pub(crate) uncertain: bool,
-    /// With --list: at most this many
+    /// With --list, the maximum number of predictions to show
     #[arg(long, default_value_t = 50, requires = "list")]
     pub(crate) limit: usize,
 }
@@ -28,7 +28,7 @@ pub(crate) struct Feedback {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FeedbackAction {
-    /// Tell the truth about one prediction
+    /// Record the ground truth for one prediction
     #[command(
         after_help = "Examples:\n  fieldmark feedback give 5f0c2e… cat\n  fieldmark feedback give 9b41d7… --right"
     )]
@@ -36,49 +36,49 @@ pub(crate) enum FeedbackAction {
     /// Show how many predictions were served, counted and labelled
     #[command(after_help = "Example:\n  fieldmark feedback show --json")]
     Show,
-    /// Report the real use of a model in the recurring windows of a challenge, within a budget
+    /// Report a model's production results to a recurring challenge, within a privacy budget
     #[command(after_help = "Example:\n  fieldmark feedback join tills-in-use --epsilon 8")]
     Join(JoinWindows),
-    /// List the series this node reports to, with what entered each window
+    /// List the series this node reports to, and the predictions in each window
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
-    /// Forget what was served before a time
+    /// Delete stored predictions older than a given age
     #[command(after_help = "Example:\n  fieldmark feedback forget --days 30")]
     Forget(Forget),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Give {
-    /// Id of the prediction, which came with the answer
+    /// Request ID that was returned with the prediction
     #[arg(value_name = "REQUEST_ID")]
     pub(crate) request_id: String,
-    /// A label of its model, or the right answer where that writes free text
+    /// One of the model's labels, or the correct response for a free-text model
     #[arg(value_name = "LABEL", required_unless_present_any = ["right", "wrong"])]
     pub(crate) truth: Option<String>,
-    /// The answer that was served is right
+    /// Mark the served prediction as correct
     #[arg(long, conflicts_with_all = ["truth", "wrong"])]
     pub(crate) right: bool,
-    /// The free text that was served is wrong
+    /// Mark the served free-text response as incorrect
     #[arg(long, conflicts_with = "truth")]
     pub(crate) wrong: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinWindows {
-    /// A window's challenge: its name, or the first digits of its record id
-    #[arg(value_name = "REF")]
+    /// Name or record ID prefix of a window's challenge
+    #[arg(value_name = "CHALLENGE")]
     pub(crate) reference: String,
-    /// ε of the budget for all that the model serves [default: 4]
+    /// ε (epsilon) of the privacy budget for all of the model's served predictions [default: 4]
     #[arg(long, value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
-    /// δ of the same budget [default: 0.000001]
+    /// δ (delta) of that budget [default: 0.000001]
     #[arg(long, value_parser = text::finite)]
     pub(crate) delta: Option<f64>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Forget {
-    /// Predictions older than this many days are forgotten
+    /// Delete predictions older than this many days
     #[arg(long)]
     pub(crate) days: u32,
 }

@@ -12,7 +12,7 @@ pub(crate) struct Issue {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum IssueAction {
-    /// Report something about a model, signed and public for ever
+    /// Open an issue about a model; issues are signed, public and permanent
     #[command(
         after_help = "Example:\n  fieldmark issue open digits-cnn --title 'Barred sevens are read as ones' --slice low-light --dry-run"
     )]
@@ -28,50 +28,50 @@ pub(crate) enum IssueAction {
         after_help = "Example:\n  fieldmark issue comment digits-cnn 3fa94c0b12 --body 'Seen here, too.'"
     )]
     Comment(Words),
-    /// Close an issue: its author and the model's owner can
+    /// Close an issue (issue author or model owner only)
     #[command(
         after_help = "Example:\n  fieldmark issue close digits-cnn 3fa94c0b12 --body 'Fixed in 1.2.1.'"
     )]
     Close(Words),
-    /// Open a closed issue again: its author and the model's owner can
+    /// Reopen a closed issue (issue author or model owner only)
     #[command(after_help = "Example:\n  fieldmark issue reopen digits-cnn 3fa94c0b12 --body 'Still there.'")]
     Reopen(Words),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Open {
-    /// The model, or one release of it: name, name@version, author/name, or the first digits of an id
+    /// Model or release: name, name@version, author/name or ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
-    /// One line
+    /// One-line title
     #[arg(long)]
     pub(crate) title: String,
     #[command(flatten)]
     pub(crate) text: Text,
-    /// The slice it was seen on
+    /// Slice on which the problem was observed
     #[arg(long, value_name = "NAME")]
     pub(crate) slice: Option<String>,
-    /// Leave out operating system, architecture, versions and class of device
+    /// Omit the operating system, architecture, versions and device class
     #[arg(long)]
     pub(crate) no_environment: bool,
-    /// Show what would be signed and sent, and do nothing
+    /// Show what would be signed and sent, without sending it
     #[arg(long)]
     pub(crate) dry_run: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct List {
-    /// The model: name, author/name, or the first digits of a release's id
+    /// Model: name, author/name or release ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
-    /// Leave out the closed ones
+    /// Show only open issues
     #[arg(long)]
     pub(crate) open: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Which {
-    /// The model, then the first digits of the issue's id; one of the two where it says enough
+    /// Model and issue ID prefix; either one is enough if it is unambiguous
     #[arg(value_names = ["MODEL", "ISSUE"], num_args = 1..=2, required = true)]
     pub(crate) which: Vec<String>,
 }
@@ -86,10 +86,10 @@ pub(crate) struct Words {
 
 #[derive(Debug, Args)]
 pub(crate) struct Text {
-    /// Markdown
+    /// Body text (Markdown)
     #[arg(long, value_name = "TEXT", conflicts_with = "body_file")]
     pub(crate) body: Option<String>,
-    /// File with Markdown
+    /// Read the body from a Markdown file
     #[arg(long, value_name = "FILE")]
     pub(crate) body_file: Option<PathBuf>,
 }

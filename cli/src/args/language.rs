@@ -5,60 +5,80 @@ use std::path::PathBuf;
 use clap::Args;
 
 /// What the help puts these options under.
-const HEADING: &str = "Language models";
+const HEADING: &str = "Language model options";
+const IMPORTED: &str = "Scores from other tools";
+const OUTPUT: &str = "Output options";
 
 #[derive(Debug, Default, Args)]
 #[command(next_help_heading = HEADING)]
 pub(crate) struct Language {
-    /// A server that speaks OpenAI's API; several share the work [default: those that answer on this machine at the usual ports of
-    /// Ollama, LM Studio, llama.cpp and vLLM]
+    /// OpenAI-compatible server (repeatable) [default: local servers]
+    ///
+    /// Requests are distributed across all servers given. By default, Fieldmark looks on this machine at the usual ports of
+    /// Ollama, LM Studio, llama.cpp and vLLM.
     #[arg(long, value_name = "URL")]
     pub(crate) endpoint: Vec<String>,
-    /// Another machine, or another user's server on this one, that may read the records
-    #[arg(long, value_name = "HOST")]
+    /// Allow sending records to this host: another machine, or another user's server on this one
+    #[arg(long, value_name = "HOST", hide_short_help = true)]
     pub(crate) send_data_to: Vec<String>,
-    /// Environment variable with the key for --endpoint
-    #[arg(long, value_name = "VARIABLE", default_value = "FIELDMARK_ENDPOINT_KEY")]
+    /// Environment variable that holds the API key for --endpoint
+    #[arg(long, value_name = "VARIABLE", default_value = "FIELDMARK_ENDPOINT_KEY", hide_short_help = true)]
     pub(crate) key_from: String,
-    /// What is asked and how answers are scored: a task.toml, promptfoo's configuration or lm-eval's YAML [default: follows from the
-    /// data]
+    /// Task file with the prompt and scoring [default: inferred from the data]
+    ///
+    /// Accepts a task.toml, a promptfoo configuration or an lm-eval YAML file.
     #[arg(long, value_name = "FILE")]
     pub(crate) task: Option<PathBuf>,
-    /// Write the task to a file, to be changed and used with --task
-    #[arg(long, value_name = "FILE")]
+    /// Save the task to a file that you can edit and pass to --task
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) save_task: Option<PathBuf>,
-    /// Times that each question is asked
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100))]
+    /// Number of times to send each prompt
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u32).range(1..=100),
+        hide_short_help = true
+    )]
     pub(crate) repeat: u32,
-    /// Ask about so many records, evenly spread over the data, to try something out
+    /// Evaluate on N evenly spaced records, for a quick test
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) limit: Option<u32>,
-    /// Questions at a time on each server [default: as many as keep it busy]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    /// Concurrent requests per server [default: enough to saturate it]
+    #[arg(long = "concurrency", alias = "at-once", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) at_once: Option<u32>,
-    /// Prices of a million tokens, those of questions and of answers, to be told the cost
-    #[arg(long, value_name = "[MODEL=]IN/OUT")]
+    /// Price per million input and output tokens, used to report the cost
+    #[arg(long, value_name = "[MODEL=]IN/OUT", hide_short_help = true)]
     pub(crate) price: Vec<String>,
-    /// Ask everything again, also what earlier runs have answers to
-    #[arg(long)]
+    /// Ignore cached responses and send every request again
+    #[arg(long = "no-cache", alias = "fresh")]
     pub(crate) fresh: bool,
-    /// Write tickets.csv, 120 texts with labels to try this on
-    #[arg(long)]
+    /// Write tickets.csv, an example dataset of 120 labelled texts
+    #[arg(long, hide_short_help = true)]
     pub(crate) example: bool,
-    /// Remove the answers that earlier runs have kept
-    #[arg(long)]
+    /// Delete the response cache
+    #[arg(long = "clear-cache", alias = "forget", hide_short_help = true)]
     pub(crate) forget: bool,
-    /// Scores that other tools saved, instead of models: promptfoo's JSON, Inspect's .eval, lm-eval's samples_*.jsonl, samples of Every
-    /// Eval Ever, or a table with a column for each model
-    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["references", "dataset"])]
+    /// Compare scores saved by other tools instead of running models
+    ///
+    /// Accepts promptfoo JSON, Inspect .eval logs, lm-eval samples_*.jsonl, Every Eval Ever samples, or a table with one column
+    /// per model.
+    #[arg(
+        long,
+        value_name = "FILE",
+        num_args = 1..,
+        conflicts_with_all = ["references", "dataset"],
+        hide_short_help = true,
+        help_heading = IMPORTED
+    )]
     pub(crate) scores: Vec<PathBuf>,
-    /// Which of the scores in those files
-    #[arg(long, value_name = "NAME", requires = "scores")]
+    /// Metric to read from the --scores files
+    #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true, help_heading = IMPORTED)]
     pub(crate) metric: Option<String>,
-    /// Write a page with ranks, times and the records on which models disagree
-    #[arg(long, value_name = "FILE")]
+    /// Write an HTML report with ranks, timings and disagreements between models
+    #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(crate) html: Option<PathBuf>,
-    /// Where the records go on which models disagree [default: DATA.disagree.csv; with --json nowhere]
-    #[arg(long, value_name = "FILE")]
+    /// Output file for the records on which models disagree [default: DATA.disagree.csv; none with --json]
+    #[arg(long, value_name = "FILE", hide_short_help = true, help_heading = OUTPUT)]
     pub(crate) disagreements: Option<PathBuf>,
 }

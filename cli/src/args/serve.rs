@@ -11,19 +11,19 @@ use super::models::RunnerArgs;
 /// Options of `serve`.
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// Package folders written as paths such as ./digits (which need no node), and releases of the data folder
-    #[arg(required = true, value_name = "DIR|REF")]
+    /// Paths to package directories such as ./digits, or releases in the data directory
+    #[arg(required = true, value_name = "MODEL")]
     pub(crate) models: Vec<String>,
-    /// Where REST listens
+    /// REST listen address
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8000")]
     pub(crate) http: SocketAddr,
-    /// Where gRPC listens
+    /// gRPC listen address
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8001")]
     pub(crate) grpc: SocketAddr,
-    /// Without gRPC
+    /// Disable gRPC
     #[arg(long)]
     pub(crate) no_grpc: bool,
-    /// Token that every request must bring; needed where other machines can reach the server
+    /// Token required on every request; needed if other machines can reach the server
     #[arg(
         long,
         env = "FIELDMARK_SERVE_TOKEN",
@@ -31,41 +31,55 @@ pub(crate) struct Serve {
         value_name = "TOKEN"
     )]
     pub(crate) token: Option<String>,
-    /// Serve other machines without a token; models are then loaded and unloaded by nobody
-    #[arg(long)]
+    /// Serve other machines without a token; this disables loading and unloading models through the API
+    #[arg(long, hide_short_help = true)]
     pub(crate) allow_anyone: bool,
-    /// Let a chat page of this origin, such as https://chat.example.org, ask language models from a browser
-    #[arg(long, value_name = "URL", value_parser = origin)]
+    /// Allow browser requests to language models from this origin (CORS), such as https://chat.example.org
+    #[arg(long, value_name = "URL", value_parser = origin, hide_short_help = true)]
     pub(crate) allow_origin: Vec<String>,
-    /// Runner processes of each model
+    /// Runner processes per model
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
     pub(crate) replicas: u16,
-    /// Most records that run at once, taken from several requests
+    /// Maximum batch size in records, across requests
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) batch_max: u32,
-    /// How long a request may wait for others to run with, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 0)]
+    /// Maximum time that a request waits for a batch to fill, in milliseconds
+    #[arg(long, value_name = "MS", default_value_t = 0, hide_short_help = true)]
     pub(crate) batch_delay_ms: u64,
-    /// Requests that may wait for each model; one more is refused
-    #[arg(long, value_name = "N", default_value_t = 256, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Maximum queued requests per model; further requests are rejected
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 256,
+        value_parser = clap::value_parser!(u32).range(1..),
+        hide_short_help = true
+    )]
     pub(crate) queue_max: u32,
-    /// Longest time for one request, waiting included, in seconds [default: 30, for a language model 600, or what config.toml says]
+    /// Request timeout, including time in the queue
+    ///
+    /// The default is 30 seconds, or 600 for a language model, unless config.toml sets another value.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: Option<u64>,
-    /// Longest request, such as 64MiB
-    #[arg(long, value_name = "SIZE", default_value = "64MiB")]
+    /// Maximum request size, such as 64MiB
+    #[arg(long, value_name = "SIZE", default_value = "64MiB", hide_short_help = true)]
     pub(crate) body_max: Bytes,
-    /// Longest time for a request's body to arrive, and for a client to go on reading its answer, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    /// Timeout for receiving a request body, and for a client to resume reading its response
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 60,
+        value_parser = clap::value_parser!(u64).range(1..=86_400),
+        hide_short_help = true
+    )]
     pub(crate) body_timeout: u64,
+    /// Export request spans to this OpenTelemetry collector (OTLP over HTTP), such as http://127.0.0.1:4318
+    #[arg(long, value_name = "URL", hide_short_help = true)]
+    pub(crate) otlp: Option<String>,
+    /// Write the listen addresses to this file when the server is ready
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    pub(crate) ready_file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
-    /// OpenTelemetry collector that spans of requests are posted to (OTLP over HTTP), such as http://127.0.0.1:4318
-    #[arg(long, value_name = "URL")]
-    pub(crate) otlp: Option<String>,
-    /// File to which the addresses are written once the server is ready
-    #[arg(long, value_name = "FILE")]
-    pub(crate) ready_file: Option<PathBuf>,
 }
 
 /// The origin of a page as browsers send it.
@@ -77,6 +91,6 @@ fn origin(text: &str) -> Result<String, String> {
         (Some(scheme @ ("http" | "https")), Some(host), Some(port)) => {
             Ok(format!("{scheme}://{host}:{port}"))
         }
-        _ => Err("the address of a page is expected, such as http://localhost:3000".to_owned()),
+        _ => Err("expected an origin, such as http://localhost:3000".to_owned()),
     }
 }

@@ -12,10 +12,10 @@ use crate::text;
 /// Options of `ps`.
 #[derive(Debug, Args)]
 pub(crate) struct Ps {
-    /// Server to ask beside the running node
+    /// Model server to query in addition to the running node
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8000")]
     pub(crate) server: String,
-    /// Token of that server
+    /// Token for that server
     #[arg(
         long,
         env = "FIELDMARK_SERVE_TOKEN",
@@ -28,13 +28,13 @@ pub(crate) struct Ps {
 /// A scenario by name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ScenarioArg {
-    /// One query after the other; 90th percentile of latency
+    /// One query at a time; reports p90 latency
     SingleStream,
-    /// Eight samples at a time; 99th percentile of latency
+    /// Eight samples per query; reports p99 latency
     MultiStream,
-    /// Queries at random times; the highest rate with 99% in time
+    /// Queries arrive at random times; reports the highest rate at which 99% meet the latency bound
     Server,
-    /// As many at a time as are taken; throughput
+    /// As many concurrent queries as the model accepts; reports throughput
     Offline,
 }
 
@@ -54,51 +54,58 @@ fn rate(text: &str) -> Result<f64, String> {
         .parse::<f64>()
         .ok()
         .filter(|rate| rate.is_finite() && *rate > 0.0);
-    rate.ok_or_else(|| "a rate is a number above 0".to_owned())
+    rate.ok_or_else(|| "expected a number greater than 0".to_owned())
 }
 
 /// Options of `bench`.
 #[derive(Debug, Args)]
 pub(crate) struct Bench {
-    /// A package folder written as a path, or a release; with --url a model's name on that server
-    #[arg(value_name = "DIR|REF|NAME")]
+    /// Path to a package directory, a release or, with --url, a model name on that server
+    #[arg(value_name = "MODEL")]
     pub(crate) model: String,
-    /// Ask a running server, such as http://127.0.0.1:8000, in place of runners of this command's own
+    /// Benchmark a running server, such as http://127.0.0.1:8000, instead of starting local runners
     #[arg(long, value_name = "URL")]
     pub(crate) url: Option<String>,
-    /// Token of that server
-    #[arg(
-        long,
-        env = "FIELDMARK_SERVE_TOKEN",
-        hide_env_values = true,
-        value_name = "TOKEN"
-    )]
+    /// Token for the server at --url
+    #[arg(long, env = "FIELDMARK_SERVE_TOKEN", hide_env_values = true, value_name = "TOKEN", hide_short_help = true)]
     pub(crate) token: Option<String>,
-    /// Which scenarios [default: all; single-stream and offline for a language model]
+    /// Scenarios to run [default: all; single-stream and offline for a language model]
     #[arg(long, value_enum, value_delimiter = ',', value_name = "SCENARIO,…")]
     pub(crate) scenario: Vec<ScenarioArg>,
-    /// Seconds for each [default: 10; 30 for a language model]
+    /// Duration of each scenario [default: 10; 30 for a language model]
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) seconds: Option<u64>,
-    /// Seed of the server scenario's arrivals
-    #[arg(long, default_value_t = fieldmark_loadgen::SEED)]
+    /// Random seed for arrival times in the server scenario
+    #[arg(long, default_value_t = fieldmark_loadgen::SEED, hide_short_help = true)]
     pub(crate) seed: u64,
-    /// Queries a second of the server scenario [default: the highest rate is searched]
-    #[arg(long, value_name = "RATE", value_parser = rate)]
+    /// Queries per second in the server scenario [default: search for the highest rate]
+    #[arg(long, value_name = "RATE", value_parser = rate, hide_short_help = true)]
     pub(crate) rate: Option<f64>,
-    /// Within how many milliseconds the server scenario's queries must be answered [default: 100; 30000 for a language model]
+    /// Latency bound of the server scenario, in milliseconds [default: 100; 30000 for a language model]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=600_000))]
     pub(crate) latency_ms: Option<u64>,
-    /// Samples under way at a time in the offline scenario [default: 32; 8 for a language model]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=4096))]
+    /// Samples in flight in the offline scenario [default: 32; 8 for a language model]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=4096), hide_short_help = true)]
     pub(crate) streams: Option<u16>,
-    /// Runner processes
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
+    /// Number of runner processes
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u16).range(1..=256),
+        hide_short_help = true
+    )]
     pub(crate) replicas: u16,
-    /// Most records that run at once, taken from several requests
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Maximum batch size in records, across requests
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 1,
+        value_parser = clap::value_parser!(u32).range(1..),
+        hide_short_help = true
+    )]
     pub(crate) batch_max: u32,
-    /// Draw the latencies as an SVG picture
+    /// Write a latency plot as SVG
     #[arg(long, value_name = "FILE")]
     pub(crate) plot: Option<PathBuf>,
     #[command(flatten)]
@@ -108,20 +115,21 @@ pub(crate) struct Bench {
 /// Options of `reference`.
 #[derive(Debug, Args)]
 pub(crate) struct Reference {
-    /// The package folder
+    /// Package directory
     #[arg(value_name = "DIR")]
     pub(crate) dir: PathBuf,
-    /// Data like that which the model was made for: CSV, Parquet, NPZ or an image folder, with labels; for a language
-    /// model also a .txt with one text per line
-    #[arg(long, value_name = "FILE")]
+    /// Labelled data representative of the model's intended inputs
+    ///
+    /// Accepts CSV, Parquet, NPZ or an image directory. For a language model, also a .txt file with one text per line.
+    #[arg(long, value_name = "PATH")]
     pub(crate) from: PathBuf,
-    /// Of a file with more records, use about this many, drawn at random from all of them
+    /// Sample about N records at random from a larger file
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(100..=100_000))]
     pub(crate) records: u64,
-    /// What the published package may tell of any one record: edges and counts are noisy to that measure
+    /// Privacy loss ε per record; sets the noise added to the published bin edges and counts
     #[arg(long, value_name = "EPSILON", default_value_t = 4.0, value_parser = text::finite)]
     pub(crate) epsilon: f64,
-    /// Write exact values and counts: the data is public
+    /// Declare the data public, and write exact values and counts
     #[arg(long, conflicts_with = "epsilon")]
     pub(crate) public: bool,
     #[command(flatten)]

@@ -11,69 +11,85 @@ use super::challenges::Assumptions;
 pub(crate) struct Simulate {
     #[command(subcommand)]
     pub(crate) action: Option<SimulateAction>,
-    /// TOML file with a challenge to rehearse, or with the scenario of a network
+    /// Challenge specification to rehearse, or a network scenario (TOML)
     #[arg(value_name = "FILE.toml", required_unless_present_any = ["coverage", "from", "list", "example"])]
     pub(crate) scenario: Option<PathBuf>,
-    #[command(flatten)]
-    pub(crate) rehearsal: Rehearse,
-    /// List the examples that are in this program
+    /// List the built-in examples
     #[arg(long, conflicts_with_all = ["scenario", "from", "coverage", "example"])]
     pub(crate) list: bool,
-    /// Write an example to the folder --out, with every field explained
+    /// Write a built-in example, with every field documented, to --out
     #[arg(long, value_name = "NAME", requires = "out", conflicts_with_all = ["scenario", "from", "coverage"])]
     pub(crate) example: Option<String>,
-    /// Instead of a scenario: how often intervals and rank sets are right, over all settings of
-    /// docs/coverage.md, which this prints
-    #[arg(long, conflicts_with_all = ["scenario", "from", "seed", "seeds", "log"])]
+    /// Measure the coverage of confidence intervals and rank sets instead of running a scenario
+    ///
+    /// Runs all settings of docs/coverage.md and prints that page.
+    #[arg(long, conflicts_with_all = ["scenario", "from", "seed", "seeds", "log"], hide_short_help = true)]
     pub(crate) coverage: bool,
-    /// Challenges of each structure in each setting of the coverage study
-    #[arg(long, value_name = "N", default_value_t = 10_000, requires = "coverage", value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    /// Challenges per structure and setting in the coverage study
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 10_000,
+        requires = "coverage",
+        value_parser = clap::value_parser!(u64).range(1..=10_000_000),
+        hide_short_help = true
+    )]
     pub(crate) challenges: u64,
-    /// Threads of a rehearsal, a challenge-level scenario or the coverage study [default: one per core]; the result is
-    /// the same
-    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    /// Threads for a rehearsal, challenge-level scenario or coverage study; results do not depend on it [default:
+    /// one per core]
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true, hide_short_help = true)]
     pub(crate) threads: usize,
-    /// Folder that receives the page and tables of a rehearsal or a challenge-level scenario
-    #[arg(long, value_name = "FOLDER", conflicts_with = "coverage")]
+    /// Output directory for the HTML report and tables
+    ///
+    /// Applies to rehearsals and challenge-level scenarios.
+    #[arg(long, value_name = "DIR", conflicts_with = "coverage")]
     pub(crate) out: Option<PathBuf>,
-    /// Seed; the same seed gives the same run
-    #[arg(long, default_value_t = 1)]
+    /// Random seed; the same seed reproduces a run
+    #[arg(long, default_value_t = 1, hide_short_help = true)]
     pub(crate) seed: u64,
-    /// Run this many seeds from there on, on all cores, and print a summary [default: 500 for a rehearsal, else one]
+    /// Run N consecutive seeds on all cores and print a summary
+    ///
+    /// Seeds start at --seed. The default is 500 for a rehearsal, and 1 otherwise.
     #[arg(long, value_name = "N", conflicts_with = "log", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) seeds: Option<u64>,
-    /// File that receives every event, to replay a failure by
-    #[arg(long, value_name = "FILE", conflicts_with = "from")]
+    /// Log every event to this file, to replay a failure
+    #[arg(long, value_name = "FILE", conflicts_with = "from", hide_short_help = true)]
     pub(crate) log: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) rehearsal: Rehearse,
 }
 
 /// A real challenge, played with the sites that its operator expects.
 #[derive(Debug, Args)]
+#[command(next_help_heading = "Rehearsal options")]
 pub(crate) struct Rehearse {
-    /// The challenge to rehearse, as `challenge create` takes it
+    /// Challenge specification, as for `challenge create`
     #[arg(long, value_name = "SPEC.toml", conflicts_with = "scenario")]
     pub(crate) from: Option<PathBuf>,
-    /// Who takes part: a CSV file with a row for each site, or their numbers of records, such as 80,200,2000
+    /// CSV file with one row per site, or record counts such as 80,200,2000
     #[arg(long, value_name = "SITES.csv")]
     pub(crate) sites: Option<String>,
-    /// Windows of the same sites, 1 to 64 [default: 3]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64))]
+    /// Number of windows with the same sites, 1 to 64 [default: 3]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=64), hide_short_help = true)]
     pub(crate) windows: Option<u32>,
-    /// ε per record, in the place of the file's
-    #[arg(long, value_name = "E", value_parser = crate::text::finite)]
+    /// ε (epsilon) per record; overrides the specification
+    #[arg(long, value_name = "EPSILON", value_parser = crate::text::finite, hide_short_help = true)]
     pub(crate) epsilon: Option<f64>,
-    /// Your own models, in the place of assumed scores: releases, package folders or models' files
+    /// Releases, packages or model files to use instead of assumed scores
     #[arg(long, value_name = "LIST", value_delimiter = ',', requires = "data")]
     pub(crate) models: Vec<String>,
-    /// The dataset or file that these models are asked about, once; its records are divided among the sites
+    /// Dataset or file to run --models on
+    ///
+    /// The models run once, and the records are then split among the sites.
     #[arg(long, alias = "dataset", value_name = "DATA")]
     pub(crate) data: Option<String>,
-    /// How: `evenly`, `column:NAME` (a site for each value), or `dirichlet:0.5` (unevenly by label, the smaller the number
-    /// the more) [default: evenly]
-    #[arg(long, value_name = "HOW")]
+    /// How to split the records among the sites [default: evenly]
+    ///
+    /// One of `evenly`, `column:NAME` (one site per value) or `dirichlet:0.5` (label skew; smaller values give more skew).
+    #[arg(long, value_name = "METHOD", hide_short_help = true)]
     pub(crate) divide: Option<String>,
-    /// File that keeps what these models answer: written if it is not there, otherwise read in their place
-    #[arg(long, value_name = "FILE")]
+    /// Prediction cache for --models: created if it does not exist, otherwise read instead of running the models
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) answers: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) assumed: Assumptions,
@@ -99,21 +115,22 @@ impl Rehearse {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SimulateAction {
-    /// Put the parts of a rehearsal together
+    /// Merge the results of separate runs of a rehearsal
     #[command(
-        after_help = "Example:\n  fieldmark simulate --from wards.toml --sites sites.csv --seed 1 --seeds 500 --out part-1\n  \
-                      fieldmark simulate --from wards.toml --sites sites.csv --seed 501 --seeds 500 --out part-2\n  \
-                      fieldmark simulate merge part-1 part-2 --out all"
+        after_help = "Example:\n  fieldmark simulate merge part-1 part-2 --out all\n\n\
+                      Create the parts with different seed ranges:\n  \
+                      fieldmark simulate --from wards.toml --sites sites.csv --seed 1 --seeds 500 --out part-1\n  \
+                      fieldmark simulate --from wards.toml --sites sites.csv --seed 501 --seeds 500 --out part-2"
     )]
     Merge(Merge),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Merge {
-    /// Folders that --out named, or the files study.json in them
+    /// Output directories of the runs, or their study.json files
     #[arg(value_name = "PART", required = true)]
     pub(crate) parts: Vec<PathBuf>,
-    /// Folder that receives the page and tables
-    #[arg(long, value_name = "FOLDER")]
+    /// Output directory for the HTML report and tables
+    #[arg(long, value_name = "DIR")]
     pub(crate) out: Option<PathBuf>,
 }

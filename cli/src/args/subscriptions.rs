@@ -6,26 +6,26 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
 pub(crate) struct Subscribe {
-    /// The model: name, author/name, or the first digits of a release's id
+    /// Model: name, author/name or release ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
-    /// Post each item, signed, to this http or https address
+    /// POST each event, signed, to this HTTP or HTTPS URL
     #[arg(long, value_name = "URL", conflicts_with = "follow")]
     pub(crate) webhook: Option<String>,
-    /// Allow an address of this machine or of a private network
+    /// Allow a webhook URL on this machine or a private network
     #[arg(long, requires = "webhook")]
     pub(crate) allow_private: bool,
-    /// Also tell what happened before
+    /// Include past events
     #[arg(long)]
     pub(crate) history: bool,
-    /// Print what happens until Ctrl-C
+    /// Print events as they happen, until Ctrl-C
     #[arg(long)]
     pub(crate) follow: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Unsubscribe {
-    /// The model, or the first digits of a subscription's id
+    /// Model, or subscription ID prefix
     #[arg(value_name = "MODEL|ID")]
     pub(crate) which: String,
 }
@@ -38,28 +38,28 @@ pub(crate) struct Webhook {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WebhookAction {
-    /// Check a received message: its signature, and that it is not old
+    /// Verify the signature and age of a received webhook message
     #[command(
-        after_help = "Example:\n  fieldmark webhook verify message.json --key 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29 --timestamp 1764096000000 --signature 5f0c3a --max-age 600"
+        after_help = "Example:\n  fieldmark webhook verify message.json \\\n    --key 3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29 \\\n    --timestamp 1764096000000 --signature 5f0c3a --max-age 600"
     )]
     Verify(Verify),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
-    /// File with the body exactly as it was received
+    /// File with the request body, exactly as received
     #[arg(value_name = "FILE")]
     pub(crate) body: PathBuf,
-    /// Node key that messages are expected from, as `fieldmark status` prints it
+    /// Node key of the expected sender, as printed by `fieldmark status`
     #[arg(long, value_name = "KEY")]
     pub(crate) key: String,
-    /// The header Fieldmark-Timestamp
+    /// Value of the Fieldmark-Timestamp header
     #[arg(long, value_name = "MILLISECONDS")]
     pub(crate) timestamp: u64,
-    /// The header Fieldmark-Signature
+    /// Value of the Fieldmark-Signature header
     #[arg(long, value_name = "HEX")]
     pub(crate) signature: String,
-    /// Oldest message that is accepted
+    /// Reject messages older than this
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     pub(crate) max_age: u64,
 }

@@ -26,6 +26,7 @@ fn words(line: &str) -> Vec<String> {
 #[test]
 fn the_definition_is_consistent() {
     Cli::command().debug_assert();
+    command().debug_assert();
 }
 
 #[test]
@@ -131,4 +132,87 @@ fn simulations_take_what_earlier_programs_took() {
     assert!(parse("fieldmark simulate --from a.toml --sites 80,200 --gap 0.01 --windows 2").is_ok());
     // Once the data folder, which no simulation needs.
     assert!(parse("fieldmark simulate smoke.toml --data folder").is_ok());
+}
+
+/// What `fieldmark PATH FLAG` prints in a terminal with 100 columns.
+fn help(path: &str, flag: &str) -> String {
+    let line = words(&format!("fieldmark {path} {flag}"));
+    let shown = command().term_width(100).try_get_matches_from(line).unwrap_err();
+    assert_eq!(shown.kind(), ErrorKind::DisplayHelp, "{path} {flag}");
+    shown.render().to_string()
+}
+
+/// The words that lead to a command and to each command below it.
+fn paths(command: &clap::Command, path: &str) -> Vec<String> {
+    let below = command
+        .get_subcommands()
+        .flat_map(|inner| paths(inner, &format!("{path} {}", inner.get_name())));
+    std::iter::once(path.to_owned()).chain(below).collect()
+}
+
+#[test]
+fn renamed_flags_keep_their_old_names_as_hidden_aliases() {
+    for (name, old, new, value) in [
+        ("evaluate", "--at-once", "--concurrency", "3"),
+        ("evaluate", "--fresh", "--no-cache", ""),
+        ("evaluate", "--forget", "--clear-cache", ""),
+        ("explain", "--at-once", "--concurrency", "3"),
+        ("explain", "--fresh", "--no-cache", ""),
+        ("explain", "--questions", "--max-evals", "60"),
+    ] {
+        let parsed = |option: &str| {
+            let cli = parse(&format!("fieldmark {name} model --dataset d {option}")).unwrap();
+            format!("{cli:?}")
+        };
+        let with_new = parsed(&format!("{new} {value}"));
+        assert_eq!(parsed(&format!("{old} {value}")), with_new, "{name} {old}");
+        assert_ne!(parsed(""), with_new, "{name} {new}");
+        let long = help(name, "--help");
+        assert!(long.contains(new) && !long.contains(old), "{long}");
+        assert!(!help(name, "-h").contains(old), "{name} {old}");
+    }
+}
+
+#[test]
+fn every_visible_command_is_in_exactly_one_group() {
+    let root = command();
+    let visible = root.get_subcommands().filter(|inner| !inner.is_hide_set());
+    let mut visible: Vec<&str> = visible.map(clap::Command::get_name).collect();
+    let groups = overview::GROUPS.iter();
+    let mut grouped: Vec<&str> = groups.flat_map(|(_, names)| names.iter().copied()).collect();
+    visible.sort_unstable();
+    grouped.sort_unstable();
+    assert_eq!(grouped, visible);
+    assert!(overview::COMMON.iter().all(|name| overview::is_listed(name)));
+
+    let (short, long) = (help("", "-h"), help("", "--help"));
+    for name in visible {
+        assert!(long.contains(&format!("\n  {name}  ")), "{name}: {long}");
+        assert!(short.split([' ', ',', '\n']).any(|word| word == name), "{name}: {short}");
+    }
+    for name in ["import", "publish", "search", "pull", "serve"] {
+        assert!(short.contains(&format!("\n  {name}  ")), "{name}: {short}");
+    }
+    assert!(long.contains("\nExit codes:\n"), "{long}");
+    assert!(help("model", "--help").contains("\nCommands:\n"));
+}
+
+#[test]
+fn short_help_fits_a_screen() {
+    for path in paths(&command(), "") {
+        let short = help(&path, "-h");
+        let lines = short.lines().count();
+        assert!(lines <= 40, "fieldmark{path} -h has {lines} lines:\n{short}");
+    }
+}
+
+#[test]
+fn examples_come_before_options() {
+    for (flag, examples, hints) in [("-h", 1, 1), ("--help", 3, 0)] {
+        let text = help("evaluate", flag);
+        let (before, after) = text.split_once("\nOptions:\n").unwrap();
+        assert_eq!(before.matches("\n  fieldmark evaluate ").count(), examples, "{text}");
+        assert_eq!(after.matches("Use --help for all options").count(), hints, "{text}");
+    }
+    assert!(help("data views", "-h").contains("--max 16 \\\n    --severity-of"));
 }
