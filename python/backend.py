@@ -1,4 +1,4 @@
-"""Builds the wheel for pip, out of a checkout (PEP 517)."""
+"""PEP 517 build backend that builds the wheel from a source checkout."""
 
 import os
 import shutil
@@ -13,10 +13,10 @@ ROOT = Path(__file__).resolve().parent.parent
 def build_wheel(
     wheel_directory: str, config_settings: dict[str, Any] | None = None, metadata_directory: str | None = None
 ) -> str:
-    """Compiles the programs, writes the wheel into the folder, and returns its name."""
+    """Compiles the binaries, writes the wheel to `wheel_directory`, and returns its file name."""
     del config_settings, metadata_directory
     if shutil.which("cargo") is None:
-        sys.exit("fieldmark is compiled with Rust, whose cargo is not on the PATH: see https://rustup.rs")
+        sys.exit("building fieldmark requires Rust, but cargo was not found on the PATH; install it from https://rustup.rs")
     # pip builds in a copy that it deletes: what was compiled is kept for the next time.
     cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
     environment = {"CARGO_TARGET_DIR": str(cache / "fieldmark" / "target"), **os.environ}

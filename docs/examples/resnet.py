@@ -13,7 +13,7 @@ LEARNED_FROM = 560
 
 
 class Block(nn.Module):
-    """Two convolutions beside a shortcut."""
+    """A residual block: two convolutions with a skip connection."""
 
     def __init__(self, inputs: int, outputs: int, stride: int) -> None:
         super().__init__()
@@ -31,7 +31,7 @@ class Block(nn.Module):
 
 
 class ResNet(nn.Module):
-    """Three blocks, the mean over what is left of the picture, and a head for ten classes."""
+    """Three blocks, global average pooling, and a ten-class head."""
 
     def __init__(self) -> None:
         super().__init__()

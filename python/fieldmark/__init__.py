@@ -1,6 +1,6 @@
-"""Fieldmark: how models do on real work, on data that never leaves its owners.
+"""Fieldmark: evaluate models on real-world data that never leaves its owners.
 
-The functions ask the node of this machine's data folder, and start one if none runs:
+The module-level functions use the node of the default data directory, and start one if none is running:
 
 >>> fieldmark.evaluate("till-7.csv", "digits-mlp", range=(0, 16))
 model             overall  lo      hi      metric    records  score   slice:clean

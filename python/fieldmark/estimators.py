@@ -1,4 +1,4 @@
-"""Writes estimators of scikit-learn, XGBoost and LightGBM in ONNX."""
+"""Converts scikit-learn, XGBoost and LightGBM estimators to ONNX."""
 
 import copy
 import sys
@@ -9,7 +9,7 @@ from fieldmark.program import FieldmarkError
 
 
 def as_fitted(model: Any, sample: Any) -> Any:
-    """The rows of a sample with the columns that a model was fitted with, in their order."""
+    """Returns the sample with the columns that the model was fitted on, in the same order."""
     import numpy
 
     names = getattr(model, "feature_names_in_", None)
@@ -22,15 +22,15 @@ def as_fitted(model: Any, sample: Any) -> Any:
     # LightGBM writes names without spaces.
     known = {str(name).replace(" ", "_"): name for name in sample.columns} | {name: name for name in sample.columns}
     if lacking := [str(name) for name in names if name not in known]:
-        raise FieldmarkError(f"sample= lacks columns that the model was fitted with: {', '.join(lacking)}", "usage")
+        raise FieldmarkError(f"sample= is missing columns that the model was fitted on: {', '.join(lacking)}", "usage")
     return sample[[known[name] for name in names]]
 
 
 def in_onnx(model: Any, rows: Any, precision: str) -> bytes:
-    """An estimator as a graph that takes such rows.
+    """Converts an estimator to a serialised ONNX graph that accepts inputs like `rows`.
 
-    `precision` is that of its numbers: `single`, `double`, or `mixed`, where the last step of a pipeline is in single
-    precision, because trees know no other.
+    `precision` is `single`, `double` or `mixed`. With `mixed`, the last step of a pipeline uses single precision, which is
+    the only precision that trees support.
     """
     _register()
     from skl2onnx import convert_sklearn
@@ -61,7 +61,7 @@ def in_onnx(model: Any, rows: Any, precision: str) -> bytes:
 
 
 def _columns_of_words(rows: Any, parts: list[Any]) -> set[Any]:
-    """The columns of a DataFrame that hold words, or that a transformer takes together with such."""
+    """Returns a DataFrame's string columns, and the columns that share a transformer with one."""
     words = {name for name in getattr(rows, "columns", []) if rows[name].dtype.kind not in "biuf"}
     for part in parts:
         for places in getattr(part, "_transformer_to_input_indices", {}).values():
@@ -71,7 +71,7 @@ def _columns_of_words(rows: Any, parts: list[Any]) -> set[Any]:
 
 
 def _convertible(model: Any, precision: str) -> tuple[Any, list[Any]]:
-    """A copy of an estimator, changed where converters fail, and its parts."""
+    """Returns a copy of an estimator, patched to work around converter failures, and its components."""
     import numpy
     from skl2onnx.sklapi import CastTransformer
 
@@ -94,7 +94,7 @@ def _convertible(model: Any, precision: str) -> tuple[Any, list[Any]]:
 
 
 def _as_words(values: Any) -> Any:
-    """A column's categories as a model gets them: an empty word for a gap, and numbers, if all are, in their shortest form."""
+    """Returns categories as the model receives them: "" for a missing value, and the shortest form if all are numeric."""
     import numpy
 
     words = ["" if value is None or value != value else str(value) for value in values]
@@ -106,12 +106,12 @@ def _as_words(values: Any) -> Any:
 
 
 def _register() -> None:
-    """Has the converter of scikit-learn's models call those of XGBoost and LightGBM, where these are in use."""
+    """Registers the XGBoost and LightGBM converters with skl2onnx, if those libraries are imported."""
     try:
         from skl2onnx import update_registered_converter
         from skl2onnx.common import shape_calculator
     except ImportError as missing:
-        raise FieldmarkError("models of scikit-learn are written in ONNX: `pip install skl2onnx`") from missing
+        raise FieldmarkError("converting scikit-learn models to ONNX requires `pip install skl2onnx`") from missing
     for library, module, names in (
         ("xgboost", "XGBoost", ("XGBClassifier", "XGBRFClassifier", "XGBRegressor", "XGBRFRegressor")),
         ("lightgbm", "LightGbm", ("LGBMClassifier", "LGBMRegressor")),
@@ -121,7 +121,7 @@ def _register() -> None:
         try:
             converters = import_module(f"onnxmltools.convert.{library}.operator_converters.{module}")
         except ImportError as missing:
-            raise FieldmarkError(f"models of {library} are written in ONNX: `pip install onnxmltools`") from missing
+            raise FieldmarkError(f"converting {library} models to ONNX requires `pip install onnxmltools`") from missing
         for name in names:
             is_classifier = name.endswith("Classifier")
             update_registered_converter(
@@ -136,7 +136,7 @@ def _register() -> None:
 
 
 def _impute(scope: Any, operator: Any, container: Any) -> None:
-    """Fills gaps between numbers of double precision, for which ONNX Runtime has no operator of its own."""
+    """Imputes missing double-precision values, for which ONNX Runtime has no operator."""
     from skl2onnx.common.data_types import DoubleTensorType
     from skl2onnx.operator_converters.common import concatenate_variables
     from skl2onnx.operator_converters.imputer_op import convert_sklearn_imputer

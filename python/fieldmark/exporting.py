@@ -1,4 +1,4 @@
-"""Writes data of Python as the files that Fieldmark reads."""
+"""Writes Python data to files that Fieldmark can read."""
 
 import json
 import os
@@ -13,13 +13,13 @@ from fieldmark.program import SCRATCH, FieldmarkError
 
 @contextmanager
 def scratch() -> Iterator[Path]:
-    """A temporary folder for files whose names are what errors call them: `data.csv` is "the data"."""
+    """Yields a temporary directory. Error messages refer to its files by stem: `data.csv` becomes "the data"."""
     with TemporaryDirectory(prefix=SCRATCH) as folder:
         yield Path(folder)
 
 
 def table(data: Any, folder: Path, name: str = "data") -> str:
-    """The path or name that `data` is, or the file in `folder` that a DataFrame or an Arrow table was written to."""
+    """Returns `data` if it is a path or name; otherwise writes the table to `folder` and returns the file's path."""
     if isinstance(data, str | os.PathLike):
         return os.fspath(data)
     file = folder / f"{name}.csv"
@@ -32,13 +32,13 @@ def table(data: Any, folder: Path, name: str = "data") -> str:
     elif hasattr(data, "to_pandas"):
         return table(data.to_pandas(), folder, name)
     else:
-        kinds = "a DataFrame of pandas or Polars, an Arrow table, a file, or the name of a dataset"
-        raise FieldmarkError(f"data is {kinds}, not {type(data).__name__}", "usage")
+        kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
+        raise FieldmarkError(f"data must be {kinds}, not {type(data).__name__}", "usage")
     return str(file)
 
 
 def request(data: Any, folder: Path) -> str:
-    """The file with rows for a model to answer: `data` itself, or one in `folder`."""
+    """Returns the path of a model input file: `data` itself if it is a path, or a new file in `folder`."""
     if isinstance(data, str | os.PathLike):
         return os.fspath(data)
     if hasattr(data, "columns"):

@@ -1,7 +1,8 @@
-"""How long a node runs that Python started: as long as any Python process uses it.
+"""Keeps a node that Python started running for as long as any Python process uses it.
 
-Each process holds a shared lock on a file in the data folder, and the node ends once it gets the lock for itself
-(`fieldmark node run --while-used`). The kernel takes locks back however a process ends, so a killed one leaves no node behind.
+Each process holds a shared lock on a file in the data directory, and the node exits once it acquires that lock exclusively
+(`fieldmark node run --while-used`). The kernel releases locks however a process exits, so a killed process does not leave a
+node behind.
 """
 
 import fcntl
@@ -18,9 +19,9 @@ _held: dict[Path, int] = {}
 
 
 def use(home: list[str]) -> None:
-    """Keeps the node of a data folder running until this process ends; one that is ending just now is waited for.
+    """Keeps a data directory's node running until this process exits, first waiting for any node that is shutting down.
 
-    `home` are the words that name the folder for the command line. One that is not there is made.
+    `home` holds the command-line arguments that select the data directory, which is created if it does not exist.
     """
     shared = os.environ.get("XDG_DATA_HOME") or Path.home() / ".local/share"
     folder = Path(home[-1] if home else os.environ.get("FIELDMARK_DATA") or Path(shared) / "fieldmark").resolve()
@@ -34,7 +35,7 @@ def use(home: list[str]) -> None:
 
 
 def start(home: list[str]) -> None:
-    """Starts a node, or waits for the one that another interpreter starts just now."""
+    """Starts a node, or waits for one that another interpreter is starting."""
     with TemporaryFile() as said:
         node = subprocess.Popen(
             [program(), *home, "node", "run", "--while-used"],
@@ -66,7 +67,7 @@ def _make(home: list[str], folder: Path) -> None:
 
 
 def _runs(home: list[str]) -> bool:
-    """Whether a node answers; the command waits for one that has opened the folder."""
+    """Returns whether a node responds. The command waits for a node that has already opened the data directory."""
     try:
         ask([*home, "status"])
     except FieldmarkError:
@@ -75,7 +76,7 @@ def _runs(home: list[str]) -> bool:
 
 
 def _let_go() -> None:
-    """Closes a fork's copies of the locks, with which it would keep nodes running after its parent was killed."""
+    """Closes a forked child's copies of the locks, which would keep nodes running after the parent is killed."""
     for users in _held.values():
         os.close(users)
     _held.clear()

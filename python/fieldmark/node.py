@@ -1,4 +1,4 @@
-"""A node of this machine, asked as the command line asks it."""
+"""Python interface to a local node, built on the command line."""
 
 import os
 import sys
@@ -20,21 +20,21 @@ _ANSWERING = ("answers_per_second", "half_within", "unread", "engine", "quantiza
 
 
 class Node:
-    """The node of a data folder.
+    """The node of a data directory.
 
-    A call uses the node that runs there. If none does, it starts one, which ends when no Python process uses it any more; a
-    folder that is not there yet is made. `fieldmark node run` runs a node for longer.
+    Methods use the node that is running in the directory. If there is none, they start one, which exits when no Python
+    process uses it any more. The directory is created if it does not exist. Use `fieldmark node run` for a long-running node.
 
     >>> Node("company").search("mlp")[0]["model"]
     'digits-mlp@1.0.0'
     """
 
     def __init__(self, home: StrPath | None = None) -> None:
-        """The node of `home`, or of the command line's own data folder."""
+        """Uses the data directory `home`, or by default the same one as the command line."""
         self._home = [] if home is None else ["--home", os.path.abspath(home)]
 
     def search(self, text: str = "", *, tag: str | None = None) -> Table:
-        """The releases that the node knows, the newest first; words are looked for in names and summaries.
+        """Searches the names and summaries of the releases known to the node, and returns the matches, newest first.
 
         >>> fieldmark.search("handwritten network", tag="cnn")[0]["license"]
         'apache-2.0'
@@ -52,7 +52,7 @@ class Node:
         )
 
     def pull(self, model: str, *, out: StrPath | None = None) -> str:
-        """Fetches a release, and returns its name and version; `out` is a folder for a copy of its files.
+        """Downloads a release and returns its `name@version`. If `out` is given, also copies its files to that directory.
 
         >>> fieldmark.pull("digits-mlp")
         'digits-mlp@1.0.0'
@@ -60,7 +60,7 @@ class Node:
         return str(self._ask("pull", model, *_option("out", out))["name"])
 
     def show(self, model: str) -> Row:
-        """What is known of a release: what it takes and returns, its licence, its files, its card.
+        """Returns a release's details: inputs, outputs, licence, files and model card.
 
         >>> fieldmark.show("digits-mlp")["license"]
         'apache-2.0'
@@ -68,10 +68,10 @@ class Node:
         return dict(self._ask("show", model))
 
     def predict(self, data: Any, model: StrPath, *, range: tuple[float, float] | None = None) -> Table:
-        """What a model answers to each row: a `label` and its `probability`, a `value`, a `text`, or else its outputs.
+        """Returns a prediction for each row: a `label` and its `probability`, a `value`, a `text`, or the raw outputs.
 
-        `data` is a DataFrame, an array, texts, or a file. `model` is a release, or the path of a model's file or package
-        folder, for which no node is started. `range` is what black to white become if `data` is a picture.
+        `data` is a DataFrame, an array, a list of texts or a file. `model` is a release, or the path of a model file or
+        package directory; a path needs no node. If `data` is an image, its pixels are scaled to `range`.
 
         >>> fieldmark.predict([[0.0] * 64], "digits-mlp").columns
         ['label', 'probability']
@@ -109,22 +109,24 @@ class Node:
         key_from: str | None = None,
         repeat: int = 1,
     ) -> Table:
-        """Scores models on private data; nothing leaves this machine, and no budget is spent.
+        """Evaluates models on private data, without spending privacy budget.
 
-        `data` is a DataFrame, an Arrow table, a file, or the name of a dataset. `models` are releases, or paths of
-        models' files and folders such as "./risk.onnx", for which no node is started, or language models such as
-        "qwen3:8b" that a server of this machine runs. Files and releases in GGUF are language models too, which Fieldmark runs.
+        The data stays on this machine unless you pass `send_data_to`.
 
-        For language models, `task` is a file that says what is asked, `endpoint` names servers, `send_data_to` other machines
-        that may read the data, `key_from` the environment variable with the servers' key, and `repeat` how often each question
-        is asked.
+        `data` is a DataFrame, an Arrow table, a file or the name of a registered dataset. `models` are releases, paths of
+        model files or directories such as "./risk.onnx" (which need no node), or language models on a local server such as
+        "qwen3:8b". GGUF files and releases are language models that Fieldmark runs itself.
 
-        The other arguments say how the data is read, as the options of `fieldmark data check` do: `label` is the column with
-        the truth, `attributes` are columns that are no features, `fill` stands for missing features (`"nan"` passes gaps on to
-        the model), `slices` are conditions, and `severity_of` makes slices of corrupted records.
+        For language models, `task` is a task file with the prompt, `endpoint` lists server URLs, `send_data_to` lists other
+        hosts that may receive the data, `key_from` names the environment variable that holds the API key, and `repeat` is the
+        number of times to send each prompt.
 
-        `overall` is the result over all records as they are, its 95% interval from `lo` to `hi`; `score` is the mean over
-        the slices.
+        The remaining arguments control how the data is read, like the options of `fieldmark data check`: `label` is the label
+        column, `attributes` are columns to exclude from the features, `fill` replaces missing values (`"nan"` passes them to
+        the model), `slices` maps slice names to conditions, and `severity_of` defines slices of corrupted records.
+
+        In the result, `overall` is the score over all unmodified records, `lo` and `hi` are the bounds of its 95% confidence
+        interval, and `score` is the mean over the slices.
 
         >>> scores = fieldmark.evaluate("till-7.csv", ["digits-cnn", "digits-mlp"], range=(0, 16), severity_of={"blur": 2})
         >>> scores[["model", "overall", "score"]]
@@ -169,28 +171,29 @@ class Node:
         version: str = "1.0.0",
         license: str = "unstated",
     ) -> str:
-        """Publishes a model as a signed release, and returns its name and version.
+        """Publishes a model as a signed release and returns its `name@version`.
 
-        `model` is a fitted estimator or pipeline of scikit-learn, XGBoost or LightGBM, a module of PyTorch, a model in ONNX, or
-        the path of a model's file. `sample` has rows as the model takes them, of which the first one is published, too; of a
-        DataFrame the names of the columns are kept. An estimator whose release would answer these rows otherwise than its own
-        `predict` is refused. `card` says what the model does, in a sentence or as a whole model card with its YAML header. A
-        package folder has all of this in its files, and is published by its path alone.
+        `model` is a fitted scikit-learn, XGBoost or LightGBM estimator or pipeline, a PyTorch module, an ONNX model, or the
+        path of a model file. `sample` holds example input rows. Its first row is published with the release, as are the
+        column names of a DataFrame. An estimator is rejected if the converted model's predictions on these rows differ from
+        its own `predict`. `card` is a one-sentence description, or a full model card with a YAML header.
+
+        A package directory already contains all of this, so pass only its path.
 
         >>> from sklearn.datasets import load_iris
         >>> from sklearn.linear_model import LogisticRegression
         >>> flowers = load_iris(as_frame=True)
         >>> model = LogisticRegression(max_iter=500).fit(flowers.data, flowers.target)
-        >>> fieldmark.publish(model, flowers.data, "Tells irises apart.", name="irises", license="mit")
+        >>> fieldmark.publish(model, flowers.data, "Classifies iris species.", name="irises", license="mit")
         'irises@1.0.0'
         """
         with exporting.scratch() as scratch:
             if isinstance(model, str | os.PathLike) and (Path(model) / "fieldmark.toml").exists():
                 if sample is not None or card or name:
-                    raise FieldmarkError(f"{model} is a package folder: its files hold sample, card and name")
+                    raise FieldmarkError(f"{model} is a package directory, which has its own sample, card and name; omit them")
                 folder = Path(model)
             elif name is None:
-                raise FieldmarkError("a release needs a name: publish(model, sample, card, name=…)")
+                raise FieldmarkError("a release requires a name: publish(model, sample, card, name=…)")
             else:
                 folder = packages.package(model, sample, name, scratch)
                 packages.describe(folder, card, version=version, license=license)
@@ -200,14 +203,14 @@ class Node:
         return release
 
     def withdraw(self, model: str, reason: str) -> None:
-        """Says that a release of yours should not be used any more, and why, for everybody to read.
+        """Marks one of your releases as withdrawn, with a public reason.
 
-        >>> fieldmark.withdraw("irises@1.0.0", "takes every third flower for another")
+        >>> fieldmark.withdraw("irises@1.0.0", "misclassifies a third of the flowers")
         """
         self._ask("withdraw", f"--reason={reason}", "--", model)
 
     def subscribe(self, model: str, *, history: bool = False) -> Table:
-        """Subscribes to a model, and returns what happened since the last call: results, drift, issues, new releases.
+        """Subscribes to a model and returns the events since the last call: results, drift, issues and new releases.
 
         >>> for news in fieldmark.subscribe("digits-cnn", history=True)[:1]:
         ...     print(news["title"])
@@ -217,7 +220,7 @@ class Node:
         return Table({name: news[name] for name in ("kind", "title", "detail", "at_ms")} for news in told["news"])
 
     def invite(self, challenge: str | None = None) -> str:
-        """The line with which others join this network, or a challenge in it: `fieldmark.join(LINE)`.
+        """Returns an invite to this network or to one of its challenges, which others pass to `fieldmark.join`.
 
         >>> fieldmark.invite("digits-in-the-field")
         'fieldmark://join/...'
@@ -225,11 +228,11 @@ class Node:
         return str(self._ask("invite", *([] if challenge is None else ["--", challenge]))["invite"])
 
     def join(self, what: str, data: StrPath | None = None, *, epsilon: float | None = None, delta: float | None = None) -> None:
-        """Joins a network by the line that `fieldmark invite` prints, or takes part in a challenge with a dataset.
+        """Joins a network with an invite from `fieldmark invite`, or joins a challenge with a dataset.
 
-        `data` is a file, or the name of a dataset that the node knows. A file becomes a dataset of its name, whose
-        budget is ε and δ, 4 and 1e-6 if they are not given, for everything that is ever told about it. Records that the
-        node knows keep the budget that they have; leave both away then.
+        `data` is a file or the name of a registered dataset. A file is registered as a dataset under its own name, with a
+        lifetime privacy budget of `epsilon` (default 4) and `delta` (default 1e-6). Records that the node already knows keep
+        their existing budget; omit both arguments in that case.
 
         >>> fieldmark.join("digits-by-night", "till-9.csv", epsilon=8)
         """
@@ -239,7 +242,7 @@ class Node:
             self._ask("status")
             return
         if not isinstance(data, str | os.PathLike):
-            raise FieldmarkError("the node reads the data again later: save it, as with to_csv, and give the file", "usage")
+            raise FieldmarkError("data must be a file because the node rereads it later; save it with to_csv first", "usage")
         dataset = os.fspath(data)
         if Path(dataset).exists():
             dataset, path = Path(dataset).stem, dataset
@@ -248,7 +251,7 @@ class Node:
         self._ask("challenge", "join", what, "--dataset", dataset)
 
     def leaderboard(self, challenge: str, *, wait: int | None = None) -> Table:
-        """A challenge's leaderboard, each score with its 95% interval; it waits up to `wait` seconds for the result.
+        """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.
 
         >>> board = fieldmark.leaderboard("digits-in-the-field", wait=60).to_pandas()
         >>> board.loc[board["slice:clean"].idxmax(), "model"]
@@ -268,7 +271,7 @@ class Node:
         )
 
     def _ask_about(self, models: list[str], *words: StrPath) -> Any:
-        """Asks what needs no node, but for a release that is not here."""
+        """Runs a command without a node, and falls back to the node if a release is not stored locally."""
         try:
             return ask([*self._home, *words, "--", *models])
         except FieldmarkError as missing:
@@ -278,7 +281,7 @@ class Node:
         return self._ask(*words, "--", *models)
 
     def _ask(self, *words: StrPath) -> Any:
-        """Asks the node, and starts one if none runs, or none any more."""
+        """Runs a command against the node, starting one if none is running."""
         lifetime.use(self._home)
         try:
             return ask([*self._home, *words])
@@ -298,7 +301,7 @@ def _range(bounds: tuple[float, float] | None) -> str | None:
 
 
 def _outputs(outputs: list[Row]) -> list[Row]:
-    """What a model returns for each row, by output."""
+    """Splits a model's output tensors into rows, keyed by output name."""
     columns = {}
     for output in outputs:
         width = len(output["data"]) // output["shape"][0]
@@ -307,7 +310,7 @@ def _outputs(outputs: list[Row]) -> list[Row]:
 
 
 def _scores(model: Row) -> Row:
-    """A model's row of an evaluation."""
+    """Returns a model's row in the evaluation table."""
     overall = model.get("overall") or {}
     errors = ("mean_absolute_error", "root_mean_squared_error")
     return {
@@ -322,13 +325,13 @@ def _scores(model: Row) -> Row:
 
 
 def _spread(release: str, published: Row) -> str:
-    """Where a release that was just published can be fetched from."""
+    """Describes where a newly published release can be downloaded from."""
     holders = [holder["name"] or holder["node_key"][:10] for holder in published["holders"]]
     if holders:
-        return f"{release} is held by {', '.join(holders)}, too."
+        return f"{release} is also available from {', '.join(holders)}."
     if published["served"]:
         return (
-            f"No other node has {release} yet, so it can be fetched only while the one here runs. One that Python started ends "
-            "with it; `fieldmark node run` runs one for longer."
+            f"No other node has {release} yet, so it can be downloaded only while this node is running. A node started by "
+            "Python stops when Python exits; use `fieldmark node run` to keep one running."
         )
-    return f"The node here is no provider, so nobody can fetch {release} from it."
+    return f"This node does not have the provider role, so other nodes cannot download {release} from it."

@@ -1,4 +1,4 @@
-"""Makes package folders of models of Python."""
+"""Builds package directories from Python models."""
 
 import copy
 import json
@@ -23,7 +23,7 @@ _NO_FEATURES = ("record_id", "id", "label", "target", "class", "y", "slice", "gr
 
 
 def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
-    """Makes a package folder of a model."""
+    """Builds a package directory from a model."""
     if hasattr(sample, "to_pandas"):
         sample = sample.to_pandas()
     torch = sys.modules.get("torch")
@@ -31,7 +31,7 @@ def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
         return _given(Path(model), sample, scratch / name)
     if torch is not None and isinstance(model, torch.nn.Module):
         if sample is None:
-            raise FieldmarkError("a module of PyTorch needs a sample: a tensor or some rows as it takes them")
+            raise FieldmarkError("a PyTorch module requires sample=: a tensor or rows of example input")
         # A copy is traced, so that the caller's module stays in training if it was, and on its device.
         rows = sample.detach().cpu() if isinstance(sample, torch.Tensor) else torch.as_tensor(_numbers(sample))
         torch.jit.trace(copy.deepcopy(model).cpu().eval(), rows[:1]).save(str(scratch / "model.pt"))
@@ -43,7 +43,7 @@ def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
 
 
 def describe(folder: Path, card: str, *, version: str, license: str) -> None:
-    """Writes the version and the model card into a package folder."""
+    """Writes the version and the model card to a package directory."""
     manifest = folder / "fieldmark.toml"
     text = manifest.read_text("utf-8")
     manifest.write_text(re.sub('(?m)^version = "1.0.0"$', f"version = {json.dumps(version)}", text, count=1), "utf-8")
@@ -54,7 +54,7 @@ def describe(folder: Path, card: str, *, version: str, license: str) -> None:
 
 
 def _given(file: Path, sample: Any, folder: Path) -> Path:
-    """As `_started`, of a file that does not say which columns of the sample the model takes."""
+    """Like `_started`, for a model file that does not declare which columns of the sample it uses."""
     try:
         return _started(file, sample, folder)
     except FieldmarkError:
@@ -65,7 +65,7 @@ def _given(file: Path, sample: Any, folder: Path) -> Path:
 
 
 def _started(file: Path, sample: Any, folder: Path) -> Path:
-    """A package folder of a model's file, with the names of a DataFrame's columns and the first row as its sample."""
+    """Builds a package from a model file, using the DataFrame's column names and its first row as the sample input."""
     stated = []
     if hasattr(sample, "columns"):
         columns = folder.parent / "columns.json"
@@ -88,7 +88,7 @@ def _column(frame: Any, name: Any) -> dict[str, Any]:
 
 
 def _numbers(sample: Any) -> Any:
-    """Rows as an array, with numbers for categories."""
+    """Returns the rows as an array, with categories encoded as numbers."""
     import numpy
 
     if hasattr(sample, "columns"):
@@ -101,9 +101,9 @@ def _numbers(sample: Any) -> Any:
 
 
 def _estimator(model: Any, sample: Any, name: str, scratch: Path) -> Path:
-    """The package of an estimator, in the lowest precision that answers as the estimator does, or else in the closest."""
+    """Packages an estimator in the lowest precision that reproduces its predictions, or else in the closest one."""
     if sample is None:
-        raise FieldmarkError("a model of scikit-learn needs a sample: some rows as it takes them")
+        raise FieldmarkError("a scikit-learn model requires sample=: rows of example input")
     rows = as_fitted(model, sample)
     some = getattr(rows, "iloc", rows)[:: -(-len(rows) // _COMPARED_MAX)]
     expected = model.predict(some) if hasattr(model, "predict") else None
@@ -123,18 +123,18 @@ def _estimator(model: Any, sample: Any, name: str, scratch: Path) -> Path:
             break
     if not made:
         reason = str(problem).partition("\n")[0]
-        raise FieldmarkError(f"this {type(model).__name__} cannot be written in ONNX: {reason}") from problem
+        raise FieldmarkError(f"this {type(model).__name__} cannot be converted to ONNX: {reason}") from problem
     difference, folder = min(made)
     if difference > _DIFFERENT_MAX:
         raise FieldmarkError(
-            f"this {type(model).__name__} is not published, because in ONNX it answers otherwise than its own predict: on the "
-            f"rows of sample= they differ by {difference:.1%}"
+            f"this {type(model).__name__} was not published: after conversion to ONNX, its predictions on the "
+            f"rows of sample= differ from its own predict() by {difference:.1%}"
         )
     return folder
 
 
 def _difference(folder: Path, rows: Any, expected: Any) -> float:
-    """The part of a package's answers that are not the expected ones, or how far its numbers are off, in their spread."""
+    """Returns the fraction of mismatched labels or, for regression, the mean absolute difference relative to the spread."""
     import numpy
 
     with exporting.scratch() as scratch:
@@ -150,5 +150,5 @@ def _difference(folder: Path, rows: Any, expected: Any) -> float:
 
 
 def _class(label: object) -> str:
-    """A class without what its type adds: 1.0 and True are 1."""
+    """Normalises a class label across types: 1.0 and True both become 1."""
     return {"True": "1", "False": "0"}.get(str(label), str(label).removesuffix(".0"))

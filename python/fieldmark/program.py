@@ -1,4 +1,4 @@
-"""The programs that are installed with this module, and how one is asked."""
+"""Locates and runs the binaries that are installed with this module."""
 
 import json
 import os
@@ -19,25 +19,25 @@ _ARGUMENTS = {"slice": "slices", "dataset": "data", "columns-of": "sample"}
 
 
 class FieldmarkError(Exception):
-    """What `fieldmark` refused or failed to do; `code` is a word for programs, such as `not-found`."""
+    """An error from `fieldmark`. `code` is a machine-readable error code, such as `not-found`."""
 
     def __init__(self, message: str, code: str = "failed") -> None:
-        """An error as the command line tells it."""
+        """Creates an error from the command line's message and code."""
         super().__init__(message)
         self.code = code
 
 
 def program(name: str = "fieldmark") -> Path:
-    """The installed program called `name`: beside this module, else on the PATH."""
+    """Returns the path of the binary `name`, looking next to this module first and then on the PATH."""
     beside = BESIDE / name
     found = beside if beside.is_file() else shutil.which(name)
     if found is None:
-        raise FieldmarkError(f"{name} is neither in {BESIDE} nor on the PATH; install Fieldmark's package or programs")
+        raise FieldmarkError(f"{name} not found in {BESIDE} or on the PATH; install the Fieldmark package or binaries")
     return Path(found)
 
 
 def ask(words: Sequence[str | os.PathLike[str]]) -> Any:
-    """Runs `fieldmark` with these words, and returns what it answers as JSON; meanwhile its progress is shown."""
+    """Runs `fieldmark` with these arguments, showing its progress, and returns its parsed JSON output."""
     said, progress = [], Progress()
     command = [program(), "--json", "--progress", *words]
     with (
@@ -63,13 +63,13 @@ def ask(words: Sequence[str | os.PathLike[str]]) -> Any:
 
 
 def several(names: Any) -> list[str]:
-    """One name, or several."""
+    """Converts one name or an iterable of names to a list."""
     return [os.fspath(names)] if isinstance(names, str | os.PathLike) else [str(name) for name in names]
 
 
 def error(text: str, status: int) -> FieldmarkError:
-    """The error that a program told on its last line."""
-    last = text.strip().splitlines()[-1:] or [f"fieldmark ended with status {status}"]
+    """Parses the error from the last line of a command's output."""
+    last = text.strip().splitlines()[-1:] or [f"fieldmark exited with status {status}"]
     try:
         told = json.loads(last[0])["error"]
         return FieldmarkError(_spoken(told["message"]), told["code"])
@@ -78,17 +78,17 @@ def error(text: str, status: int) -> FieldmarkError:
 
 
 def main() -> NoReturn:
-    """The command `fieldmark`."""
+    """Entry point of the `fieldmark` command."""
     os.execv(program(), ["fieldmark", *sys.argv[1:]])
 
 
 class Progress:
-    """A line that says how far a program is, if it takes longer than that and somebody watches."""
+    """A progress line, shown in a terminal or notebook once a command has run for `patience` seconds."""
 
     patience = 1.0
 
     def __init__(self) -> None:
-        """Nothing is shown yet."""
+        """Starts the timer without showing anything."""
         self._begins = time.monotonic() + self.patience
         self._width = 0
         # Notebooks show a stream that is no terminal.
@@ -96,7 +96,7 @@ class Progress:
         self._is_watched = sys.stderr is not None and (is_notebook or sys.stderr.isatty())
 
     def show(self, text: str) -> None:
-        """Writes a new state over the one before."""
+        """Replaces the progress line with `text`."""
         if self._is_watched and time.monotonic() >= self._begins:
             # What wraps would not be written over by the next state.
             text = text[: shutil.get_terminal_size().columns - 1]
@@ -104,13 +104,13 @@ class Progress:
             self._width = len(text)
 
     def clear(self) -> None:
-        """Leaves an empty line."""
+        """Clears the progress line."""
         if self._width:
             print(f"\r{' ' * self._width}\r", end="", file=sys.stderr, flush=True)
 
 
 def _spoken(text: str) -> str:
-    """A message of the command line in the words of Python: arguments for options, and no temporary files."""
+    """Adapts a command-line message for Python: options become argument names, and temporary paths are removed."""
     scratch = re.escape(os.path.join(gettempdir(), SCRATCH)) + r"\w+/"
     # Of a model that is no folder, the version is an argument.
     text = text.replace("raise the version in fieldmark.toml", "raise the version")

@@ -1,4 +1,4 @@
-"""A challenge rehearsed before it is posed: here, or divided among the workers of a cluster."""
+"""Rehearses a challenge before it is created, locally or on a cluster."""
 
 import os
 from collections.abc import Iterable, Mapping
@@ -21,19 +21,20 @@ _PARTS_MAX = 1000
 
 
 class Study(dict[str, Any]):
-    """What many simulations of a challenge showed, as `fieldmark simulate --json` tells it.
+    """The results of many simulations of a challenge, as printed by `fieldmark simulate --json`.
 
-    `table` has a row for the plan, for boards of one window, and for those of all windows together. `files` are those in `out`.
+    `table` has one row each for the plan, single-window leaderboards, and leaderboards pooled over all windows. `files` lists
+    the files written to `out`.
     """
 
     def __init__(self, report: Mapping[str, Any], folder: Path | None) -> None:
-        """The study of a report, and of the folder that was asked for."""
+        """Creates a study from a report and its output directory, if any."""
         super().__init__(report)
         self.table = Table(_row(board, report[board]) for board in ("planned", "window", "together"))
         self.files = sorted(folder.iterdir()) if folder else []
 
     def __repr__(self) -> str:
-        """The verdict above the table."""
+        """Returns the verdict followed by the table."""
         return f"{self['verdict']}\n{self.table}"
 
     def _repr_html_(self) -> str:
@@ -56,16 +57,16 @@ def simulate(
     data: "Data | None" = None,
     divide: str | None = None,
 ) -> Study:
-    """Plays a challenge many times, each seed with other noise and other records, before it is posed.
+    """Simulates a challenge many times before it is created, with different noise and records for each seed.
 
-    `scenario` is the file of the challenge. `sites` are who will take part: a table with a row for each, or their numbers
-    of records. The same `seeds` give the same result. `out` is a folder for the report and its tables.
+    `scenario` is the challenge's specification file. `sites` describes the participants: a table with one row per site, or
+    their record counts. The same `seeds` give the same result. `out` is a directory for the report and its tables.
 
-    An `executor` plays parts of the seeds at the same time: that of a Dask client (`client.get_executor()`), an
-    `MPIPoolExecutor`, or a `ProcessPoolExecutor`. Its workers need this module, and no common disk.
+    An `executor` runs batches of seeds in parallel. It can be a Dask executor (`client.get_executor()`), an `MPIPoolExecutor`
+    or a `ProcessPoolExecutor`. Workers need this module installed, but no shared file system.
 
-    With `models` and `data`, scores are those of your own models on your own records, which `divide` gives to the sites. Else
-    `score`, `gap` and `view_correlation` say what is assumed of the models.
+    With `models` and `data`, scores come from your own models on your own records, which are split among the sites according
+    to `divide`. Otherwise, `score`, `gap` and `view_correlation` set the assumptions about the models.
 
     >>> study = fieldmark.simulate("tour/digits-in-the-field.toml", sites=[80, 120, 200], seeds=40)
     >>> study["seeds"], len(study.table)
@@ -73,7 +74,7 @@ def simulate(
     """
     seeds = range(seeds) if isinstance(seeds, int) else seeds
     if seeds.step != 1 or not seeds:
-        raise FieldmarkError(f"seeds is {seeds}: it must be a number above 0, or a range without gaps", "usage")
+        raise FieldmarkError(f"seeds must be a positive integer or a non-empty range with step 1, got {seeds}", "usage")
     options = {
         "windows": windows,
         "epsilon": epsilon,
@@ -98,20 +99,20 @@ def simulate(
 
 
 def _play(files: Mapping[str, str], words: Iterable[str], seeds: range) -> dict[str, Any]:
-    """Has the program play some seeds; `files` are the options that name one."""
+    """Runs `fieldmark simulate` for a range of seeds. `files` maps option names to file paths."""
     named = [f"--{option}={file}" for option, file in files.items()]
     return dict(ask(["simulate", *named, *words, f"--seed={seeds.start}", f"--seeds={len(seeds)}"]))
 
 
 def _answers(files: Mapping[str, str], words: Iterable[str], seeds: range, scratch: Path) -> str:
-    """The file with what one's own models answer to one's own data: they are asked once, here, where both are."""
+    """Runs the user's models on their data once, locally, and returns the path of the saved predictions."""
     saved = str(scratch / "answers.json")
     _play({**files, "answers": saved}, words, seeds[:1])
     return saved
 
 
 def _divided(executor: Executor, files: Mapping[str, str], words: list[str], seeds: range, whole: Path) -> dict[str, Any]:
-    """Plays parts of the seeds on an executor, and puts them together in the folder `whole`."""
+    """Runs batches of seeds on an executor and merges the results into the directory `whole`."""
     each = max(_PART, -(-len(seeds) // _PARTS_MAX))
     parts = [seeds[at : at + each] for at in range(0, len(seeds), each)]
     # What is no file is a list of sizes.
@@ -132,7 +133,7 @@ def _divided(executor: Executor, files: Mapping[str, str], words: list[str], see
 
 
 def play_part(contents: Mapping[str, bytes | str], words: Iterable[str], seeds: range) -> bytes:
-    """Plays some seeds on the machine where this runs, with files of these contents; returns what `merge` reads of them."""
+    """Runs a batch of seeds on a worker, given the input files' contents, and returns the result for `merge`."""
     names = {"from": "scenario.toml", "sites": "sites.csv", "answers": "answers.json"}
     with exporting.scratch() as scratch:
         files = {}
@@ -146,14 +147,14 @@ def play_part(contents: Mapping[str, bytes | str], words: Iterable[str], seeds: 
 
 
 def _sites(sites: Any, scratch: Path) -> str:
-    """What the option `--sites` takes: a file, or numbers of records."""
+    """Returns the value for `--sites`: a file path, or comma-separated record counts."""
     if isinstance(sites, str | os.PathLike) or hasattr(sites, "columns"):
         return exporting.table(sites, scratch, "sites")
     return ",".join(str(int(records)) for records in sites)
 
 
 def _row(board: str, shown: Mapping[str, Any]) -> dict[str, Any]:
-    """A board's figures, with the chance that it tells models next in rank apart."""
+    """Returns a leaderboard's figures, with the probability of a significant difference between adjacent models."""
     figures = {name: value for name, value in shown.items() if name != "neighbours"}
     apart = {f"{pair['better']} > {pair['worse']}": pair["apart"] for pair in shown["neighbours"]}
     return {"board": board, **figures, **apart}

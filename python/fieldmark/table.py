@@ -1,4 +1,4 @@
-"""Rows that read well in a terminal and in a notebook, and become a DataFrame."""
+"""A result table that displays well in terminals and notebooks, and converts to a DataFrame."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from html import escape
@@ -12,7 +12,7 @@ Row = dict[str, Any]
 
 
 class Table(Sequence[Row]):
-    """Rows by column name. What a list of rows cannot do, such as `sort_values`, the table's DataFrame does.
+    """A sequence of rows, each a dict keyed by column name. Other methods, such as `sort_values`, are delegated to pandas.
 
     >>> models = Table([{"model": "digits-cnn", "score": 0.75}, {"model": "digits-mlp", "score": 0.8375}])
     >>> models
@@ -28,13 +28,13 @@ class Table(Sequence[Row]):
     """
 
     def __init__(self, rows: Iterable[Row], index: Any = None) -> None:
-        """A table of these rows; its columns are all that a row has, in their order. `index` is the DataFrame's."""
+        """Creates a table whose columns are all the rows' keys, in order of appearance. `index` is the DataFrame's index."""
         self._rows = list(rows)
         self._index = index
         self.columns = list(dict.fromkeys(name for row in self._rows for name in row))
 
     def to_pandas(self) -> "pandas.DataFrame":
-        """The rows as a DataFrame.
+        """Returns the rows as a DataFrame.
 
         >>> Table([{"model": "digits-cnn", "score": 0.75}]).to_pandas().shape
         (1, 2)
@@ -52,30 +52,30 @@ class Table(Sequence[Row]):
     @overload
     def __getitem__(self, at: Any) -> Any: ...
     def __getitem__(self, at: Any) -> Any:
-        """A row by its number, a table of some, or else what the DataFrame has there: a column by its name."""
+        """Returns a row for an integer and a table for a slice. Other keys, such as column names, index the DataFrame."""
         if isinstance(at, slice):
             return Table(self._rows[at], None if self._index is None else self._index[at])
         return self._rows[int(at)] if isinstance(at, Integral) else self.to_pandas()[at]
 
     def __getattr__(self, name: str) -> Any:
-        """What DataFrames have, and rows have not."""
+        """Delegates unknown attributes to the DataFrame."""
         if name.startswith("_"):
-            raise AttributeError(f"a table has no {name}")
+            raise AttributeError(f"'Table' object has no attribute {name!r}")
         return getattr(self.to_pandas(), name)
 
     def __len__(self) -> int:
-        """How many rows there are."""
+        """Returns the number of rows."""
         return len(self._rows)
 
     def __iter__(self) -> Iterator[Row]:
-        """The rows in order."""
+        """Iterates over the rows in order."""
         return iter(self._rows)
 
     def _cells(self) -> list[list[str]]:
         return [[_shown(row.get(name)) for name in self.columns] for row in self._rows]
 
     def __repr__(self) -> str:
-        """The table as text."""
+        """Formats the table as text."""
         lines = [self.columns, *self._cells()]
         widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
         return "\n".join(
