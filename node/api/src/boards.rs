@@ -15,35 +15,35 @@ mod trend;
 pub use provenance::{CellOf, EntryOf, GroupOf, Noise, Provenance};
 pub use trend::{Change, ContributorChange, Direction, ModelTrend, Point, Trend, TrendWindow};
 
-/// How a reader wants a board.
+/// Query options for a leaderboard.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct Weighting {
-    /// Weights of the slices: `low-light:2,blur:0`; those not named weigh 1.
+    /// Slice weights, such as `low-light:2,blur:0`. Unlisted slices have weight 1.
     #[serde(default)]
     pub w: String,
-    /// Whether to add this node's own timings of the models, which are no part of the board.
+    /// Whether to add this node's local model timings, which are not part of the leaderboard.
     #[serde(default)]
     pub speed: bool,
 }
 
-/// A board with what this node measured of its models' speed, if that was asked for.
+/// A leaderboard with this node's local model timings, if requested.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BoardWithSpeed {
-    /// The board.
+    /// The leaderboard.
     #[serde(flatten)]
     pub board: Board,
-    /// By release.
+    /// Timings by release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub speed: Option<Vec<Speed>>,
 }
 
-/// A number in millionths, printed as a decimal.
+/// A fixed-point number with six decimal places, serialised as a decimal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ToSchema)]
 #[schema(value_type = f64)]
 pub struct Fixed(pub i64);
 
 impl Fixed {
-    /// Steps in 1.
+    /// Number of fixed-point units in 1.
     pub const ONE: i64 = 1_000_000;
 
     /// The nearest step; what is not a number becomes 0, and the ends saturate.
@@ -75,302 +75,303 @@ impl<'de> Deserialize<'de> for Fixed {
     }
 }
 
-/// A challenge's leaderboard. Its JSON is what `fieldmark leaderboard --json` prints.
+/// A challenge's leaderboard, as printed by `fieldmark leaderboard --json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Board {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub challenge: RecordId,
-    /// Its name.
+    /// Challenge name.
     pub name: String,
-    /// The scenario, for people.
+    /// Human-readable description of the scenario.
     pub scenario: String,
-    /// The Task record it is measured by.
+    /// ID of the Task record that defines the measurement.
     pub task: RecordId,
     /// Phase of the batch: `open`, `released`, `aborted`, …
     pub phase: String,
-    /// Why it was aborted, if it was.
+    /// Reason for the abort, if the challenge was aborted.
     pub abort: Option<String>,
-    /// BLAKE3 over the inputs' ids and the trust policy.
+    /// BLAKE3 hash of the input record IDs and the trust policy.
     pub checkpoint: ContentHash,
     /// ε per contributor's source record.
     pub epsilon: f64,
-    /// δ.
+    /// δ of the (ε, δ) guarantee.
     pub delta: f64,
-    /// What the privacy promise protects.
+    /// Privacy unit: what the guarantee protects.
     pub unit: String,
     /// Who may contribute.
     pub eligibility: String,
-    /// Accepted reports, one per identity.
+    /// Number of accepted reports, one per identity.
     pub contributors: u64,
-    /// Fewest reports that are released.
+    /// Minimum number of reports required for a release.
     pub min_batch: u32,
-    /// The replicate groups, where the task has some; the board is of their sum.
+    /// Replicate groups, if the task has any. The leaderboard is computed from their sum.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicate_groups: Option<Groups>,
-    /// Source records behind the board, with the committee's noise.
+    /// Number of source records, including the committee's noise.
     pub records: Option<Estimate>,
     /// The committee, leader first.
     pub committee: Vec<Seat>,
     /// Whether the reader's trust policy accepts every aggregator.
     pub trusted: bool,
-    /// Hash of that policy.
+    /// Hash of the trust policy.
     pub trust_policy: ContentHash,
     /// Slice names, in order.
     pub slices: Vec<String>,
-    /// The slice that stands for the laboratory.
+    /// The baseline slice, which represents laboratory conditions.
     pub clean_slice: String,
-    /// What a score is: `accuracy`, `brier-score`, `closeness`, `win-rate` or `preference`.
+    /// Scoring metric: `accuracy`, `brier-score`, `closeness`, `win-rate` or `preference`.
     pub metric: String,
-    /// The reader's weights of the slices, scaled to sum to 1, where they are not equal: field scores,
-    /// their intervals and the ranks are by these weights.
+    /// The reader's slice weights, normalised to sum to 1, if they are unequal. They apply to field scores, their confidence
+    /// intervals and the ranks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub weights: Option<BTreeMap<String, Fixed>>,
-    /// Whether any two models are separated.
+    /// Whether any two models differ significantly.
     pub separable: bool,
-    /// What holds for the strengths; absent unless the task carries win counts of pairs.
+    /// Summary of the pairwise strengths; absent unless the task collects pairwise win counts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strengths: Option<Strengths>,
-    /// Which window of real use it is; absent for a challenge over datasets.
+    /// The production feedback window; absent for a challenge on datasets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub in_use: Option<InUse>,
-    /// The challenge whose next window this is.
+    /// The challenge of the previous window.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous: Option<RecordId>,
-    /// Largest change of a field score that one contributor could have made, as a fraction.
+    /// Largest change in a field score that one contributor could have caused, as a fraction.
     pub influence: Option<Fixed>,
-    /// Half-widths to expect of a field score and a slice, from the task alone.
+    /// Expected confidence interval half-widths for a field score and a slice, computed from the task alone.
     pub expected: Expectation,
-    /// Rows, best field score first.
+    /// One row per model, in descending order of field score.
     pub models: Vec<ModelRow>,
-    /// What holds for every board and every reader should know.
+    /// Caveats that apply to every leaderboard.
     pub caveats: Vec<String>,
-    /// What is unusual about this one.
+    /// Notices specific to this leaderboard.
     pub notices: Vec<String>,
-    /// Record ids this board is derived from, sorted.
+    /// Sorted IDs of the records that this leaderboard is derived from.
     pub inputs: Vec<RecordId>,
 }
 
-/// An estimate with its 95% interval.
+/// An estimate with its 95% confidence interval.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Estimate {
-    /// The estimate.
+    /// Point estimate.
     pub value: Fixed,
-    /// Lower end.
+    /// Lower bound of the confidence interval.
     pub lo: Fixed,
-    /// Upper end.
+    /// Upper bound of the confidence interval.
     pub hi: Fixed,
 }
 
-/// A score in [0, 1] with its 95% interval; absent numbers mean that it cannot be estimated.
+/// A score in [0, 1] with its 95% confidence interval. Values are absent if the score cannot be estimated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Cell {
-    /// The score.
+    /// Point estimate of the score.
     pub score: Option<Fixed>,
-    /// Lower end, sampling error and noise.
+    /// Lower bound, covering sampling error and noise.
     pub lo: Option<Fixed>,
-    /// Upper end, sampling error and noise.
+    /// Upper bound, covering sampling error and noise.
     pub hi: Option<Fixed>,
-    /// Lower end of the interval with the committee's noise alone.
+    /// Lower bound, covering only the committee's noise.
     pub noise_lo: Option<Fixed>,
-    /// Its upper end.
+    /// Upper bound, covering only the committee's noise.
     pub noise_hi: Option<Fixed>,
-    /// Whether the interval is wider than 95% ask for, to be safe: a worst case stands in for something
-    /// not measured, or a margin for noise in the estimates is large.
+    /// Whether the interval is conservative (wider than 95% coverage requires), because a worst case replaces an unmeasured
+    /// quantity or the margin for noise in the estimates is large.
     pub conservative: bool,
-    /// Whether the interval ends at 0 or 1, so that it may cover more than 95%.
+    /// Whether the interval is clipped at 0 or 1, so that its coverage may exceed 95%.
     pub bound: bool,
-    /// Why the score is not shown, where it is not: its records are too few.
+    /// Why the score is hidden, if it is: there are too few records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hidden: Option<String>,
 }
 
-/// One model's row.
+/// A model's row on the leaderboard.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ModelRow {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// Its author's identity.
+    /// Identity of the model's author.
     pub author: Option<PublicKey>,
-    /// Best and worst rank it could have.
+    /// Best and worst possible rank.
     pub rank: [u16; 2],
-    /// Mean score over the slices, with its interval.
+    /// Field score: the mean score over the slices, with its confidence interval.
     #[serde(flatten)]
     pub field: Cell,
     /// Score by slice.
     pub slices: BTreeMap<String, Cell>,
     /// Name of the slice with the lowest score.
     pub worst_slice: Option<String>,
-    /// The lowest score of any slice. Its interval allows for the slice having been picked, which that of the slice's own
-    /// cell does not.
+    /// Worst-slice score. Unlike the interval of that slice's own cell, its confidence interval accounts for taking the minimum
+    /// over all slices.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub worst_score: Option<Estimate>,
-    /// Strength in pairs, where the task carries win counts.
+    /// Pairwise strength, if the task collects win counts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub strength: Option<Strength>,
-    /// Mean confidence less mean score; positive is over-confident.
+    /// Calibration gap (mean confidence − mean score). Positive values indicate overconfidence.
     pub calibration_gap: Option<Estimate>,
-    /// Metrics beyond scores, fairness gaps and drift included.
+    /// Additional metrics, including fairness gaps and drift.
     pub metrics: Vec<MetricCell>,
-    /// What it would be without one of the replicate groups, where there are some.
+    /// Leave-one-group-out results, if the task has replicate groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_groups: Option<WithoutGroups>,
-    /// How it compares with the release that it was made from, where that has a score on this board too.
+    /// Comparison with the parent release, if that also has a score on this leaderboard.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub against_parent: Option<AgainstParent>,
-    /// Whether its author withdrew it since; its row stays.
+    /// Whether the author has since withdrawn the release. Its row is kept.
     pub withdrawn: bool,
 }
 
-/// A release beside its parent, on the same records.
+/// Comparison of a release with its parent on the same records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AgainstParent {
-    /// The parent's Release record.
+    /// ID of the parent's Release record.
     pub release: RecordId,
-    /// Its `name@version`.
+    /// The parent's `name@version`.
     pub name: String,
-    /// This release's field score less the parent's. The intervals of all pairs on the board hold together with 95%.
+    /// This release's field score minus the parent's. The intervals of all pairs on the leaderboard have simultaneous 95%
+    /// confidence.
     pub difference: Estimate,
 }
 
-/// Half-widths of 95% intervals to expect before anything is measured, in fractions.
+/// Expected half-widths of 95% confidence intervals before any measurement, as fractions.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Expectation {
-    /// Source records assumed: all seats of the window filled to the cap, or the list's.
+    /// Assumed number of source records, with every expected or listed contributor at the per-report cap.
     pub records: u64,
-    /// Of a field score.
+    /// Half-width for a field score.
     pub field: Fixed,
-    /// Of one slice.
+    /// Half-width for one slice.
     pub slice: Fixed,
 }
 
 /// A member of the committee.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Seat {
-    /// Who answers for it.
+    /// Identity that operates the node.
     pub identity: PublicKey,
-    /// Its published name.
+    /// Published name.
     pub name: Option<String>,
-    /// Whether the reader's policy names it.
+    /// Whether the reader's trust policy includes this aggregator.
     pub trusted: bool,
-    /// Whether its share is missing while others are public.
+    /// Whether its share is missing although other shares are public.
     pub silent: bool,
-    /// What it did that an honest aggregator does not, in words; empty for most.
+    /// Descriptions of its protocol violations; usually empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
 }
 
-/// The replicate groups behind a board.
+/// The replicate groups of a leaderboard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Groups {
-    /// How many there are.
+    /// Number of groups.
     pub groups: u32,
-    /// Accepted reports of each, in their order; empty before the transcripts are equal.
+    /// Accepted reports per group, in group order; empty until the transcripts agree.
     pub reports: Vec<u64>,
-    /// What membership was drawn from.
+    /// Seed of the random assignment to groups.
     pub seed: Option<ContentHash>,
 }
 
-/// What a model's numbers would be without one group, over all groups.
+/// A model's leave-one-group-out results, over all groups.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct WithoutGroups {
-    /// Smallest and largest field score; absent where it cannot be estimated without some group.
+    /// Minimum and maximum field score; absent if leaving out some group makes estimation impossible.
     #[serde(flatten)]
     pub field: Option<Range>,
-    /// Whether its rank set without some group differs from the board's.
+    /// Whether leaving out any group changes the model's rank set.
     pub rank_changes: bool,
-    /// Smallest and largest score by slice.
+    /// Minimum and maximum score by slice.
     pub slices: BTreeMap<String, Range>,
-    /// By group left out, in their order.
+    /// Results by omitted group, in group order.
     pub without: Vec<Without>,
 }
 
-/// A smallest and a largest score.
+/// A range of scores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Range {
-    /// The smallest.
+    /// Minimum score.
     pub lowest: Fixed,
-    /// The largest.
+    /// Maximum score.
     pub highest: Fixed,
 }
 
-/// A model without one group.
+/// A model's result with one group left out.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Without {
-    /// Number of the group left out, from 1.
+    /// Number of the omitted group, starting at 1.
     pub group: u32,
-    /// The field score of the others.
+    /// Field score on the remaining groups.
     pub score: Option<Fixed>,
-    /// Its rank set among the others.
+    /// Rank set on the remaining groups.
     pub rank: [u16; 2],
 }
 
-/// A window of feedback from real use.
+/// A window of production feedback.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct InUse {
-    /// Its number, from 0.
+    /// Window number, starting at 0.
     pub window: u64,
-    /// How many windows there are in all.
+    /// Total number of windows.
     pub windows: u32,
-    /// The share of served predictions that was drawn before anyone looked.
+    /// Sampling rate: the fraction of served predictions that was selected before labelling.
     pub rate: Fixed,
-    /// Drawn predictions without a truth, with the committee's noise; they are among the records and in no
-    /// score.
+    /// Number of sampled predictions without a label, including the committee's noise. They count as records but are excluded
+    /// from scores.
     pub unlabelled: Option<Estimate>,
 }
 
-/// What holds for all strengths of a board.
+/// Summary of a leaderboard's pairwise strengths.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Strengths {
-    /// Whether any two models are told apart by their strengths.
+    /// Whether any two models differ significantly in strength.
     pub separable: bool,
-    /// Whether pairs were compared on the same records, so that the worst-case dependence is taken.
+    /// Whether pairs were compared on the same records, so that worst-case dependence is assumed.
     pub conservative: bool,
-    /// Why there are none.
+    /// Why no strengths are available.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }
 
-/// A model's strength: the logarithm of its odds against an average model of the board.
+/// A model's strength: its log-odds of winning against an average model on the leaderboard.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Strength {
-    /// The estimate.
+    /// Point estimate.
     pub value: Fixed,
-    /// Lower end of its 95% interval, comparisons' chance and noise.
+    /// Lower bound of the 95% confidence interval, covering sampling error and noise.
     pub lo: Fixed,
-    /// Upper end.
+    /// Upper bound of the confidence interval.
     pub hi: Fixed,
     /// Best and worst rank by strength.
     pub rank: [u16; 2],
-    /// Whether it never clearly won, or never clearly lost, so that an end leans on the prior.
+    /// Whether the model has no clear wins or no clear losses, so that one bound depends on the prior.
     pub separated: bool,
 }
 
-/// A metric of a model, with its 95% intervals; absent numbers mean that it cannot be estimated.
+/// A model's metric with its 95% confidence intervals. Values are absent if the metric cannot be estimated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct MetricCell {
-    /// The metric's name, as in the guide.
+    /// Metric name, as in the metrics guide.
     pub metric: String,
-    /// Its name on a page.
+    /// Display name.
     pub label: String,
-    /// The slice it is of; absent for all together.
+    /// Slice that the metric applies to; absent for all slices combined.
     pub slice: Option<String>,
-    /// The class it is of; absent for all together.
+    /// Class that the metric applies to; absent for all classes combined.
     pub class: Option<String>,
-    /// The value.
+    /// Point estimate.
     pub value: Option<Fixed>,
-    /// Lower end, sampling error and noise.
+    /// Lower bound, covering sampling error and noise.
     pub lo: Option<Fixed>,
-    /// Upper end, sampling error and noise.
+    /// Upper bound, covering sampling error and noise.
     pub hi: Option<Fixed>,
-    /// Lower end of the interval with the committee's noise alone.
+    /// Lower bound, covering only the committee's noise.
     pub noise_lo: Option<Fixed>,
-    /// Its upper end.
+    /// Upper bound, covering only the committee's noise.
     pub noise_hi: Option<Fixed>,
-    /// Whether a worst case stands in for something not measured.
+    /// Whether a worst case replaces an unmeasured quantity.
     pub conservative: bool,
-    /// Why there is no value.
+    /// Why the value is absent.
     pub reason: Option<String>,
 }
 

@@ -3,87 +3,87 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Budgets by source, and the organisation's if its owner set one.
+/// Privacy budgets by data source, and the organisation's budget if one is set.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Budgets {
-    /// Of the data sources.
+    /// Budgets of the data sources.
     pub budgets: Vec<BudgetView>,
-    /// Over all of them.
+    /// Organisation-wide budget, which covers all data sources.
     pub organisation: Option<BudgetView>,
 }
 
-/// What a budget has spent and may spend. Sums are in ρ, which adds up; ε does not.
+/// Usage and limit of a privacy budget. Totals are in ρ, which is additive, unlike ε.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct BudgetView {
     /// The data source; empty for the organisation's budget.
     pub source: String,
-    /// Datasets drawn from it.
+    /// Datasets that belong to the source.
     pub datasets: Vec<String>,
-    /// ε spent so far by the odometer, reserved charges included; it may be read at any time.
+    /// ε spent so far according to the privacy odometer, including reserved charges. Valid at any time.
     pub epsilon_spent: f64,
-    /// ε of each charge by itself, added up: what the tasks stated. More than all of them tell together once they are many.
+    /// Sum of the ε values that the tasks stated. With many charges, this overstates their combined privacy loss.
     pub epsilon_stated: f64,
-    /// ε of what the filter promises for all that is ever released.
+    /// ε that the privacy filter guarantees for everything that is ever released.
     pub epsilon_limit: f64,
-    /// δ of both.
+    /// δ for the spent ε and the limit.
     pub delta: f64,
-    /// How it is accounted.
+    /// Privacy accounting method.
     pub accounting: String,
-    /// Charges that were not refunded.
+    /// Number of charges that were not refunded.
     pub charges: usize,
-    /// ρ it may spend in all.
+    /// Total ρ that may be spent.
     pub rho_limit: f64,
-    /// ρ set aside for batches that have not ended.
+    /// ρ reserved for batches that have not ended.
     pub rho_reserved: f64,
-    /// ρ of batches that were released, what was charged again included: that may exceed the limit.
+    /// ρ of released batches, including repeated charges, which may take it over the limit.
     pub rho_committed: f64,
-    /// ρ given back.
+    /// ρ refunded.
     pub rho_refunded: f64,
     /// ρ that can still be spent.
     pub rho_remaining: f64,
-    /// The part of the budget that is used, reserved charges included: (limit − remaining)/limit in ρ.
+    /// Fraction of the budget used, including reserved charges: (limit − remaining)/limit in ρ.
     pub part_used: f64,
 }
 
-/// What a charge takes of a budget. Sums are in ρ, which adds up; ε does not.
+/// The cost of a charge to a privacy budget. Totals are in ρ, which is additive, unlike ε.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Price {
     /// The data source; empty for the organisation's budget.
     pub source: String,
-    /// ε of what the budget promises for all that is ever released.
+    /// ε that the budget guarantees for everything that is ever released.
     pub epsilon_limit: f64,
-    /// Its δ.
+    /// δ of that guarantee.
     pub delta: f64,
-    /// ρ that it may spend in all.
+    /// Total ρ that may be spent.
     pub rho_limit: f64,
-    /// ρ of the charge; 0 where it was charged before.
+    /// ρ of the charge; 0 if it was already charged.
     pub rho_cost: f64,
-    /// ρ left now.
+    /// ρ remaining before the charge.
     pub rho_before: f64,
-    /// ρ left after the charge; nothing where it does not fit.
+    /// ρ remaining after the charge; absent if the charge exceeds the budget.
     pub rho_after: Option<f64>,
 }
 
-/// The organisation's limit.
+/// Request to set the organisation's privacy budget.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LimitBudget {
-    /// ε that all that is ever released keeps.
+    /// Upper bound on ε for everything that is ever released.
     pub epsilon: f64,
-    /// δ of the same promise.
+    /// δ of that guarantee.
     pub delta: f64,
-    /// Whether it may be above the one before.
+    /// Whether the new limit may exceed the previous one.
     #[serde(default)]
     pub raise: bool,
 }
 
-/// A charge to give back.
+/// Request to refund a charge.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RefundCharge {
-    /// Name or id of the challenge.
+    /// Challenge name or ID.
     pub challenge: String,
-    /// What the owner states; without it nothing is given back.
+    /// The owner's confirmation that at least one trusted aggregator that aborted is honest. Required for a refund.
     #[serde(default)]
     pub one_that_aborted_is_honest: bool,
 }

@@ -9,229 +9,229 @@ mod spec;
 
 pub use spec::CampaignSpec;
 
-/// The campaigns that a node knows.
+/// The campaigns known to a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Campaigns {
-    /// Newest first.
+    /// Campaigns, newest first.
     pub campaigns: Vec<CampaignSummary>,
 }
 
-/// A campaign with this node's own part in it.
+/// A campaign and this node's participation in it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CampaignDetail {
-    /// As in a list.
+    /// The summary, as returned in lists.
     #[serde(flatten)]
     pub summary: CampaignSummary,
-    /// Nothing where this node takes no part.
+    /// This node's participation; absent if it has not joined.
     pub own: Option<OwnPart>,
 }
 
-/// What a node has to do with a campaign.
+/// A node's participation in a campaign.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct OwnPart {
     /// Name of the dataset.
     pub dataset: String,
-    /// Most ε that all steps together may cost a record.
+    /// Maximum total ε per record over all steps.
     pub epsilon_max: f64,
-    /// ε of all charges that were not given back.
+    /// ε of all charges that were not refunded.
     #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon_spent: f64,
-    /// One for each step that it took part in.
+    /// One charge per step that the node took part in.
     pub charges: Vec<StepCharge>,
 }
 
-/// What a step of a campaign was charged.
+/// The privacy charge for one campaign step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StepCharge {
-    /// The step's Task record.
+    /// ID of the step's Task record.
     pub task: RecordId,
-    /// What it costs, in ρ.
+    /// Cost in ρ.
     pub rho: f64,
-    /// Whether it was given back.
+    /// Whether the charge was refunded.
     pub refunded: bool,
 }
 
-/// A campaign with all that its ledger says.
+/// A campaign's state, as recorded in the ledger.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CampaignSummary {
-    /// The Campaign record.
+    /// ID of the Campaign record.
     pub id: RecordId,
-    /// Its name.
+    /// Campaign name.
     pub name: String,
-    /// What it is for, for people.
+    /// Human-readable description of the campaign's purpose.
     pub about: String,
-    /// Who signed it.
+    /// Identity of the author.
     pub author: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub author_name: Option<String>,
     /// `gathering`, `training`, `comparing`, `finished` or `stopped`.
     pub stage: String,
-    /// Why it was stopped, if it was.
+    /// Reason for stopping, if the campaign was stopped.
     pub stopped: Option<String>,
-    /// The release that it began from.
+    /// The base release.
     pub base: Option<NamedRelease>,
-    /// The release that came of it.
+    /// The trained release.
     pub result: Option<NamedRelease>,
-    /// The Challenge record that compares the two.
+    /// ID of the Challenge record that compares the base and trained releases.
     pub comparison: Option<RecordId>,
-    /// Names of the trained parameters.
+    /// Names of the trained parameter tensors.
     pub parameters: Vec<String>,
-    /// Numbers that they hold.
+    /// Total number of trained parameters.
     pub numbers: u32,
     /// `cross-entropy` or `squared-error`.
     pub loss: String,
-    /// The norm that gradients are clipped to.
+    /// Gradient clipping norm.
     pub clip: f64,
-    /// How far one mean gradient moves the weights.
+    /// Learning rate.
     pub learning_rate: f64,
-    /// What the sum of a round is divided by.
+    /// Divisor applied to each round's gradient sum.
     pub records: u32,
-    /// Most records of one report.
+    /// Maximum number of records per report.
     pub records_max: u32,
-    /// The views of a record that are used.
+    /// Slices used for training.
     pub slices: Vec<String>,
-    /// Rounds in all.
+    /// Total number of rounds.
     pub rounds: u32,
-    /// Rounds released so far, of those that count.
+    /// Number of rounds released so far that count towards the total.
     pub released: usize,
-    /// ε of all rounds together.
+    /// Total ε of all rounds.
     pub epsilon: f64,
-    /// δ of every ε here.
+    /// δ for every ε in this summary.
     pub delta: f64,
-    /// ε of the rounds released so far, repeated ones included.
+    /// ε of the rounds released so far, including repeated rounds.
     #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon_released: f64,
     /// ε of the comparison.
     pub epsilon_comparison: f64,
-    /// ε of all rounds and the comparison together: what taking part costs a record if no round is repeated.
+    /// Total ε of all rounds and the comparison: the privacy cost per record if no round is repeated.
     #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon_total: f64,
-    /// Who takes part now.
+    /// Current participants.
     pub participants: Vec<Participant>,
-    /// The first round waits for so many.
+    /// Number of participants that the first round waits for.
     pub participants_expected: u32,
-    /// Fewest reports that are released.
+    /// Minimum number of reports required for a release.
     pub min_batch: u32,
-    /// Until when the first round waits, in milliseconds since 1970.
+    /// Deadline for starting the first round, in Unix milliseconds.
     pub gathers_until_ms: u64,
-    /// How long a round takes reports at most.
+    /// Maximum time for which a round accepts reports, in seconds.
     pub round_seconds: f64,
     /// The committee, leader first.
     pub committee: Vec<Participant>,
-    /// Its tasks, those that were not released too.
+    /// The campaign's tasks, including unreleased ones.
     pub steps: Vec<CampaignStep>,
     /// Scores on the author's own data before and after a rehearsal.
     pub rehearsed: Option<[f64; 2]>,
-    /// How far one company's report can move the mean gradient of a round, in clip norms.
+    /// Maximum effect of one company's report on a round's mean gradient, in multiples of the clipping norm.
     pub influence: f64,
 }
 
-/// What a release came of.
+/// The campaign that produced a release.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Origin {
-    /// The Campaign record.
+    /// ID of the Campaign record.
     pub campaign: RecordId,
-    /// Its name.
+    /// Campaign name.
     pub name: String,
-    /// Rounds that were released.
+    /// Number of released rounds.
     pub rounds: u32,
-    /// Reports in the last of them.
+    /// Number of reports in the last released round.
     pub contributors: u64,
-    /// ε of all rounds, repeated ones included.
+    /// ε of all rounds, including repeated rounds.
     #[serde(deserialize_with = "fieldmark_results::number::or_infinity")]
     pub epsilon: f64,
-    /// Its δ.
+    /// δ of the (ε, δ) guarantee.
     pub delta: f64,
 }
 
 /// A release with its name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NamedRelease {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`; nothing where it is not known here.
+    /// `name@version`; absent if this node does not know the release.
     pub name: Option<String>,
 }
 
-/// Somebody with their name.
+/// An identity with its published name.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Participant {
-    /// Who.
+    /// The identity.
     pub identity: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub name: Option<String>,
 }
 
 /// One task of a campaign.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CampaignStep {
-    /// The Task record.
+    /// ID of the Task record.
     pub task: RecordId,
-    /// Number of the round, from 1; nothing for the comparison.
+    /// Round number, starting at 1; absent for the comparison.
     pub round: Option<u32>,
-    /// Phase of its batch.
+    /// Phase of the aggregation batch.
     pub phase: String,
-    /// Reports in it.
+    /// Number of reports in the batch.
     pub contributors: u64,
-    /// Length of the released mean gradient, in clip norms.
+    /// Norm of the released mean gradient, in multiples of the clipping norm.
     pub length: Option<f64>,
-    /// Length that the committee's noise alone has in it.
+    /// Norm attributable to the committee's noise alone.
     pub noise: Option<f64>,
 }
 
-/// How to take part in a campaign.
+/// Request to join a campaign.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JoinCampaign {
     /// Name of the dataset.
     pub dataset: String,
-    /// Most ε that all steps together may cost a record.
+    /// Maximum total ε per record over all steps.
     pub epsilon_max: f64,
 }
 
 /// A campaign that this node has left.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LeftCampaign {
-    /// The Campaign record.
+    /// ID of the Campaign record.
     pub campaign: RecordId,
     /// Always true.
     pub left: bool,
 }
 
-/// Why a campaign ends.
+/// Request to stop a campaign.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StopCampaign {
-    /// For everybody.
+    /// Public reason.
     pub reason: String,
 }
 
 /// A campaign that was stopped.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct StoppedCampaign {
-    /// The Campaign record.
+    /// ID of the Campaign record.
     pub campaign: RecordId,
-    /// The record that says so.
+    /// ID of the record that stopped the campaign.
     pub stopped: RecordId,
 }
 
-/// What somebody else computes of a campaign.
+/// The result of independently recomputing a campaign.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct VerifiedCampaign {
-    /// The Campaign record.
+    /// ID of the Campaign record.
     pub campaign: RecordId,
-    /// Its name.
+    /// Campaign name.
     pub name: String,
-    /// Rounds that were added up.
+    /// Number of rounds applied.
     pub rounds: usize,
     /// The published release.
     pub release: RecordId,
-    /// Its model file.
+    /// The release's model file.
     pub file: String,
-    /// BLAKE3 of that file as it was published.
+    /// BLAKE3 hash of the published model file.
     pub published: ContentHash,
-    /// BLAKE3 of what base and ledger come to.
+    /// BLAKE3 hash of the model file recomputed from the base release and the ledger.
     pub computed: ContentHash,
-    /// Files that differ from the base's, beside the model.
+    /// Files other than the model that differ from the base release.
     pub changed: Vec<String>,
 }

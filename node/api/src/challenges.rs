@@ -20,73 +20,73 @@ pub use receipt::{Included, Proof, ShownReceipt};
 pub use spec::{ChallengeMistakes, ChallengeSpec, FeedbackSpec, Mistake, SliceSpec};
 pub use speed::{ModelSpeed, ModelSpeeds, Speed};
 
-/// The challenges that a node knows.
+/// The challenges known to a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Challenges {
-    /// Newest first.
+    /// Challenges, newest first.
     pub challenges: Vec<ChallengeRow>,
 }
 
-/// A challenge in a list.
+/// Summary of a challenge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeRow {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub id: RecordId,
-    /// The Task record that measures it.
+    /// ID of the Task record that defines the measurement.
     pub task: RecordId,
-    /// Its name.
+    /// Challenge name.
     pub name: String,
-    /// The scenario, for people.
+    /// Human-readable description of the scenario.
     pub scenario: String,
-    /// Who signed it.
+    /// Identity of the operator who signed the challenge.
     pub operator: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub operator_name: Option<String>,
-    /// Where it stands in its life, by this node's clock.
+    /// Lifecycle stage, according to this node's clock.
     pub stage: Stage,
-    /// Phase of its batch.
+    /// Phase of the aggregation batch.
     pub phase: String,
-    /// Number of its window.
+    /// Window number.
     pub window: u64,
-    /// The challenge whose next window this is.
+    /// The challenge of the previous window.
     pub previous: Option<RecordId>,
-    /// Models entered.
+    /// Number of models entered.
     pub models: usize,
-    /// Slices measured.
+    /// Number of slices measured.
     pub slices: usize,
-    /// Accepted reports, once the committee agreed on them.
+    /// Number of accepted reports, once the committee has agreed on them.
     pub reports: u64,
-    /// Fewest reports that are released, of every replicate group.
+    /// Minimum number of reports per replicate group required for a release.
     pub min_batch: u32,
-    /// Replicate groups; 1: none.
+    /// Number of replicate groups; 1 means no replication.
     pub replicate_groups: u32,
-    /// The window ends early with this many reports; 0: only by time.
+    /// Number of reports at which the window closes early; 0 means it closes only at its deadline.
     pub reports_expected: u32,
     /// ε per source record.
     pub epsilon: f64,
-    /// δ.
+    /// δ of the (ε, δ) guarantee.
     pub delta: f64,
-    /// Start of the window.
+    /// Opening time of the window, in Unix milliseconds.
     pub opens_at_ms: u64,
-    /// End of the window.
+    /// Closing time of the window, in Unix milliseconds.
     pub closes_at_ms: u64,
 }
 
-/// Where a challenge stands in its life.
+/// Lifecycle stage of a challenge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Stage {
     /// Planned, not signed.
     Draft,
-    /// Signed, not open yet.
+    /// Signed, but not yet open.
     Registered,
-    /// Takes reports.
+    /// Accepting reports.
     Open,
-    /// Takes no more, and has no result yet.
+    /// No longer accepting reports; the result is pending.
     Closing,
-    /// Has its result, or can have none any more.
+    /// The result is available, or can no longer be produced.
     Closed,
-    /// Ended without a release.
+    /// Ended without releasing a result.
     Aborted,
 }
 
@@ -114,79 +114,79 @@ impl Stage {
 /// A challenge with its task.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeDetail {
-    /// As in a list.
+    /// The summary, as returned in lists.
     #[serde(flatten)]
     pub row: ChallengeRow,
-    /// The slice that stands for the laboratory.
+    /// The baseline slice, which represents laboratory conditions.
     pub clean_slice: String,
-    /// The slices, in the order of the board.
+    /// The slices, in leaderboard order.
     pub slice_texts: Vec<SliceText>,
     /// The models.
     pub entries: Vec<ChallengeEntry>,
-    /// Who aggregates, leader first.
+    /// The aggregators, leader first.
     pub committee: Vec<ChallengeSeat>,
     /// `open`, `list` or `endorsed-by`.
     pub eligibility: String,
-    /// Who may contribute, where there is a list.
+    /// Eligible contributors, if the challenge lists them.
     pub eligible: Option<Vec<PublicKey>>,
-    /// Whose endorsement is needed.
+    /// Identities whose endorsement is required.
     pub endorsers: Option<Vec<PublicKey>>,
-    /// From then on a seat that owes something is late.
+    /// Deadline after which an aggregator with outstanding work is late, in Unix milliseconds.
     pub due_at_ms: u64,
-    /// Most source records that one report may count.
+    /// Maximum number of source records per report.
     pub records_max: u32,
     /// Whether squared sums for paired intervals are collected.
     pub paired: bool,
     /// Whether confidence sums for calibration are collected.
     pub calibration: bool,
-    /// How its windows come again; none: there is one.
+    /// Recurrence schedule; absent for a single window.
     pub recurrence: Option<Recurring>,
     /// Whether this node's trust policy lets it contribute.
     pub protected: bool,
-    /// Who ended it early.
+    /// Abort records, if the challenge was ended early.
     pub aborts: Vec<ChallengeAbort>,
-    /// How far this node's own contribution is, where it takes part.
+    /// Status of this node's contribution, if it has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contribution: Option<OwnContribution>,
 }
 
-/// How far this node's contribution to a challenge is.
+/// Status of this node's contribution to a challenge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OwnContribution {
     /// `joined`, `reserved`, `charged`, `outbox`, `uploaded`, `counted`, `refunded`, `failed`, …
     pub state: String,
-    /// More for people, such as why it failed or what its report waits for.
+    /// Human-readable details, such as the cause of a failure or what the report is waiting for.
     pub detail: String,
 }
 
-/// A slice of a challenge, for people.
+/// Name and description of a challenge's slice.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SliceText {
-    /// Its name, as datasets have it.
+    /// Slice name, as used in datasets.
     pub name: String,
-    /// What condition it is.
+    /// Description of the slice's condition.
     pub description: String,
 }
 
 /// A model in a challenge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeEntry {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`; nothing while its record is not here.
+    /// `name@version`; absent until this node has the Release record.
     pub name: Option<String>,
 }
 
-/// An aggregator of a challenge, and how far it is.
+/// A challenge's aggregator and its progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeSeat {
-    /// Who answers for it.
+    /// Identity that operates the node.
     pub identity: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub name: Option<String>,
-    /// Its key.
+    /// Node key.
     pub node_key: PublicKey,
-    /// Whether this node's trust policy names it.
+    /// Whether this node's trust policy includes this aggregator.
     pub trusted: bool,
     /// Whether its transcript is public.
     pub transcript: bool,
@@ -194,135 +194,135 @@ pub struct ChallengeSeat {
     pub committed: bool,
     /// Whether its share is public.
     pub share: bool,
-    /// What it is named for: two values that differ, or a share that is missing.
+    /// Protocol violations attributed to it: two conflicting values, or a missing share.
     pub faults: Vec<String>,
 }
 
 /// A series of windows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Recurring {
-    /// From one opening to the next.
+    /// Seconds between window openings.
     pub period_seconds: f64,
     /// How many there are in all.
     pub windows: u32,
-    /// Share of the served predictions that is drawn.
+    /// Fraction of served predictions that is sampled.
     pub rate: f64,
 }
 
-/// Why somebody ended a challenge.
+/// Why a challenge was aborted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeAbort {
-    /// Who.
+    /// Identity that aborted the challenge.
     pub by: PublicKey,
-    /// A stable word.
+    /// Stable, machine-readable reason code.
     pub reason: String,
-    /// More for people.
+    /// Human-readable details.
     pub detail: String,
 }
 
-/// A challenge that was posed.
+/// A newly created challenge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedChallenge {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub challenge: RecordId,
-    /// The Task record that measures it.
+    /// ID of the Task record that defines the measurement.
     pub task: RecordId,
-    /// What to expect of it.
+    /// Expected precision of the results.
     pub plan: Plan,
-    /// What its operator should know, such as an aggregator that cannot be reached.
+    /// Warnings for the operator, such as an unreachable aggregator.
     #[serde(default)]
     pub notes: Vec<String>,
 }
 
-/// Which window of a challenge is asked for.
+/// Selects a window of a challenge.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct ShowWindow {
-    /// Whether a name that several windows share means the one that can be joined, as it does for joining.
+    /// Whether a name shared by several windows resolves to the joinable one, as it does when joining.
     #[serde(default)]
     pub to_join: bool,
 }
 
-/// How to take part in a challenge.
+/// Request to join a challenge.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct JoinChallenge {
     /// Name of the dataset.
     pub dataset: String,
 }
 
-/// A challenge that this node takes part in.
+/// A challenge that this node has joined.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct JoinedChallenge {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub challenge: RecordId,
-    /// The Task record.
+    /// ID of the Task record.
     pub task: RecordId,
     /// Name of the dataset.
     pub dataset: String,
     /// Always true.
     pub joined: bool,
-    /// How far the contribution is, where it was made before.
+    /// Status of the contribution, if the node had already joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
-    /// The same in a sentence.
+    /// That status as a human-readable sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub told: Option<String>,
-    /// What the participant should know, such as an aggregator that cannot be reached.
+    /// Warnings for the participant, such as an unreachable aggregator.
     #[serde(default)]
     pub notes: Vec<String>,
 }
 
-/// Why a challenge ends early.
+/// Request to abort a challenge.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct AbortChallenge {
-    /// For everybody.
+    /// Public reason.
     pub reason: String,
 }
 
-/// A challenge that this node has ended early.
+/// A challenge that this node has aborted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct AbortedChallenge {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub challenge: RecordId,
-    /// The Task record.
+    /// ID of the Task record.
     pub task: RecordId,
-    /// The Abort record.
+    /// ID of the Abort record.
     pub abort: RecordId,
 }
 
-/// What changes in the next window of a challenge.
+/// Changes for the next window of a challenge.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NextWindow {
-    /// Models that come too late for the windows before.
+    /// Models to add.
     #[serde(default)]
     pub add: Vec<String>,
-    /// Models that are not entered again.
+    /// Models to leave out.
     #[serde(default)]
     pub withdraw: Vec<String>,
-    /// Length of the window; as before if absent.
+    /// Window length in seconds. Default: same as the previous window.
     #[serde(default)]
     pub window_seconds: Option<u64>,
 }
 
-/// The next window of a challenge, as it was registered.
+/// A newly registered window of a challenge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegisteredWindow {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub challenge: RecordId,
-    /// The Task record.
+    /// ID of the Task record.
     pub task: RecordId,
-    /// The Challenge record of the window before.
+    /// ID of the previous window's Challenge record.
     pub previous: RecordId,
-    /// Its name.
+    /// Challenge name.
     pub name: String,
-    /// Its number.
+    /// Window number.
     pub window: u64,
-    /// Start of the window.
+    /// Opening time of the window, in Unix milliseconds.
     pub opens_at_ms: u64,
-    /// End of the window.
+    /// Closing time of the window, in Unix milliseconds.
     pub closes_at_ms: u64,
-    /// Models that are entered.
+    /// Models entered in this window.
     pub models: Vec<RecordId>,
-    /// Models of the previous window that are not in this one; their rows stay where they were entered.
+    /// Models from the previous window that are not in this one. Their earlier results are kept.
     pub left: Vec<RecordId>,
 }

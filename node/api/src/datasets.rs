@@ -8,70 +8,71 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use utoipa::ToSchema;
 
-/// Known datasets.
+/// Registered datasets.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Datasets {
-    /// In the order of their names.
+    /// Datasets, sorted by name.
     pub datasets: Vec<Dataset>,
 }
 
-/// A dataset as the node knows it. Data folders keep notes in this form, so fields are only added, with a default.
+/// A registered dataset. This format is stored in data directories, so fields are only ever added, with a default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Dataset {
-    /// Its name.
+    /// Dataset name.
     pub name: String,
-    /// The data source, which a new version shares with the old one: it owns the budget.
+    /// The data source, which owns the privacy budget and is shared by all versions of the dataset.
     pub source: String,
     /// BLAKE3 of the content, in hex.
     pub version: String,
-    /// Where the file is.
+    /// Path of the data file.
     pub path: String,
-    /// Source records.
+    /// Number of source records.
     pub records: u64,
-    /// Rows (views of records).
+    /// Number of rows (views of records).
     pub rows: u64,
     /// Slices found, sorted.
     pub slices: Vec<String>,
-    /// What the views are: `table`, `texts` or `pictures`; empty in notes of old.
+    /// Data type: `table`, `texts` or `pictures`; empty if registered by an older version.
     #[serde(default)]
     pub kind: String,
-    /// Width, height and channels, where all pictures have the same.
+    /// Width, height and channels, if they are the same for all images.
     #[serde(default)]
     pub image: Option<[usize; 3]>,
     /// Features per row.
     pub features: u64,
-    /// Names of the features, in their order; none for texts, pictures and very wide tables, and in notes of old.
+    /// Feature names, in order; empty for text, images and very wide tables, and if registered by an older version.
     #[serde(default)]
     pub columns: Vec<String>,
-    /// Label values found, sorted; none when the target is a number.
+    /// Label values found, sorted; empty for a numeric target.
     pub labels: Vec<String>,
-    /// Records with a view in each of the slices, in their order; empty in notes of old: all.
+    /// Number of records with a view in each slice, in slice order. Empty if registered by an older version, which means all
+    /// records.
     #[serde(default)]
     pub slice_records: Vec<u64>,
-    /// What a label is: `class`, `value` or `preference`; empty in notes of old: `class`.
+    /// Label type: `class`, `value` or `preference`. Empty if registered by an older version, which means `class`.
     #[serde(default)]
     pub target: String,
     /// Groups for fairness statistics, sorted.
     #[serde(default)]
     pub groups: Vec<String>,
-    /// Attributes of its records; absent in notes of old.
+    /// Record attributes; absent if registered by an older version.
     #[serde(default)]
     pub attributes: Option<Vec<String>>,
-    /// How the file is read, in the reader's own words (JSON); not interpreted by the machines.
+    /// The data reader's options, as JSON. The state machines do not interpret them.
     #[serde(default)]
     pub reading: String,
 }
 
-/// A dataset to take note of.
+/// Request to register a dataset.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddDataset {
-    /// An absolute path.
+    /// Absolute path of the data.
     #[schema(value_type = String)]
     pub path: PathBuf,
-    /// Its name.
+    /// Dataset name.
     pub name: String,
-    /// The data source; its name by default. A new version of a known source goes on with its budget.
+    /// The data source. Default: the dataset name. A new version of a known source continues to use its budget.
     pub source: Option<String>,
     /// ε of a new source's budget.
     pub epsilon: Option<f64>,
@@ -79,39 +80,39 @@ pub struct AddDataset {
     pub delta: Option<f64>,
     /// The Rényi order of a new source's budget; zCDP by default.
     pub order: Option<f64>,
-    /// How it is read: the reader's options by name, as the note on a dataset has them.
+    /// The data reader's options by name, in the same form as in a registered dataset.
     #[serde(default)]
     pub reading: Map<String, Value>,
 }
 
-/// What was taken note of.
+/// A newly registered dataset.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct AddedDataset {
-    /// The note.
+    /// The registered dataset.
     pub dataset: Dataset,
-    /// Whether the source was known before, so that its budget goes on.
+    /// Whether the source was already known, so that its existing budget applies.
     pub known_source: bool,
     /// ε of the source's budget.
     pub epsilon: f64,
     /// δ of the source's budget.
     pub delta: f64,
-    /// What a model gets of each row.
+    /// The model input in each row.
     pub views: DatasetViews,
-    /// What is worth knowing about its source.
+    /// Warnings about the data source.
     pub warnings: Vec<String>,
-    /// What is in its columns, and what is worth knowing.
+    /// Column statistics, notes and warnings.
     pub profile: Profile,
 }
 
-/// What a model gets of each row.
+/// The model input in each row.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DatasetViews {
     /// `table`, `texts` or `pictures`.
     pub kind: String,
-    /// Numbers of a row.
+    /// Number of features per row.
     pub features: u64,
     /// Names of the feature columns.
     pub columns: Vec<String>,
-    /// Width, height and channels of pictures that have one shape.
+    /// Width, height and channels, if all images have the same shape.
     pub image: Option<[usize; 3]>,
 }

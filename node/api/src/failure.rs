@@ -5,21 +5,21 @@ use utoipa::ToSchema;
 
 use crate::challenges::Mistake;
 
-/// The answer to a request that was not done.
+/// Response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FailureAnswer {
-    /// Why.
+    /// The error.
     pub error: Refusal,
-    /// What must be changed in the file whose content was sent, where that is why.
+    /// Validation errors in the submitted file, if they caused the failure.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mistakes: Vec<Mistake>,
 }
 
-/// Why something is not done.
+/// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Refusal {
-    /// A stable word for programs, such as `not-found`, `invalid`, `refused` or `budget`.
+    /// Stable, machine-readable error code, such as `not-found`, `invalid`, `refused` or `budget`.
     pub code: String,
-    /// What, where, why, and what to do.
+    /// Human-readable message: what failed, where, why, and how to fix it.
     pub message: String,
 }

@@ -5,239 +5,240 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-/// In which order predictions are labelled.
+/// The order in which predictions are labelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum LabelOrder {
-    /// Those that count for the field score first, oldest first, then the others.
+    /// Predictions sampled for the field score first, oldest first, followed by the rest.
     #[default]
     Field,
-    /// The least certain first. A local aid: these truths never enter a report.
+    /// Least confident first. For local use only: these labels are never included in a report.
     Uncertain,
 }
 
-/// What is asked of the served predictions.
+/// Query for served predictions.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct AskServed {
-    /// A release; all by default.
+    /// Filter by release. Default: all releases.
     pub release: Option<String>,
-    /// In which order.
+    /// Sort order.
     #[serde(default)]
     #[param(inline)]
     pub order: LabelOrder,
-    /// Most predictions in the answer; 50 by default.
+    /// Maximum number of predictions to return. Default: 50.
     pub limit: Option<usize>,
 }
 
-/// Predictions that wait for a truth, and how many have one.
+/// Unlabelled predictions, and labelling counts.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Served {
-    /// In the order asked for.
+    /// Unlabelled predictions, in the requested order.
     pub waiting: Vec<WaitingPrediction>,
-    /// By release.
+    /// Counts by release.
     pub tallies: Vec<ReleaseTally>,
 }
 
-/// A prediction with the labels it may get.
+/// An unlabelled prediction with its possible labels.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingPrediction {
-    /// What was kept of it.
+    /// The stored prediction.
     #[serde(flatten)]
     pub prediction: ServedPrediction,
     /// `name@version` of the release.
     pub name: String,
-    /// Labels of the release; none where its answers are free text.
+    /// The release's labels; empty if it generates free text.
     pub labels: Vec<String>,
 }
 
 /// A served prediction.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ServedPrediction {
-    /// Its id, which the caller got with the answer.
+    /// Request ID that was returned with the prediction.
     pub request_id: ServedId,
-    /// The release that answered.
+    /// The release that made the prediction.
     pub release: RecordId,
-    /// When, in milliseconds since 1970.
+    /// Time of the prediction, in Unix milliseconds.
     pub at_ms: u64,
-    /// The label it gave, or the text that it wrote.
+    /// The predicted label or generated text.
     pub answer: String,
-    /// Probability of each label of the release, in its order; none of a language model.
+    /// Probability of each of the release's labels, in label order; empty for a language model.
     pub probabilities: Vec<f32>,
-    /// What was asked; absent once pruned or where it was too large.
+    /// The model input; absent if it was pruned or too large to store.
     pub input: Option<Value>,
-    /// The bin of the release's reference that the outlyingness of the input fell into, where there was one.
+    /// Bin of the release's reference distribution that contains the input's outlier score, if there is a reference.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outlying: Option<u16>,
-    /// The rate declared when it was served, in millionths.
+    /// Sampling rate in effect when the prediction was served, in millionths.
     pub rate: u32,
-    /// Whether it counts for the field score.
+    /// Whether the prediction was sampled for the field score.
     pub counted: bool,
-    /// The feedback window that it enters, where there is one with room for it.
+    /// The feedback window that includes the prediction, if one had capacity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub enters: Option<EntersWindow>,
-    /// The truth, once given.
+    /// The ground truth, once provided.
     pub truth: Option<Truth>,
 }
 
-/// The feedback window that a prediction enters.
+/// The feedback window that includes a prediction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EntersWindow {
-    /// The dataset that stands for the series here.
+    /// The local dataset that represents the series.
     pub dataset: String,
-    /// Number of the window.
+    /// Window number.
     pub window: u64,
-    /// When it closes, in milliseconds since 1970: the input is kept until then.
+    /// Closing time, in Unix milliseconds. The input is kept until then.
     pub closes_at_ms: u64,
-    /// Whether the input was too large to be kept, so that the prediction counts as unlabelled.
+    /// Whether the input was too large to store, so that the prediction counts as unlabelled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub too_large: bool,
 }
 
-/// The truth about a prediction.
+/// The ground truth for a prediction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Truth {
-    /// A label of the release. Of free text the right answer; empty where it is only known that the model's was wrong.
+    /// One of the release's labels or, for free text, the correct response. Empty if the response was only marked as incorrect.
     pub label: String,
-    /// When it was given, in milliseconds since 1970.
+    /// When the label was provided, in Unix milliseconds.
     pub at_ms: u64,
-    /// Given in the least-certain-first order, so that it never enters a report.
+    /// Whether it was labelled in least-confident-first order, which excludes it from reports.
     pub local: bool,
 }
 
-/// A release's tally.
+/// Prediction counts for a release.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseTally {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// Its counts.
+    /// The counts.
     #[serde(flatten)]
     pub tally: Tally,
-    /// Whether confidence still says how often it is right.
+    /// Calibration drift: whether the model's confidence still matches its accuracy.
     pub calibration: CalibrationDrift,
 }
 
-/// How much of what a release served has a truth.
+/// Counts of a release's served and labelled predictions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Tally {
-    /// Predictions kept.
+    /// Number of stored predictions.
     pub served: u64,
-    /// Those that count for the field score.
+    /// Number sampled for the field score.
     pub counted: u64,
-    /// Those that count and have a truth that may be reported.
+    /// Number sampled that have a reportable label.
     pub labelled: u64,
-    /// Those that count and have none: reported as unlabelled.
+    /// Number sampled that have no label; they are reported as unlabelled.
     pub unlabelled: u64,
-    /// Of the labelled, those answered correctly.
+    /// Number of labelled predictions that are correct.
     pub correct: u64,
-    /// Truths given in the least-certain-first order.
+    /// Number of labels provided in least-confident-first order.
     pub local: u64,
 }
 
-/// How calibration stands.
+/// Result of the calibration drift test.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct CalibrationDrift {
-    /// Answers whose truth is known.
+    /// Number of labelled predictions.
     pub records: u64,
     /// Expected calibration error.
     pub error: f64,
-    /// The sum of squared deviates; nothing while there are too few records.
+    /// Test statistic (sum of squared deviates); absent while there are too few records.
     pub statistic: Option<f64>,
-    /// What chance alone seldom exceeds.
+    /// Critical value of the test.
     pub threshold: Option<f64>,
-    /// Whether it is exceeded.
+    /// Whether the statistic exceeds the threshold.
     pub drifted: bool,
 }
 
-/// The truth about a prediction, from whoever knows it.
+/// Request to record the ground truth for a prediction.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct GiveTruth {
-    /// Its id, which came with the answer.
+    /// Request ID that was returned with the prediction.
     pub request_id: ServedId,
-    /// A label of the release, or of free text the right answer.
+    /// One of the release's labels or, for free text, the correct response.
     #[serde(default)]
     pub truth: String,
-    /// In the place of `truth`: whether the answer that was served is right. Only free text can be just wrong.
+    /// Alternative to `truth`: whether the served prediction is correct. Only a free-text response can be marked incorrect
+    /// without a label.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub right: Option<bool>,
-    /// Given in the least-certain-first order: kept for the owner, never reported.
+    /// Whether it was labelled in least-confident-first order. Such labels are stored locally and never reported.
     #[serde(default)]
     pub local: bool,
 }
 
-/// What is to be forgotten.
+/// Request to delete stored predictions.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ForgetServed {
-    /// Everything served before, in milliseconds since 1970.
+    /// Delete all predictions served before this time, in Unix milliseconds.
     pub before_ms: u64,
 }
 
-/// What was forgotten.
+/// Result of deleting stored predictions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ForgottenServed {
-    /// How many predictions.
+    /// Number of predictions deleted.
     pub forgotten: u64,
 }
 
-/// The budget of what a release serves.
+/// The privacy budget for a release's served predictions.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnrolRelease {
-    /// ε of its promise for all that is ever released.
+    /// Upper bound on ε for everything that is ever released.
     pub epsilon: Option<f64>,
-    /// δ of the same promise.
+    /// δ of that guarantee.
     pub delta: Option<f64>,
 }
 
-/// A release whose real use is reported from now on.
+/// A release whose production results are now reported.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EnrolledRelease {
-    /// The Task record of the window that it was enrolled with.
+    /// ID of the Task record of the window used for enrolment.
     pub enrolled: RecordId,
 }
 
-/// Series and windows of a node.
+/// A node's feedback series and windows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Windows {
-    /// What it reports to.
+    /// The series that the node reports to.
     pub series: Vec<Enrolment>,
-    /// What entered each window.
+    /// The predictions included in each window.
     pub windows: Vec<FilledWindow>,
 }
 
-/// A release whose real use is reported to a series. Data folders keep it in this form, so fields are only added, with a
-/// default.
+/// A release whose production results are reported to a series. This format is stored in data directories, so fields are only
+/// ever added, with a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Enrolment {
-    /// Who opens the windows.
+    /// Identity of the operator who opens the windows.
     pub operator: PublicKey,
-    /// Name of their tasks.
+    /// Name of the windows' tasks.
     pub name: String,
     /// The release.
     pub release: RecordId,
-    /// The dataset that stands for its served predictions.
+    /// The dataset that represents the release's served predictions.
     pub dataset: String,
-    /// Predictions served from here on enter, in milliseconds since 1970.
+    /// Predictions served from this time on are included, in Unix milliseconds.
     pub since_ms: u64,
 }
 
-/// What entered one window.
+/// The predictions included in one window.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FilledWindow {
     /// Name of the series.
     pub series: String,
-    /// The Task record.
+    /// ID of the Task record.
     pub task: RecordId,
-    /// Its number.
+    /// Window number.
     pub window: u64,
-    /// Predictions that entered.
+    /// Number of predictions included.
     pub records: usize,
-    /// Those with a truth; the others are reported as unlabelled.
+    /// Number of those with a label; the rest are reported as unlabelled.
     pub labelled: usize,
-    /// How far the report has come.
+    /// Status of the report.
     pub state: String,
 }

@@ -4,128 +4,129 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// An identity, as the data folder of one of its nodes knows it.
+/// An identity, as recorded in the data directory of one of its nodes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct IdentityView {
     /// The identity.
     pub identity: PublicKey,
-    /// Its name.
+    /// Published name.
     pub name: String,
-    /// The key of this folder's node.
+    /// Key of this data directory's node.
     pub node_key: PublicKey,
-    /// Whether that key was revoked: this node signs nothing more then.
+    /// Whether that key was revoked, in which case this node no longer signs anything.
     pub revoked: bool,
-    /// Records of the identity's own log that are held.
+    /// Number of records from the identity's own log that are stored locally.
     pub records: u64,
-    /// How many there are at least, while the node learns them from others and signs nothing.
+    /// Minimum known length of the log, while the node is fetching it from peers and signing is paused.
     pub awaited: Option<u64>,
-    /// The nodes whose certificates hold.
+    /// Nodes with valid certificates.
     pub nodes: Vec<NodeView>,
-    /// Addresses of other nodes, to join through.
+    /// Bootstrap addresses of other nodes.
     pub through: Vec<String>,
-    /// What the data sources of this folder have spent.
+    /// Privacy budget spent by this data directory's sources.
     pub spent: Vec<Spent>,
 }
 
-/// A node that the identity answers for.
+/// A node that belongs to the identity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeView {
-    /// Its key.
+    /// Node key.
     pub node_key: PublicKey,
-    /// What it does for others.
+    /// The node's roles.
     pub roles: Vec<String>,
-    /// Records of its log that are held.
+    /// Number of records from its log that are stored locally.
     pub records: u64,
 }
 
-/// What a data source had spent. Backups of identities keep it in this form, so fields are only added, with a default.
+/// Privacy budget spent by a data source. This format is stored in identity backups, so fields are only ever added, with a
+/// default.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Spent {
     /// The data source.
     pub source: String,
     /// ε spent.
     pub epsilon: f64,
-    /// ε that it may spend in all.
+    /// Total ε that may be spent.
     pub limit: f64,
 }
 
-/// Which node's certificate ends.
+/// Request to revoke a node's certificate.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RevokeNode {
-    /// Its key.
+    /// Node key.
     pub node_key: PublicKey,
-    /// How many records of its log stand.
+    /// Number of records in its log that remain valid.
     #[serde(default)]
     pub records: Option<u64>,
-    /// Why, for people.
+    /// Human-readable reason.
     #[serde(default)]
     pub reason: String,
 }
 
-/// A node whose certificate has ended.
+/// A node whose certificate was revoked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RevokedNode {
-    /// The record that says so.
+    /// ID of the revocation record.
     pub revocation: RecordId,
-    /// Its key.
+    /// Node key.
     pub node_key: PublicKey,
 }
 
-/// Whom to endorse, as what, until when.
+/// Request to endorse an identity.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Endorse {
-    /// Who.
+    /// The identity to endorse.
     pub identity: PublicKey,
-    /// As what; by default as a contributor.
+    /// The endorsed role. Default: contributor.
     #[serde(default)]
     pub role: Option<String>,
-    /// In milliseconds since 1970; 0: it does not expire.
+    /// Expiry time, in Unix milliseconds; 0 means never.
     #[serde(default)]
     pub expires_at_ms: u64,
-    /// Takes an earlier word back.
+    /// Whether to revoke an earlier endorsement.
     #[serde(default)]
     pub revoked: bool,
 }
 
-/// An endorsement that was signed.
+/// A signed endorsement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Endorsed {
-    /// The Endorsement record.
+    /// ID of the Endorsement record.
     pub endorsement: RecordId,
-    /// Who.
+    /// The endorsed identity.
     pub identity: PublicKey,
-    /// As what.
+    /// The endorsed role.
     pub role: String,
-    /// Whether it takes an earlier word back.
+    /// Whether this revokes an earlier endorsement.
     pub revoked: bool,
 }
 
-/// The latest word of everyone on an identity.
+/// The latest endorsement of an identity from each endorser.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Endorsements {
-    /// Who.
+    /// The endorsed identity.
     pub identity: PublicKey,
-    /// One from each who says something.
+    /// One entry per endorser.
     pub endorsements: Vec<EndorsementRow>,
 }
 
-/// What one identity says of another.
+/// One identity's endorsement of another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EndorsementRow {
-    /// The Endorsement record.
+    /// ID of the Endorsement record.
     pub id: RecordId,
-    /// Who signed it.
+    /// Identity of the endorser.
     pub by: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub by_name: Option<String>,
-    /// As what.
+    /// The endorsed role.
     pub role: String,
-    /// In milliseconds since 1970; 0: it does not expire.
+    /// Expiry time, in Unix milliseconds; 0 means never.
     pub expires_at_ms: u64,
-    /// Whether it takes an earlier word back.
+    /// Whether this revokes an earlier endorsement.
     pub revoked: bool,
-    /// The signer's clock.
+    /// Creation time by the signer's clock, in Unix milliseconds.
     pub created_at_ms: u64,
 }

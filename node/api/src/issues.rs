@@ -6,165 +6,165 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The issues of a model.
+/// A model's issues.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssueRows {
     /// Name of the model.
     pub model: String,
-    /// Its owner.
+    /// The model's owner.
     pub owner: PublicKey,
-    /// Open ones first, newest first.
+    /// Issues, open ones first, then newest first.
     pub issues: Vec<IssueRow>,
-    /// What is left out, by author.
+    /// Counts of omitted items, by author.
     pub collapsed: Vec<CollapsedRow>,
 }
 
-/// An issue in a list.
+/// Summary of an issue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssueRow {
-    /// The Issue record.
+    /// ID of the Issue record.
     pub id: RecordId,
     /// Name of the model.
     pub model: String,
     /// The model's owner.
     pub owner: PublicKey,
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
     /// That release's version.
     pub version: String,
-    /// Who reported it.
+    /// Identity of the issue's author.
     pub author: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub author_name: Option<String>,
-    /// One line.
+    /// One-line title.
     pub title: String,
-    /// The slice it was seen on.
+    /// Slice on which the issue was observed.
     pub slice: Option<String>,
-    /// The author's clock.
+    /// Creation time by the author's clock, in Unix milliseconds.
     pub created_at_ms: u64,
     /// Whether it is open.
     pub open: bool,
-    /// Who closed or reopened it last.
+    /// The most recent close or reopen event.
     pub changed: Option<IssueChange>,
 }
 
-/// A close or reopen.
+/// A close or reopen event.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssueChange {
-    /// The Comment record that did it.
+    /// ID of the Comment record that made the change.
     pub comment: RecordId,
-    /// Who.
+    /// Identity that made the change.
     pub by: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub by_name: Option<String>,
-    /// When, by their clock.
+    /// Time of the change by that identity's clock, in Unix milliseconds.
     pub at_ms: u64,
 }
 
-/// What is left out of a flood.
+/// Items omitted because one author posted too many.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CollapsedRow {
-    /// Whose it is.
+    /// Identity of the author.
     pub author: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub author_name: Option<String>,
-    /// How many are left out.
+    /// Number of omitted items.
     pub count: usize,
 }
 
 /// An issue with its comments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct IssueDetail {
-    /// As in a list.
+    /// The summary, as returned in lists.
     #[serde(flatten)]
     pub row: IssueRow,
-    /// Markdown.
+    /// Body text in Markdown.
     pub body: String,
-    /// What it was seen on, where its author says so.
+    /// The environment in which the issue was observed, if the author included it.
     pub environment: Option<IssueEnvironment>,
-    /// Oldest first.
+    /// Comments, oldest first.
     pub comments: Vec<CommentRow>,
-    /// What is left out, by author.
+    /// Counts of omitted items, by author.
     pub collapsed: Vec<CollapsedRow>,
 }
 
-/// What an issue was seen on: `os`, `arch`, `runtime`, `runtime_version`, `device` and `program`, as far as they are told.
+/// The environment in which an issue was observed: any of `os`, `arch`, `runtime`, `runtime_version`, `device` and `program`.
 pub type IssueEnvironment = BTreeMap<String, String>;
 
 /// A comment on an issue.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CommentRow {
-    /// The Comment record.
+    /// ID of the Comment record.
     pub id: RecordId,
-    /// Who wrote it.
+    /// Identity of the comment's author.
     pub author: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub author_name: Option<String>,
-    /// Markdown.
+    /// Body text in Markdown.
     pub body: String,
-    /// The author's clock.
+    /// Creation time by the author's clock, in Unix milliseconds.
     pub created_at_ms: u64,
-    /// `closed` or `reopened`, where the comment did that.
+    /// `closed` or `reopened`, if the comment changed the issue's state.
     pub action: Option<String>,
 }
 
-/// An issue to be opened.
+/// Request to open an issue.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct OpenIssue {
-    /// One line.
+    /// One-line title.
     pub title: String,
-    /// Markdown.
+    /// Body text in Markdown.
     #[serde(default)]
     pub body: String,
-    /// The slice it was seen on.
+    /// Slice on which the issue was observed.
     #[serde(default)]
     pub slice: Option<String>,
-    /// Leave out what it was seen on.
+    /// Whether to omit the environment.
     #[serde(default)]
     pub without_environment: bool,
-    /// Only show what would be signed.
+    /// Whether to only return what would be signed.
     #[serde(default)]
     pub dry_run: bool,
 }
 
-/// An issue as it was signed, or would be.
+/// An issue as signed, or as it would be signed in a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OpenedIssue {
-    /// The Issue record; nothing where it was only shown.
+    /// ID of the Issue record; absent in a dry run.
     pub issue: Option<RecordId>,
     /// Name of the model.
     pub model: String,
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
     /// That release's version.
     pub version: String,
-    /// One line.
+    /// One-line title.
     pub title: String,
-    /// Markdown.
+    /// Body text in Markdown.
     pub body: String,
-    /// The slice it was seen on.
+    /// Slice on which the issue was observed.
     pub slice: Option<String>,
-    /// What it was seen on.
+    /// The environment in which the issue was observed.
     pub environment: Option<IssueEnvironment>,
 }
 
-/// A comment to be signed.
+/// Request to comment on an issue.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct WriteComment {
-    /// Markdown.
+    /// Body text in Markdown.
     #[serde(default)]
     pub body: String,
-    /// Reopen (`true`) or close (`false`) the issue with it.
+    /// Also reopen (`true`) or close (`false`) the issue.
     #[serde(default)]
     pub opens: Option<bool>,
 }
 
-/// A comment that was signed.
+/// A signed comment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WrittenComment {
-    /// The Issue record.
+    /// ID of the Issue record.
     pub issue: RecordId,
-    /// The Comment record.
+    /// ID of the Comment record.
     pub comment: RecordId,
     /// Whether it reopened (`true`) or closed (`false`) the issue.
     pub opens: Option<bool>,

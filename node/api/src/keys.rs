@@ -1,14 +1,14 @@
 //! The keys of files that people write. [`section!`] declares a struct as serde reads it, and gives its fields as a table to
 //! programs that tell what is wrong with a file.
 
-/// What belongs behind a key.
+/// The type of a key's value.
 #[derive(Debug, Clone, Copy)]
 pub enum Kind {
     Text,
     Texts,
     Number,
     Numbers,
-    /// A number of nothing less than 0.
+    /// A non-negative integer.
     Whole,
     Switch,
     /// `[key]` with these keys below it.
@@ -22,7 +22,7 @@ pub enum Kind {
 pub struct Key {
     pub name: &'static str,
     pub kind: Kind,
-    /// What may stand behind it, as TOML, where the key must be there.
+    /// An example value in TOML, if the key is required.
     pub example: Option<&'static str>,
 }
 
@@ -60,9 +60,9 @@ impl Key {
     }
 }
 
-/// A section of a file, or all of it.
+/// A section of a file, or the whole file.
 pub trait Section {
-    /// Its keys, in the order in which they are explained.
+    /// The section's keys, in documentation order.
     const KEYS: &'static [Key];
 }
 
@@ -96,8 +96,8 @@ impl<T: Section> Value for Vec<T> {
     const KIND: Kind = Kind::Sections(T::KEYS);
 }
 
-/// Declares a section: its keys are the fields, with their help, and with their defaults as serde has them. An example stands
-/// behind the type of every key that must be there.
+/// Declares a section whose keys are the struct's fields, with their documentation and serde defaults. Each required key has an
+/// example after its type.
 macro_rules! section {
     (
         $(#[$attribute:meta])*

@@ -4,57 +4,57 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// What an invite is to.
+/// Request to create an invite.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 pub struct InviteTo {
-    /// A challenge or campaign; without it, the network alone.
+    /// A challenge or campaign. If absent, the invite is to the network only.
     pub challenge: Option<String>,
 }
 
-/// An invite that was signed.
+/// A signed invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct MadeInvite {
-    /// The line to send.
+    /// The invite string to share.
     pub invite: String,
-    /// From where others can connect: `everywhere`, `this network`, `this machine`.
+    /// Where others can connect from: `everywhere`, `this network` or `this machine`.
     pub reachable_from: String,
-    /// What the line says.
+    /// The decoded contents of the invite.
     #[serde(flatten)]
     pub contents: InviteContents,
 }
 
-/// What an invite says.
+/// The contents of an invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InviteContents {
     /// Name of the network.
     pub network: String,
-    /// Who invites.
+    /// The inviter.
     pub inviter: NamedIdentity,
     /// libp2p addresses to connect to.
     pub addresses: Vec<String>,
-    /// What it is to, besides the network.
+    /// The challenge or campaign that the invite is for, if any.
     pub challenge: Option<InvitedTo>,
 }
 
-/// A challenge or campaign that somebody is invited to.
+/// The challenge or campaign in an invite.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct InvitedTo {
-    /// The Challenge or Campaign record.
+    /// ID of the Challenge or Campaign record.
     pub id: RecordId,
-    /// Its name.
+    /// Name of the challenge or campaign.
     pub name: String,
-    /// Its committee, leader first.
+    /// The committee, leader first.
     pub aggregators: Vec<NamedIdentity>,
     /// Whether it is a campaign.
     pub is_campaign: bool,
 }
 
-/// An identity with the name that the inviter knows it by.
+/// An identity with its name as known to the inviter.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NamedIdentity {
-    /// Who.
+    /// The identity.
     pub identity: PublicKey,
-    /// Their published name; may be empty.
+    /// Published name; may be empty.
     pub name: String,
 }
 
@@ -66,9 +66,9 @@ pub struct ConnectTo {
     pub addresses: Vec<String>,
 }
 
-/// Nodes that are connected to now. Whether that works shows in the node's state.
+/// Connection attempts that were started. The node's status shows whether they succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Connecting {
-    /// How many addresses.
+    /// Number of addresses being dialled.
     pub connecting: usize,
 }

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use crate::subscriptions::News;
 
-/// Where a node is reached, once it is up.
+/// A running node's identity and addresses.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Ready {
     /// Always `ready`.
@@ -18,274 +18,275 @@ pub struct Ready {
     pub identity: PublicKey,
     /// The node key.
     pub node_key: PublicKey,
-    /// The private API.
+    /// Address of the private API.
     #[schema(value_type = String)]
     pub api: SocketAddr,
-    /// The public pages, if they are on.
+    /// Address of the public pages, if enabled.
     #[schema(value_type = Option<String>)]
     pub pages: Option<SocketAddr>,
-    /// The blob plane.
+    /// Address of the blob transfer service.
     #[schema(value_type = String)]
     pub blobs: SocketAddr,
     /// libp2p addresses.
     pub multiaddrs: Vec<String>,
 }
 
-/// A node's state for people and programs.
+/// A node's status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Status {
-    /// Where it is reached.
+    /// The node's identity and addresses.
     #[serde(flatten)]
     pub ready: Ready,
-    /// Its published name.
+    /// Published name.
     pub name: String,
-    /// libp2p addresses to hand out to others, best first.
+    /// libp2p addresses to share with others, best first.
     pub reachable: Vec<String>,
-    /// From where others can connect if no firewall is in their way: `everywhere`, `this network`, `this machine`.
+    /// Where others can connect from, unless a firewall blocks them: `everywhere`, `this network` or `this machine`.
     pub reachable_from: String,
     /// Whether another machine has connected to this node since it started.
     pub reached: bool,
-    /// Public addresses of peers that this node is connected to: whoever cannot reach it joins through them.
+    /// Public addresses of connected peers, through which nodes that cannot reach this one can join.
     #[serde(default)]
     pub through: Vec<String>,
-    /// Addresses that it was told to join through and that do not answer.
+    /// Configured bootstrap addresses that do not respond.
     #[serde(default)]
     pub unreached: Vec<Unreached>,
-    /// By how much this machine's clock is ahead of the peers' clocks, in milliseconds; negative: behind. Nothing until a
-    /// peer told its own.
+    /// Offset of this machine's clock from its peers' clocks, in milliseconds; negative if it is behind. Absent until a peer
+    /// has reported its time.
     #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
-    /// Node keys of the peers it is connected to.
+    /// Node keys of the connected peers.
     pub peers: Vec<PublicKey>,
-    /// Whether it found others only just now, and may not know yet what they know.
+    /// Whether the node has only just found peers and may still be synchronising.
     pub catching_up: bool,
-    /// Logs it holds.
+    /// Number of logs stored.
     pub logs: u64,
-    /// Records it holds.
+    /// Number of records stored.
     pub records: u64,
-    /// Logs that forked.
+    /// Number of logs that forked.
     pub forks: u64,
     /// Bytes of blobs fetched from others since it started.
     pub blob_bytes_fetched: u64,
     /// Bytes sent to peers in requests, responses and gossip since it started, before encryption.
     pub message_bytes_sent: u64,
-    /// Bytes of blobs it stores.
+    /// Total size of stored blobs, in bytes.
     pub blob_bytes_stored: u64,
     /// Resident memory of the node process, in bytes.
     pub memory_bytes: u64,
-    /// Its runners.
+    /// The node's runners.
     pub runners: Vec<RunnerView>,
-    /// Releases that were asked and came with a reference.
+    /// Drift of releases that have served requests and include a reference distribution.
     pub drift: Vec<Drifted>,
-    /// Stored values that cannot be read, which the node does without.
+    /// Unreadable stored values, which the node ignores.
     pub unreadable: Vec<SetAside>,
 }
 
-/// An address that does not answer.
+/// An unreachable address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Unreached {
     /// The libp2p address.
     pub address: String,
-    /// What the last try ended with.
+    /// Error from the last attempt.
     pub cause: String,
 }
 
-/// A runner for people and programs.
+/// A runner's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunnerView {
     /// The release it serves.
     pub name: String,
-    /// What it is doing.
+    /// Current state.
     pub state: String,
-    /// Isolation layers in force.
+    /// Active sandbox layers.
     pub layers: Vec<String>,
-    /// Times it was restarted.
+    /// Number of restarts.
     pub restarts: u64,
-    /// Memory it uses, in bytes.
+    /// Memory usage, in bytes.
     pub memory_bytes: u64,
-    /// Most memory it may use, in bytes.
+    /// Memory limit, in bytes.
     pub memory_bytes_max: u64,
-    /// Most seconds of CPU time of one process.
+    /// CPU time limit per process, in seconds.
     pub cpu_seconds_max: u64,
-    /// Threads within one operation.
+    /// Number of intra-op threads.
     pub threads: u32,
-    /// Where it computes.
+    /// Compute device.
     pub device: String,
-    /// Longest time for one request, in milliseconds.
+    /// Request timeout, in milliseconds.
     pub request_timeout_ms: u64,
-    /// The latest failure of a process.
+    /// The most recent process failure.
     pub last_failure: Option<String>,
 }
 
-/// How a release has drifted in use.
+/// Drift of a release in production.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Drifted {
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// Its features.
+    /// Drift by feature.
     pub features: Vec<FeatureDrift>,
 }
 
-/// How one feature has drifted.
+/// Drift of one feature.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct FeatureDrift {
-    /// The feature.
+    /// Feature name.
     pub name: String,
-    /// Live records in the window with a finite number.
+    /// Number of live records in the window with a finite value.
     pub records: u64,
-    /// Records of the window whose value is no finite number.
+    /// Number of records in the window with a non-finite value.
     pub not_finite: u64,
-    /// Pearson's χ² over both samples; nothing below the fewest records that are judged.
+    /// Pearson's two-sample χ² statistic; absent if there are too few records to test.
     pub chi_squared: Option<f64>,
-    /// What chance alone exceeds with a third of the level.
+    /// Critical value of χ² at one third of the significance level.
     pub chi_squared_threshold: Option<f64>,
-    /// Population stability index, for the eye: it is not judged.
+    /// Population stability index (PSI). Informational only: it is not tested.
     pub psi: Option<f64>,
-    /// About what chance alone makes of it.
+    /// Approximate PSI expected from sampling variation alone.
     pub psi_threshold: Option<f64>,
-    /// Largest difference of the distribution functions.
+    /// Kolmogorov-Smirnov statistic: the largest difference between the distribution functions.
     pub ks: Option<f64>,
-    /// What chance alone exceeds with a third of the level.
+    /// Critical value of the KS statistic at one third of the significance level.
     pub ks_threshold: Option<f64>,
-    /// Whether more or fewer values are no finite numbers than chance makes with a third of the level.
+    /// Whether the fraction of non-finite values has changed significantly, at one third of the significance level.
     pub not_finite_drifted: bool,
-    /// Whether χ² or KS exceeds its threshold, or the values that are no numbers tell it.
+    /// Whether χ² or KS exceeds its threshold, or the fraction of non-finite values has drifted.
     pub drifted: bool,
 }
 
-/// A stored value that could not be read. Data folders keep notes in this form, so fields are only added, with a default.
+/// A stored value that could not be read. This format is stored in data directories, so fields are only ever added, with a
+/// default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SetAside {
     /// Column of the store.
     pub column: String,
-    /// Its key, in hex.
+    /// The value's key, in hex.
     pub key: String,
-    /// What is wrong with it.
+    /// Description of the problem.
     pub detail: String,
-    /// What that means, and what can be done.
+    /// The consequences, and how to fix it.
     pub meaning: String,
-    /// When it was found, in milliseconds since 1970; 0: just now.
+    /// When it was detected, in Unix milliseconds; 0 means just now.
     pub found_at_ms: u64,
 }
 
-/// The node ends.
+/// The node is shutting down.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Stopping {
     /// Always true.
     pub stopping: bool,
 }
 
-/// What watchers of a node get to know, one server-sent event each. Later releases add others.
+/// A node event, delivered as a server-sent event. Later versions may add event types.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Event {
-    /// A record took its place in the ledger.
+    /// A record was added to the ledger.
     Record {
-        /// Its id.
+        /// Record ID.
         id: RecordId,
-        /// Its kind.
+        /// Record kind.
         kind: String,
     },
     /// A log forked.
     Fork {
-        /// The key that signed twice.
+        /// The key that signed two conflicting records.
         log: PublicKey,
-        /// At which position.
+        /// Log position of the fork.
         seq: u64,
     },
-    /// A release's artifacts are all here.
+    /// All of a release's artifacts have been downloaded.
     Pulled {
         /// The release.
         release: RecordId,
     },
-    /// Fetching an artifact failed; it is tried again.
+    /// An artifact download failed and will be retried.
     PullFailed {
         /// The release.
         release: RecordId,
-        /// Why.
+        /// Error message.
         detail: String,
     },
-    /// Nobody who has a release can be reached; another node, which everybody can dial, fetches it first.
+    /// No node that has the release is reachable, so a publicly reachable node is downloading it first.
     PullHelped {
         /// The release.
         release: RecordId,
-        /// Who fetches it.
+        /// The node that is downloading it.
         node: PublicKey,
     },
-    /// This node's contribution moved on.
+    /// The state of this node's contribution changed.
     Contribution {
         /// The task.
         task: RecordId,
         /// `joined`, `reserved`, `charged`, `uploaded`, `counted`, `refunded`, `failed`.
         state: String,
-        /// More for people.
+        /// Human-readable details.
         detail: String,
     },
-    /// An aggregator of a batch that this node leads broke the protocol.
+    /// An aggregator violated the protocol in a batch that this node leads.
     Misbehaviour {
         /// The task.
         task: RecordId,
-        /// Its seat; 0 leads.
+        /// Its position on the committee; 0 is the leader.
         seat: u64,
-        /// Who answers for it.
+        /// Identity that operates the node.
         identity: PublicKey,
-        /// The report that it happened at, if it was at one.
+        /// The report involved, if any.
         report: Option<ReportId>,
-        /// What it did.
+        /// Description of the violation.
         detail: String,
     },
-    /// Something happened to a model that this node subscribes to.
+    /// An event occurred for a model that this node subscribes to.
     News {
-        /// Which subscription.
+        /// Subscription ID.
         subscription: ContentHash,
-        /// What.
+        /// The event.
         news: Box<News>,
     },
     /// A webhook acknowledged an item.
     Delivered {
-        /// Which subscription.
+        /// Subscription ID.
         subscription: ContentHash,
-        /// Which item.
+        /// Item ID.
         item: ContentHash,
     },
-    /// A webhook did not take an item; it is tried again.
+    /// A webhook delivery failed and will be retried.
     DeliveryFailed {
-        /// Which subscription.
+        /// Subscription ID.
         subscription: ContentHash,
-        /// Which item.
+        /// Item ID.
         item: ContentHash,
-        /// Why.
+        /// Error message.
         detail: String,
-        /// When, in milliseconds from now.
+        /// Time until the retry, in milliseconds.
         again_in_ms: u64,
     },
-    /// A webhook answered that it is gone (410); nothing is posted to it until it is subscribed again.
+    /// A webhook returned 410 Gone. Deliveries stop until the subscription is created again.
     WebhookGone {
-        /// Which subscription.
+        /// Subscription ID.
         subscription: ContentHash,
     },
-    /// A stored value could not be read; the node goes on without it.
+    /// A stored value could not be read; the node continues without it.
     SetAside(SetAside),
-    /// A record that no other node could read was not signed.
+    /// The node did not sign a record because no other node could have read it.
     Unsigned {
-        /// Its kind.
+        /// Record kind.
         kind: String,
-        /// What is wrong with it.
+        /// Description of the problem.
         detail: String,
     },
-    /// A batch this node aggregates moved on.
+    /// A batch that this node aggregates has progressed.
     Batch {
         /// The task.
         task: RecordId,
-        /// Its phase.
+        /// The batch's phase.
         phase: String,
         /// Reports received or accepted so far.
         reports: u64,
     },
-    /// A watcher was too slow for this many events, which it does not get any more.
+    /// The client read too slowly, and events were dropped.
     Missed {
-        /// How many.
+        /// Number of dropped events.
         count: u64,
     },
 }

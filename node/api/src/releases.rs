@@ -16,69 +16,69 @@ pub use held::{
     CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, WithdrawRelease, WithdrawnRelease,
 };
 
-/// Which releases are searched for.
+/// Search query for releases.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct Search {
-    /// Words that all must be in a release's name, summary or tags.
+    /// Search terms, all of which must appear in a release's name, summary or tags.
     #[serde(default)]
     pub text: String,
-    /// A tag that it must have.
+    /// Required tag.
     #[serde(default)]
     pub tag: String,
-    /// Most releases in the answer.
+    /// Maximum number of releases to return.
     pub limit: Option<usize>,
 }
 
-/// Releases that match.
+/// Matching releases.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Releases {
-    /// Newest first.
+    /// Releases, newest first.
     pub releases: Vec<ReleaseRow>,
-    /// Whether others match, too, and were left out.
+    /// Whether further matches were omitted.
     pub more: bool,
-    /// Nodes that this one is connected to: without any, it hears of nothing new.
+    /// Number of connected peers. Without any, the node cannot learn of new releases.
     pub peers: usize,
 }
 
-/// A release in a list.
+/// Summary of a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseRow {
-    /// The Release record.
+    /// ID of the Release record.
     pub id: RecordId,
     /// Name of the model.
     pub name: String,
     /// Version.
     pub version: String,
-    /// Who signed it.
+    /// Identity of the author.
     pub author: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub author_name: Option<String>,
     /// Licence.
     pub license: String,
     /// Tags.
     pub tags: Vec<String>,
-    /// What it does.
+    /// The model's task.
     pub task: String,
-    /// One paragraph.
+    /// One-paragraph summary.
     pub summary: String,
-    /// Runtime it needs.
+    /// Required runtime.
     pub runtime: String,
-    /// Bytes of all artifacts.
+    /// Total size of all artifacts, in bytes.
     pub size_bytes: u64,
-    /// Bytes of them that are here.
+    /// Number of those bytes that are stored locally.
     pub held_bytes: u64,
-    /// Whether it can be run: all of them are here, and known to be.
+    /// Whether all artifacts are known to be stored locally, so that the release can run.
     pub whole: bool,
-    /// When it was signed.
+    /// When the release was signed, in Unix milliseconds.
     pub published_at_ms: u64,
     /// Whether it was withdrawn.
     pub withdrawn: bool,
 }
 
-/// Which of a model's releases a name means.
+/// Selects which release a model name resolves to.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct WhichRelease {
-    /// The newest, as a pull takes it, and not the one that is held.
+    /// Whether to resolve to the latest release, as a pull does, instead of the local one.
     #[serde(default)]
     pub newest: bool,
 }
@@ -86,45 +86,45 @@ pub struct WhichRelease {
 /// A release with its files and tensors.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ReleaseDetail {
-    /// As in a list.
+    /// The summary, as returned in lists.
     #[serde(flatten)]
     pub row: ReleaseRow,
     /// Path of the file that the runtime opens.
     pub entry: String,
-    /// Its files.
+    /// The release's files.
     pub artifacts: Vec<ArtifactRow>,
-    /// What it takes.
+    /// Input tensors.
     pub inputs: Vec<TensorRow>,
-    /// What it gives.
+    /// Output tensors.
     pub outputs: Vec<TensorRow>,
-    /// Names of its classes, in the order of its answers.
+    /// Class names, in output order.
     pub labels: Vec<String>,
-    /// Why it was withdrawn, if it was.
+    /// Reason for the withdrawal, if the release was withdrawn.
     pub withdrawn_reason: Option<String>,
-    /// Whether its author signed two records for one place of a log.
+    /// Whether the author has signed two different records for the same log position.
     pub author_equivocated: bool,
-    /// What the card's header says, if the card is here.
+    /// Metadata from the model card's header, if the card is stored locally.
     pub card: Option<Card>,
-    /// The card's text below its header, if the card is here; at most 64 KiB.
+    /// Body of the model card, up to 64 KiB, if the card is stored locally.
     pub card_text: Option<String>,
-    /// The manifest's text, if it is here.
+    /// Text of the manifest, if it is stored locally.
     pub manifest: Option<String>,
-    /// The shortest words that mean this release here.
+    /// Shortest reference that identifies the release on this node.
     pub reference: String,
-    /// Version of its author's newest release of the name, if that is another.
+    /// Version of the author's latest release with this name, if it is a different release.
     pub newest_version: Option<String>,
-    /// The release that it descends from.
+    /// The parent release.
     pub parent: Option<RecordId>,
-    /// The campaign that it came of, if it did.
+    /// The campaign that produced the release, if any.
     pub campaign: Option<Origin>,
 }
 
 /// A file of a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ArtifactRow {
-    /// Its place in the package.
+    /// Path within the package.
     pub path: String,
-    /// Its bytes.
+    /// Size in bytes.
     pub size: u64,
     /// BLAKE3 of its content, in hex.
     pub blake3: String,
@@ -135,59 +135,59 @@ pub struct ArtifactRow {
 /// An input or output of a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TensorRow {
-    /// Its name.
+    /// Tensor name.
     pub name: String,
-    /// What its elements are, in the words of the Open Inference Protocol.
+    /// Element type, as named by the Open Inference Protocol.
     pub datatype: String,
-    /// Sizes; -1 is chosen by the caller.
+    /// Shape; -1 marks a dynamic dimension.
     pub shape: Vec<i64>,
 }
 
-/// What to publish.
+/// Request to publish a package.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct Publish {
-    /// Absolute path of a package folder.
+    /// Absolute path of a package directory.
     #[schema(value_type = String)]
     pub package: PathBuf,
 }
 
-/// What was published.
+/// A newly published release.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Published {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
     /// Name of the model.
     pub name: String,
     /// Version.
     pub version: String,
-    /// Bytes of all artifacts.
+    /// Total size of all artifacts, in bytes.
     pub size_bytes: u64,
-    /// Whether this node serves its blobs: has the role of a provider.
+    /// Whether this node serves the release's blobs, which requires the provider role.
     pub served: bool,
-    /// How the run on the sample went.
+    /// Result of the test run on the sample input.
     pub trial: Trial,
-    /// What its author should know.
+    /// Warnings for the author.
     pub warnings: Vec<String>,
 }
 
-/// What to fetch.
+/// Request to download a release.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct Pull {
-    /// `name`, `name@version`, `author/name` or a record id.
+    /// `name`, `name@version`, `author/name` or a record ID.
     pub release: String,
 }
 
-/// What was fetched.
+/// A downloaded release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Pulled {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// Bytes of all artifacts.
+    /// Total size of all artifacts, in bytes.
     pub size_bytes: u64,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// Who signed it.
+    /// Identity of the author.
     pub author: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub author_name: Option<String>,
 }

@@ -10,67 +10,67 @@ use utoipa::ToSchema;
 
 use crate::failure::Refusal;
 
-/// One request to a model.
+/// An inference request.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct Infer {
-    /// `name`, `name@version`, `author/name` or a record id.
+    /// `name`, `name@version`, `author/name` or a record ID.
     pub release: String,
     /// Nested arrays by input name, or tensor objects of the Open Inference Protocol.
     pub inputs: Value,
-    /// How many of the records count, the first ones; all by default. A model that always takes several is given more.
+    /// Number of leading records that are real inputs; the rest pad a model's fixed batch size. Default: all.
     pub records: Option<usize>,
 }
 
-/// What a model answers.
+/// An inference response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Inferred {
-    /// The Release record; nothing for a package folder.
+    /// ID of the Release record; absent for a package directory.
     pub release: Option<RecordId>,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// All that it gives.
+    /// All output tensors.
     pub outputs: Vec<OutputTensor>,
-    /// What that says of each record; nothing for a model whose outputs are neither classes, numbers nor free text.
+    /// One prediction per record; empty if the model's outputs are not classes, numbers or free text.
     pub predictions: Vec<Prediction>,
-    /// Names of the predictions that were kept, under which their truth can be told.
+    /// Request IDs of the stored predictions, used to submit their ground truth.
     #[serde(default)]
     pub request_ids: Vec<ServedId>,
 }
 
-/// An event of an answer that is told as it comes. The last one is `answer` or `error`.
+/// An event in a streamed response. The last event is `answer` or `error`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Writing {
-    /// What the model has written since the last event.
+    /// Text generated since the previous event.
     Piece(String),
-    /// The whole answer.
+    /// The complete response.
     Answer(Inferred),
-    /// Why there is none.
+    /// The error that ended the stream.
     Error(Refusal),
 }
 
-/// Models to compare.
+/// Request to evaluate and compare models.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct Evaluate {
-    /// Each `name`, `name@version`, `author/name` or a record id.
+    /// Releases, each as `name`, `name@version`, `author/name` or a record ID.
     pub releases: Vec<String>,
     /// Name of the dataset.
     pub dataset: String,
-    /// A file that is read where no dataset has that name.
+    /// File to read if no dataset has that name.
     #[schema(value_type = Option<String>)]
     pub path: Option<PathBuf>,
-    /// How that file is read, as for a new dataset.
+    /// Options for reading that file, as when registering a dataset.
     #[serde(default)]
     pub reading: Map<String, Value>,
-    /// A name of the caller's choice, under which the progress is told.
+    /// Caller-chosen name under which progress is reported.
     pub name: Option<String>,
 }
 
-/// How far an evaluation is.
+/// Progress of an evaluation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Progress {
-    /// Records that every model was asked about.
+    /// Number of records that all models have processed.
     pub done: u64,
-    /// Records of the dataset.
+    /// Total number of records in the dataset.
     pub records: u64,
 }

@@ -5,35 +5,35 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// Where news goes.
+/// Delivery channel of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(tag = "to", rename_all = "kebab-case")]
 pub enum Channel {
-    /// A reader on this machine fetches and confirms it.
+    /// A local client fetches and acknowledges the items.
     Reader,
-    /// A signed POST to an address.
+    /// A signed POST request to a URL.
     Webhook {
-        /// http or https.
+        /// HTTP or HTTPS URL.
         url: String,
-        /// Whether an address of this machine or of a private network is allowed.
+        /// Whether the URL may be on this machine or a private network.
         allow_private: bool,
     },
 }
 
-/// A subscription to a model. Data folders keep it in this form, so fields are only added, with a default.
+/// A subscription to a model. This format is stored in data directories, so fields are only ever added, with a default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Subscription {
-    /// Made of model and channel: the same wish is the same subscription.
+    /// ID derived from the model and channel, so subscribing again gives the same subscription.
     pub id: ContentHash,
     /// Name of the model.
     pub model: String,
     /// The model's owner.
     pub owner: PublicKey,
-    /// Where its news goes.
+    /// Delivery channel.
     pub channel: Channel,
-    /// When it was made.
+    /// Creation time, in Unix milliseconds.
     pub created_at_ms: u64,
-    /// When its webhook answered that it is gone (410). Nothing was posted since, until the same subscription is made again.
+    /// When the webhook returned 410 Gone, in Unix milliseconds. Deliveries stop until the same subscription is created again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gone_at_ms: Option<u64>,
 }
@@ -41,123 +41,123 @@ pub struct Subscription {
 /// The subscriptions of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Subscriptions {
-    /// All of them.
+    /// All subscriptions.
     pub subscriptions: Vec<SubscriptionRow>,
 }
 
-/// A subscription with how much of it waits.
+/// A subscription with its number of pending items.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SubscriptionRow {
     /// The subscription.
     #[serde(flatten)]
     pub subscription: Subscription,
-    /// Items not delivered yet.
+    /// Number of undelivered items.
     pub pending: usize,
 }
 
-/// A subscription to be made.
+/// Request to subscribe to a model.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct Subscribe {
-    /// The model: `name`, `name@version`, `author/name` or a record id.
+    /// The model: `name`, `name@version`, `author/name` or a record ID.
     pub model: String,
-    /// Where to post its news; without it, a reader fetches them.
+    /// Webhook URL. If absent, a local client fetches the items.
     #[serde(default)]
     pub webhook: Option<String>,
-    /// Whether that may be an address of this machine or of a private network.
+    /// Whether the URL may be on this machine or a private network.
     #[serde(default)]
     pub allow_private: bool,
-    /// Whether what happened before is news, too.
+    /// Whether to include past events.
     #[serde(default)]
     pub history: bool,
 }
 
-/// A subscription that was made, or was there already.
+/// A new or existing subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Subscribed {
     /// The subscription.
     pub subscription: Subscription,
-    /// Whether it was there already.
+    /// Whether the subscription already existed.
     pub known: bool,
-    /// The node key, which signs what webhooks get.
+    /// The node key that signs webhook messages.
     pub key: PublicKey,
 }
 
-/// A subscription that has ended.
+/// A cancelled subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct EndedSubscription {
-    /// As it was.
+    /// The subscription before it was cancelled.
     pub ended: Subscription,
 }
 
-/// How long to wait for news.
+/// Long-polling options.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct WaitForNews {
-    /// Seconds, up to 60.
+    /// Seconds to wait for new items, up to 60.
     #[serde(default)]
     pub wait: u64,
 }
 
-/// What waits for the reader of a subscription.
+/// Pending items of a subscription.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PendingNews {
-    /// Which subscription.
+    /// Subscription ID.
     pub subscription: ContentHash,
-    /// What is not confirmed yet, oldest first.
+    /// Unacknowledged items, oldest first.
     pub news: Vec<News>,
 }
 
-/// Items that a reader has.
+/// Request to acknowledge items.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct ConfirmNews {
-    /// Their ids.
+    /// Item IDs.
     pub items: Vec<ContentHash>,
 }
 
-/// Items that are not told again.
+/// Acknowledged items, which are not delivered again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ConfirmedNews {
-    /// How many.
+    /// Number of items acknowledged.
     pub confirmed: usize,
 }
 
-/// Everything that happened to a model.
+/// A model's full event history.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ModelNews {
-    /// Oldest first.
+    /// Events, oldest first.
     pub news: Vec<News>,
 }
 
-/// One thing that happened to a model. Its JSON is what watchers, webhooks and `--json` carry.
+/// An event about a model. Event streams, webhooks and `--json` all use this JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct News {
-    /// Names this item on every node.
+    /// Item ID, which is the same on every node.
     pub id: ContentHash,
-    /// What sort.
+    /// Event type.
     pub kind: NewsKind,
     /// Name of the model.
     pub model: String,
-    /// Its owner.
+    /// The model's owner.
     pub owner: PublicKey,
-    /// The release it is about.
+    /// The release concerned.
     pub release: RecordId,
     /// That release's version.
     pub version: String,
-    /// When, by the authors' clocks, in milliseconds since 1970.
+    /// Event time by the authors' clocks, in Unix milliseconds.
     pub at_ms: u64,
-    /// One line.
+    /// One-line title.
     pub title: String,
-    /// More for people; may be empty.
+    /// Human-readable details; may be empty.
     pub detail: String,
-    /// Where the public pages show it.
+    /// URL path of the item on the public pages.
     pub path: String,
-    /// Records it follows from.
+    /// Records that the event is derived from.
     pub records: Vec<RecordId>,
-    /// Where a variant was published, such as `1.0.0+int8`: the release that it is another form of.
+    /// For a newly published variant, such as `1.0.0+int8`, the release that it is a variant of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variant_of: Option<RecordId>,
 }
 
-/// What sort of item.
+/// Type of a model event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -168,18 +168,18 @@ pub enum NewsKind {
     Withdrawal,
     /// An issue was opened.
     Issue,
-    /// Somebody commented on an issue.
+    /// An issue received a comment.
     Comment,
     /// An issue was closed.
     IssueClosed,
-    /// An issue was opened again.
+    /// An issue was reopened.
     IssueReopened,
-    /// A challenge in which a release stands was released, or shows that the release is significantly better than the one
-    /// before it.
+    /// A challenge that includes a release published its result, or shows that the release is significantly better than the
+    /// previous one.
     Aggregate,
-    /// A release is significantly worse than the one before it.
+    /// A release is significantly worse than the previous one.
     Regression,
-    /// What a release meets in the field differs from its reference.
+    /// A release's production data has drifted from its reference distribution.
     Drift,
 }
 

@@ -12,154 +12,154 @@ use utoipa::ToSchema;
 pub struct Evaluated {
     /// Name of the dataset.
     pub dataset: String,
-    /// What language models were asked, such as `text → label`.
+    /// The task given to language models, such as `text → label`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub task: Option<String>,
-    /// The servers that were asked, such as `Ollama 0.24 at 127.0.0.1:11434`.
+    /// The servers that were queried, such as `Ollama 0.24 at 127.0.0.1:11434`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub asked: Vec<String>,
-    /// Other machines that got the records, as the user said.
+    /// Other machines that received the records, with the user's permission.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sent_to: Vec<String>,
-    /// Records that the scores are about.
+    /// Number of records evaluated.
     pub records: u64,
-    /// The column with the truth; nothing for a folder of pictures.
+    /// The label column; absent for an image directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
-    /// Rows by class.
+    /// Number of rows per class.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub classes: BTreeMap<String, u64>,
-    /// What always answering the most frequent class gets.
+    /// Majority-class baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub baseline: Option<Baseline>,
-    /// In the order in which they were named.
+    /// Results per model, in the order given.
     pub models: Vec<LocalScores>,
-    /// Every two models, on the same records.
+    /// Paired comparisons of all models on the same records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub comparisons: Vec<Compared>,
-    /// The class on which the best model is worst, where single answers are known.
+    /// The best model's worst class, if per-record predictions are available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub worst_class: Option<String>,
-    /// Records on which models disagree, where single answers are known.
+    /// Number of records on which the models disagree, if per-record predictions are available.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disagreements: Option<u64>,
-    /// The table that has these records.
+    /// The file that lists these records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub disagreements_file: Option<PathBuf>,
-    /// How much being right on two views of a record correlates, where every record has all of them.
+    /// Correlation of correctness between two views of a record, if every record has all views.
     pub view_correlation: Option<f64>,
-    /// What was assumed of the models.
+    /// Assumptions made about the models.
     pub notes: Vec<String>,
 }
 
-/// What a model gets that always answers the same.
+/// Majority-class baseline: the score from always predicting the most frequent class.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Baseline {
     /// The most frequent class.
     pub class: String,
-    /// The part of records that are of it.
+    /// Fraction of records in that class.
     pub score: f64,
 }
 
-/// Two models beside each other.
+/// A paired comparison of two models.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Compared {
-    /// The model that did better here, by its place among the models from 0 on.
+    /// Zero-based index of the model that scored higher.
     pub better: u64,
-    /// The other one.
+    /// Zero-based index of the other model.
     pub worse: u64,
-    /// By how much: a part of right answers, or how much closer predicted numbers are on average.
+    /// Difference in accuracy or, for regression, the mean reduction in error.
     pub difference: f64,
-    /// Lower end of its 95% interval. At or below 0 nothing says which of the two is better.
+    /// Lower bound of the 95% confidence interval. At or below 0, there is no significant difference.
     pub lo: f64,
-    /// Upper end.
+    /// Upper bound of the confidence interval.
     pub hi: f64,
-    /// With how many records a difference of this size would be found four times in five.
+    /// Number of records needed to detect a difference of this size with 80% power.
     pub records_needed: Option<u64>,
 }
 
-/// A result over all records as they are.
+/// A result over all unmodified records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Overall {
-    /// What `value` is: `accuracy` or `r2`.
+    /// Metric of `value`: `accuracy` or `r2`.
     pub metric: String,
-    /// The part of right answers, or R².
+    /// Accuracy or R².
     pub value: f64,
-    /// Records that it is about.
+    /// Number of records evaluated.
     pub records: u64,
-    /// Lower end of its 95% interval.
+    /// Lower bound of the 95% confidence interval.
     pub lo: f64,
-    /// Upper end.
+    /// Upper bound of the confidence interval.
     pub hi: f64,
 }
 
-/// How a language model answered, as far as it is known.
+/// Response statistics of a language model, where available.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
 pub struct Answering {
-    /// What runs it, with its version: the same weights score differently behind different engines.
+    /// Inference engine and version. The same weights can score differently on different engines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub engine: Option<String>,
-    /// Of its weights, as the server tells it.
+    /// Digest of the weights, as reported by the server.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub quantization: Option<String>,
-    /// While as many were asked for as the server takes at a time.
+    /// Throughput in responses per second, with the server saturated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answers_per_second: Option<f64>,
-    /// Seconds within which half of the answers were there.
+    /// Median latency (p50), in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub half_within: Option<f64>,
-    /// Tokens of all questions.
+    /// Total input tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tokens_in: Option<u64>,
-    /// Tokens of all answers.
+    /// Total output tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tokens_out: Option<u64>,
-    /// What they cost, where prices are known.
+    /// Total cost, if prices are known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cost: Option<f64>,
-    /// Answers from which nothing could be read; they count as wrong.
+    /// Number of unparsed responses, which count as incorrect.
     pub unread: u64,
 }
 
 /// Scores of one model.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct LocalScores {
-    /// The Release record; nothing for a package folder or a model's file.
+    /// ID of the Release record; absent for a package directory or model file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub release: Option<RecordId>,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// The result over all records as they are; nothing where there are none, or true numbers never vary.
+    /// Result over all unmodified records; absent if there are none, or if the regression target is constant.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub overall: Option<Overall>,
-    /// The mean over classes of the part that is right.
+    /// Balanced accuracy: the mean of the per-class accuracies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balanced: Option<f64>,
-    /// The ranks that it can have among these models, best and worst.
+    /// Best and worst possible rank among these models.
     #[serde(default)]
     pub ranks: [u64; 2],
-    /// The mean over the slices; nothing where a slice has none.
+    /// Mean score over the slices; absent if any slice has no score.
     pub score: Option<f64>,
-    /// By slice: the part of classes that is right, or R² of numbers.
+    /// Accuracy (classification) or R² (regression) by slice.
     pub slices: BTreeMap<String, Option<f64>>,
-    /// By class: the part of its records that is right, where single answers are known.
+    /// Accuracy by class, if per-record predictions are available.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub classes: BTreeMap<String, f64>,
-    /// How a language model answered.
+    /// Response statistics, for a language model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub answering: Option<Answering>,
-    /// How far numbers are off on average, in the unit of the data; absent for classes.
+    /// Mean absolute error, in the unit of the target; absent for classification.
     #[serde(
         default,
         deserialize_with = "crate::number::or_nan",
         skip_serializing_if = "Option::is_none"
     )]
     pub mean_absolute_error: Option<f64>,
-    /// The root of the mean square of that; absent for classes.
+    /// Root mean squared error; absent for classification.
     #[serde(
         default,
         deserialize_with = "crate::number::or_nan",

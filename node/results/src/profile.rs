@@ -5,50 +5,50 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What a dataset holds.
+/// Summary statistics of a dataset.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Profile {
-    /// Rows that were refused, or that contradict another.
+    /// Number of rows that were rejected or that contradict another row.
     pub refused: u64,
-    /// Records with the same view and label as another.
+    /// Number of records with the same view and label as another record.
     pub identical: u64,
-    /// Records by label; empty when labels are numbers.
+    /// Number of records per label; empty for a numeric target.
     pub labels: BTreeMap<String, u64>,
-    /// Of the labels, when they are numbers.
+    /// Statistics of the target, if it is numeric.
     pub target: Option<Spread>,
-    /// Records by group.
+    /// Number of records per group.
     pub groups: BTreeMap<String, u64>,
-    /// The features; for images one column with all pixels.
+    /// Feature columns. For images, a single column covers all pixels.
     pub features: Vec<ColumnProfile>,
-    /// The attributes.
+    /// Attribute columns.
     pub attributes: Vec<ColumnProfile>,
-    /// How the file is written and which columns are the id and the label, in a few words.
+    /// Short description of the file format and of the ID and label columns.
     pub read: String,
-    /// What was done without being asked, and needs no look.
+    /// Informational notes on what was handled automatically.
     pub notes: Vec<String>,
-    /// What is worth a look; nothing of it keeps the dataset from being used.
+    /// Warnings to review. None of them prevents using the dataset.
     pub warnings: Vec<String>,
 }
 
-/// One column.
+/// Summary statistics of one column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ColumnProfile {
-    /// Its name.
+    /// Column name.
     pub name: String,
-    /// Rows without a value, or with one that could not be read.
+    /// Number of rows with a missing or unparseable value.
     pub missing: u64,
-    /// Of the rows with a number; `None`: there are none.
+    /// Statistics of the numeric values; absent if there are none.
     pub spread: Option<Spread>,
 }
 
-/// Least, greatest and mean value.
+/// Minimum, maximum and mean.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Spread {
-    /// The least value.
+    /// Minimum.
     pub min: f64,
-    /// The greatest value.
+    /// Maximum.
     pub max: f64,
-    /// The mean.
+    /// Mean.
     #[serde(deserialize_with = "crate::number::or_infinity")]
     pub mean: f64,
 }

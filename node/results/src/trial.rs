@@ -3,14 +3,14 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// How the run of a package on its sample went.
+/// Result of a package's test run on its sample input.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Trial {
-    /// Milliseconds from starting the runner to a loaded model.
+    /// Time from starting the runner until the model was loaded, in milliseconds.
     pub load_ms: f64,
-    /// Milliseconds of the one request.
+    /// Latency of the single request, in milliseconds.
     pub infer_ms: f64,
-    /// Layers of isolation that were in force.
+    /// Sandbox layers that were active.
     pub layers: Vec<String>,
     /// Outputs as `name datatype shape`.
     pub outputs: Vec<String>,

@@ -9,50 +9,50 @@ use utoipa::ToSchema;
 
 use super::{Cell, Estimate, Fixed};
 
-/// All windows of a challenge.
+/// Results across all windows of a challenge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Trend {
-    /// The challenge that was asked for.
+    /// The requested challenge.
     pub challenge: RecordId,
-    /// Its windows, in the order of their openings.
+    /// The challenge's windows, in order of opening time.
     pub windows: Vec<TrendWindow>,
-    /// The models of all windows, those of the newest first.
+    /// Models from all windows, starting with those of the latest window.
     pub models: Vec<ModelTrend>,
 }
 
 /// One window.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct TrendWindow {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub challenge: RecordId,
-    /// Its name.
+    /// Challenge name.
     pub name: String,
-    /// Start of the window.
+    /// Opening time of the window, in Unix milliseconds.
     pub opens_at_ms: u64,
-    /// End of the window.
+    /// Closing time of the window, in Unix milliseconds.
     pub closes_at_ms: u64,
-    /// Phase of its batch.
+    /// Phase of the aggregation batch.
     pub phase: String,
-    /// Whether the reader's policy accepts its committee.
+    /// Whether the reader's trust policy accepts the window's committee.
     pub trusted: bool,
-    /// Accepted reports, once they are agreed on.
+    /// Number of accepted reports, once the committee has agreed on them.
     pub contributors: u64,
-    /// Source records, with noise, once released.
+    /// Number of source records, including noise, once the result is released.
     pub records: Option<Estimate>,
 }
 
-/// One model over the windows.
+/// One model's results across windows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ModelTrend {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// Released windows that it was entered in.
+    /// Scores in each released window in which the model was entered.
     pub points: Vec<Point>,
-    /// Each point against the one before it.
+    /// Change from each point to the next.
     pub changes: Vec<Change>,
-    /// Over all windows that measure just what the newest does, where these are several.
+    /// Score pooled over all windows that use the same measurement as the latest, if there are several.
     pub pooled: Option<Cell>,
 }
 
@@ -63,45 +63,45 @@ pub struct Point {
     pub window: usize,
     /// The field score.
     pub field: Cell,
-    /// Score by slice, each with an interval of its own. Changes are told of field scores alone: to test every slice
-    /// too would widen the intervals of all.
+    /// Score by slice, each with its own confidence interval. Changes are tested for field scores only, because also testing
+    /// every slice would widen all intervals.
     #[serde(default)]
     pub slices: BTreeMap<String, Cell>,
-    /// Best and worst rank it could have.
+    /// Best and worst possible rank.
     pub rank: [u16; 2],
 }
 
-/// From one window to a later one.
+/// The change in a score between two windows.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Change {
     /// Index of the earlier window.
     pub from: usize,
     /// Index of the later window.
     pub to: usize,
-    /// Later score less earlier.
+    /// Later score minus earlier score.
     pub difference: Fixed,
-    /// Lower end of its interval, 95% for all models of the two windows together.
+    /// Lower bound of the confidence interval, with simultaneous 95% confidence over all models in the two windows.
     pub lo: Fixed,
-    /// Upper end.
+    /// Upper bound of the confidence interval.
     pub hi: Fixed,
-    /// `rose`, `fell` or `unclear`.
+    /// `rose`, `fell` or `unclear` (no significant change).
     pub direction: Direction,
-    /// How the contributors differ; absent where they count as the same.
+    /// How the contributors changed; absent if they are considered the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contributors: Option<ContributorChange>,
 }
 
-/// How the contributors of two windows differ, as far as it is known: nobody can see who took part.
+/// The observable change in contributors between two windows. Their identities are not public.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ContributorChange {
-    /// Accepted reports of the earlier and of the later window.
+    /// Number of accepted reports in the earlier and the later window.
     pub reports: [u64; 2],
-    /// Records of the later window less those of the earlier, with the noise of both.
+    /// Records in the later window minus records in the earlier one, including the noise of both.
     pub records: Estimate,
 }
 
 impl fmt::Display for ContributorChange {
-    /// `12 → 11 contributors, some 2,000 records fewer`
+    /// `12 → 11 contributors, about 2,000 fewer records`
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [before, after] = self.reports;
         if before != after {
@@ -118,7 +118,7 @@ impl fmt::Display for ContributorChange {
         };
         write!(
             f,
-            ", some {} records {way}",
+            ", about {} {way} records",
             roughly(records.value.0.unsigned_abs())
         )
     }
@@ -141,15 +141,15 @@ fn grouped(number: u64) -> String {
     }
 }
 
-/// Which way a score went.
+/// Direction of a score change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Direction {
-    /// Significantly up.
+    /// Significant increase.
     Rose,
-    /// Significantly down.
+    /// Significant decrease.
     Fell,
-    /// No change is certain: the intervals meet, or other contributors explain it.
+    /// No significant change: the intervals overlap, or a change in contributors could explain it.
     Unclear,
 }
 
@@ -164,13 +164,13 @@ mod tests {
             let records = Estimate { value, lo, hi };
             ContributorChange { reports, records }.to_string()
         };
-        let largest_left = "12 → 11 contributors, some 2,000 records fewer";
+        let largest_left = "12 → 11 contributors, about 2,000 fewer records";
         assert_eq!(said([12, 11], -2_013, 150), largest_left);
         assert_eq!(said([12, 13], 40, 150), "12 → 13 contributors");
         assert_eq!(
             said([12, 12], 1_249_000, 150),
-            "12 contributors, some 1,200,000 records more"
+            "12 contributors, about 1,200,000 more records"
         );
-        assert_eq!(said([2, 1], -57, 10), "2 → 1 contributor, some 57 records fewer");
+        assert_eq!(said([2, 1], -57, 10), "2 → 1 contributor, about 57 fewer records");
     }
 }

@@ -3,65 +3,65 @@
 use crate::keys::section;
 
 section! {
-    /// A campaign as its author writes it (`FILE.toml`).
+    /// A campaign specification (`FILE.toml`).
     pub struct CampaignSpec {
-        /// Its name.
+        /// Campaign name.
         pub name: String => r#""digits-on-tills""#,
-        /// What it is for, for people.
+        /// Human-readable description of the campaign's purpose.
         #[serde(default)]
         pub about: String,
-        /// The release to improve: `name`, `name@version`, `author/name` or a record id.
+        /// The release to train: `name`, `name@version`, `author/name` or a record ID.
         pub model: String => r#""digits-cnn""#,
-        /// The part of the model that is trained, such as `head`, or a parameter's name.
+        /// Part of the model to train, such as `head` or a parameter name.
         pub train: String => r#""head""#,
-        /// Version of the release that comes of it.
+        /// Version of the trained release.
         pub version: String => r#""1.1.0""#,
-        /// The views of a record that are used, by slice.
+        /// Slices used for training.
         pub slices: Vec<String> => r#"["clean", "low-light"]"#,
-        /// Lowest and highest value of a number that the model predicts; absent for models of classes.
+        /// Minimum and maximum regression target; absent for classifiers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub target_range: Option<[f64; 2]>,
         /// Aggregators, leader first: an identity, a node key, or a published name.
         pub committee: Vec<String> => r#"["field-lab", "aggregator-two"]"#,
-        /// ε per source record of all rounds together.
+        /// Total ε per source record over all rounds.
         pub epsilon: f64 => "4.0",
-        /// δ of both ε.
+        /// δ for both `epsilon` and `comparison_epsilon`.
         pub delta: f64 => "1e-6",
-        /// ε per source record of the comparison. Default: 2.
+        /// ε per source record for the comparison. Default: 2.
         #[serde(default = "comparison_epsilon")]
         pub comparison_epsilon: f64,
-        /// Rounds. Default: 30.
+        /// Number of rounds. Default: 30.
         #[serde(default = "rounds")]
         pub rounds: u32,
-        /// The norm that gradients are clipped to. Default: 1.
+        /// Gradient clipping norm. Default: 1.
         #[serde(default = "one")]
         pub clip: f64,
-        /// How far one mean gradient moves the weights. Default: 0.5.
+        /// Learning rate. Default: 0.5.
         #[serde(default = "half")]
         pub learning_rate: f64,
-        /// Companies that are expected: the first round waits for them.
+        /// Expected number of companies. The first round waits for them.
         pub companies: u32 => "5",
-        /// Most source records of one company.
+        /// Maximum number of source records per company.
         pub records: u32 => "240",
-        /// Fewest reports that are released. Default: as many as companies are expected, but for one.
+        /// Minimum number of reports required for a release. Default: one fewer than `companies`.
         #[serde(default)]
         pub min_batch: u32,
-        /// How long companies have time to join before the first round is held with those who did. Default: a week.
+        /// Seconds that companies have to join before the first round starts with those that have. Default: one week.
         #[serde(default = "week")]
         pub gather_seconds: u64,
-        /// How long a round takes reports at most. Default: ten minutes.
+        /// Maximum time for which a round accepts reports, in seconds. Default: ten minutes.
         #[serde(default = "ten_minutes")]
         pub round_seconds: u64,
-        /// How long the committee may take after it. Default: ten minutes.
+        /// Time allowed for the committee after a round closes, in seconds. Default: ten minutes.
         #[serde(default)]
         pub patience_seconds: u64,
-        /// Who may take part: identities or published names. Absent: anyone.
+        /// Eligible participants, as identities or published names. Default: anyone.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub eligible: Option<Vec<String>>,
-        /// Instead of a list: whose endorsement as a contributor is needed.
+        /// Alternative to `eligible`: the identities whose endorsement a contributor needs.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub endorsed_by: Option<Vec<String>>,
-        /// Scores on the author's own data before and after a rehearsal, 0 to 1.
+        /// Scores on the author's own data before and after a rehearsal, from 0 to 1.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub rehearsed: Option<[f64; 2]>,
     }

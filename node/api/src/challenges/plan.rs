@@ -6,174 +6,174 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// A company as its operator expects it.
+/// The operator's assumptions about one site (company).
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct SiteSpec {
-    /// Its name in reports.
+    /// Site name, as shown in the results.
     pub site: String,
-    /// Source records of a window.
+    /// Source records per window.
     pub records: u32,
-    /// How severe the condition of a slice is there: at 2, models make twice as many errors as usual. Absent: 1; null: it has no
-    /// views of the slice.
+    /// Severity of each slice's condition at this site: 2 doubles the models' error rate. Absent means 1; null means that the
+    /// site has no views in the slice.
     #[serde(default)]
     pub severity: BTreeMap<String, Option<f64>>,
-    /// What is added to every model's score there.
+    /// Offset added to every model's score at this site.
     #[serde(default)]
     pub bias: f64,
-    /// The chance that it sends nothing in a window.
+    /// Probability that the site sends no report in a window.
     #[serde(default)]
     pub dropout: f64,
-    /// By when its report has come with a chance of one half, in hours from the opening. Absent: it never comes late.
+    /// Median time until its report arrives, in hours from the opening. Absent means that it is never late.
     #[serde(default)]
     pub hours: Option<f64>,
-    /// Whether it sends the most harmful report that its proof lets pass.
+    /// Whether the site sends the most harmful report that passes the validity proof.
     #[serde(default)]
     pub dishonest: bool,
 }
 
-/// The sites that a plan is about.
+/// The sites that a plan assumes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PlannedSites {
     pub sites: usize,
-    /// Source records that all of them together can count in a window.
+    /// Total number of source records that the sites can contribute per window.
     pub records: u64,
-    /// Sites with more records than a report may count.
+    /// Sites whose records exceed the per-report cap.
     #[serde(default)]
     pub cut: usize,
-    /// The chance that enough of them report for a release.
+    /// Probability that enough sites report for a release.
     pub released: f64,
-    /// The shortest usual window in which 95% of the reports come; absent where nothing is known of their hours.
+    /// Shortest standard window length in which 95% of reports arrive; absent if arrival times are unknown.
     pub window_seconds: Option<u64>,
 }
 
-/// What to expect under one ε, in parts of 1.
+/// Expected results for one ε, as fractions.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct EpsilonRow {
-    /// ε per source record of each window.
+    /// ε per source record per window.
     pub epsilon: f64,
-    /// Half-width of the 95% interval of a model's field score.
+    /// Half-width of the 95% confidence interval of a model's field score.
     pub field: f64,
-    /// The same of one slice.
+    /// Half-width for one slice.
     pub slice: f64,
-    /// The same of the difference of two models' field scores.
+    /// Half-width for the difference between two models' field scores.
     pub difference: f64,
-    /// Models next in rank, the best first.
+    /// Pairs of adjacently ranked models, best first.
     pub neighbours: Vec<Neighbours>,
-    /// Whether all of them are told apart with at least 80% chance.
+    /// Whether every pair has at least 80% power to show a significant difference.
     pub separable: bool,
-    /// Source records of one window that make them so; absent if no number will do.
+    /// Source records needed in one window for that power; absent if no number is enough.
     pub records_needed: Option<u64>,
-    /// Windows like this one that make them so together; absent if a thousand will not do.
+    /// Windows of this size needed for that power; absent if 1,000 are not enough.
     pub windows_needed: Option<u32>,
-    /// ε that these windows cost each source record that is in all of them; of one window where none will do.
+    /// Total ε of these windows for a source record that is in all of them; the ε of one window if no number is enough.
     pub cost: f64,
 }
 
-/// Two models next in rank.
+/// Two adjacently ranked models.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Neighbours {
     pub better: String,
     pub worse: String,
-    /// The chance that a window tells them apart.
+    /// Statistical power: the probability that one window shows a significant difference.
     pub chance: f64,
 }
 
-/// What a challenge would give, before anything is signed.
+/// Expected results of a challenge, computed before it is signed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Plan {
     /// σ² of each aggregator's noise.
     pub sigma_squared: u64,
     /// Squared sensitivity of one source record.
     pub l2_squared: u64,
-    /// Numbers in the vector, each with its noise.
+    /// Number of entries in the vector, each with its own noise.
     pub entries: usize,
-    /// The typical field score assumed.
+    /// Assumed typical field score.
     pub score: f64,
-    /// The difference between neighbours in rank assumed.
+    /// Assumed score difference between adjacently ranked models.
     pub gap: f64,
-    /// The correlation between views of a record assumed.
+    /// Assumed correlation between views of a record.
     pub view_correlation: f64,
-    /// Half-widths of 95% intervals and rank sets for several numbers of source records.
+    /// Half-widths of 95% confidence intervals, and rank sets, for several numbers of source records.
     pub expected: Vec<PlanRow>,
-    /// What is collected and what each part costs everyone.
+    /// The statistics collected, and the noise that each adds.
     pub statistics: Vec<StatisticRow>,
-    /// Whether models next in rank are told apart.
+    /// Whether adjacently ranked models are expected to differ significantly.
     pub verdict: Verdict,
-    /// A row for each ε that was asked for; else one for that of the challenge.
+    /// One row per requested ε, or a single row for the challenge's ε.
     #[serde(default)]
     pub epsilons: Vec<EpsilonRow>,
-    /// The sites that all this is about; absent where each report is taken to have as many records as it may count.
+    /// The assumed sites; absent if every report is assumed to be at the per-report cap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sites: Option<PlannedSites>,
-    /// What replicate groups cost; absent where there are none.
+    /// Cost of the replicate groups; absent if there are none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicate_groups: Option<GroupsCost>,
 }
 
-/// What to expect of one number of records, in fractions of 1.
+/// Expected results for one number of records, as fractions.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct PlanRow {
-    /// Reports assumed.
+    /// Assumed number of reports.
     pub reports: u32,
-    /// Source records they make.
+    /// Total number of source records in those reports.
     pub records: u64,
-    /// Of a model's field score.
+    /// Half-width for a model's field score.
     pub field: f64,
-    /// Of one slice.
+    /// Half-width for one slice.
     pub slice: f64,
-    /// Of the difference of two models' field scores.
+    /// Half-width for the difference between two models' field scores.
     pub difference: f64,
-    /// The part of `field` that is noise.
+    /// The portion of `field` that is due to noise.
     pub field_noise: f64,
-    /// Ranks in a model's rank set, on average.
+    /// Mean size of a model's rank set.
     pub rank_set: f64,
-    /// Least difference of two field scores that is separated with 80% chance.
+    /// Minimum detectable difference between two field scores at 80% power.
     pub told_apart: f64,
-    /// Chance that the best and the last model are separated.
+    /// Probability of a significant difference between the best and the worst model.
     pub chance: f64,
 }
 
-/// What replicate groups cost, for the number of reports that the verdict is about.
+/// Cost of replicate groups, for the number of reports that the verdict assumes.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct GroupsCost {
-    /// Groups, each with the whole noise of every aggregator.
+    /// Number of groups, each of which gets the full noise of every aggregator.
     pub groups: u32,
-    /// By how much the variance of the noise in the total grows: their number.
+    /// Factor by which the total noise variance grows; equal to the number of groups.
     pub noise_variance_factor: u32,
-    /// Fewest reports with which every group has the minimum batch.
+    /// Minimum number of reports for every group to reach the minimum batch size.
     pub reports_needed: u64,
-    /// What to expect without groups.
+    /// Expected results without groups.
     pub without: PlanRow,
-    /// What to expect with them.
+    /// Expected results with groups.
     pub with: PlanRow,
-    /// Why the groups cannot be, if they cannot.
+    /// Why the groups are infeasible, if they are.
     pub problem: Option<String>,
 }
 
-/// A part of what is collected.
+/// One collected statistic.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct StatisticRow {
-    /// Its name: `scores`, `paired`, `calibration`, `views` or a statistic's.
+    /// `scores`, `paired`, `calibration`, `views` or the name of a statistic.
     pub name: String,
-    /// Numbers in the vector.
+    /// Number of entries in the vector.
     pub entries: usize,
-    /// Its part of the squared sensitivity, 0 to 1.
+    /// Its fraction of the squared sensitivity, from 0 to 1.
     pub share: f64,
-    /// By how much all noise grows because of it.
+    /// Factor by which it increases the noise in all entries.
     pub noise_factor: f64,
 }
 
-/// Whether a challenge will tell its models apart.
+/// Whether a challenge is expected to show significant differences between its models.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Verdict {
-    /// Whether all models next in rank are told apart with at least 80% chance.
+    /// Whether every pair of adjacently ranked models has at least 80% power to show a significant difference.
     pub separable: bool,
-    /// Reports it is about: the expected ones, or the fewest.
+    /// Assumed number of reports: the expected number, or else the minimum.
     pub reports: u32,
-    /// Source records with which they are; absent if no number will do.
+    /// Source records needed for that power; absent if no number is enough.
     pub records_needed: Option<u64>,
-    /// ε with which they are; absent if no ε up to 20 will do.
+    /// ε needed for that power; absent if no ε up to 20 is enough.
     pub epsilon_needed: Option<f64>,
-    /// The same in words.
+    /// Human-readable summary of the verdict.
     pub words: String,
 }

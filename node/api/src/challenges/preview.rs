@@ -7,106 +7,106 @@ use utoipa::{IntoParams, ToSchema};
 use crate::budgets::Price;
 use crate::failure::Refusal;
 
-/// With what one would join.
+/// Request to preview joining a challenge.
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 pub struct PreviewWith {
     /// Name of the dataset.
     pub dataset: String,
 }
 
-/// What joining a challenge would come to.
+/// Preview of what joining a challenge would do.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JoinPreview {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub challenge: RecordId,
-    /// The Task record.
+    /// ID of the Task record.
     pub task: RecordId,
-    /// Its name.
+    /// Challenge name.
     pub name: String,
     /// Name of the dataset.
     pub dataset: String,
-    /// Why the node would not join; nothing where it would.
+    /// Why the node would refuse to join; absent if it would join.
     pub refused: Option<Refusal>,
-    /// The report.
+    /// The report that would leave this node.
     pub leaves: ReportSize,
-    /// Who gets a share of it.
+    /// The aggregators that would receive a share of the report.
     pub committee: Vec<PreviewedSeat>,
-    /// What can be learnt from it.
+    /// Bounds on what the report can reveal.
     pub reveals: Revealed,
-    /// What can be seen of who takes part, in sentences.
+    /// Human-readable statements of what others can see about participation.
     pub shows: Vec<String>,
-    /// What runs on the data.
+    /// The models that would run on the data.
     pub models: Vec<PreviewedModel>,
-    /// What it costs of the data source's budget; nothing where none is there to pay.
+    /// Cost to the data source's privacy budget; absent if there is no budget to charge.
     pub costs: Option<Price>,
-    /// The same of the organisation's, if its owner set one.
+    /// Cost to the organisation's privacy budget, if one is set.
     pub organisation: Option<Price>,
 }
 
-/// What a report consists of.
+/// Size and contents of a report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReportSize {
-    /// Sums over all records.
+    /// Number of sums in the report, each over all records.
     pub numbers: usize,
-    /// Bytes of all its sealed shares, the same whatever the data is.
+    /// Total size of the encrypted shares in bytes, which is independent of the data.
     pub bytes: usize,
-    /// What the sums are.
+    /// Breakdown of the sums.
     pub parts: Vec<ReportPart>,
 }
 
-/// Sums that belong together.
+/// A group of related sums.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ReportPart {
-    /// `scores`, `paired`, `calibration`, `views` or a statistic's name.
+    /// `scores`, `paired`, `calibration`, `views` or the name of a statistic.
     pub name: String,
-    /// How many.
+    /// Number of sums.
     pub numbers: usize,
-    /// What they count, for people.
+    /// Human-readable description of what they count.
     pub words: String,
 }
 
-/// An aggregator that would get a share.
+/// An aggregator that would receive a share.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewedSeat {
-    /// Who answers for it.
+    /// Identity that operates the node.
     pub identity: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub name: Option<String>,
-    /// Whether it leads.
+    /// Whether this aggregator is the leader.
     pub leader: bool,
-    /// Whether this node's trust policy names it.
+    /// Whether this node's trust policy includes this aggregator.
     pub trusted: bool,
 }
 
-/// What all that is ever seen of the report can tell about one record at most.
+/// Upper bound on what everything observable about the report can reveal about one record.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Revealed {
     /// ε of the task.
     pub epsilon: f64,
-    /// Its δ.
+    /// δ of the (ε, δ) guarantee.
     pub delta: f64,
-    /// What two neighbouring datasets are.
+    /// Neighbouring relation between datasets.
     pub neighbouring: String,
-    /// By how much the odds of any guess change, but for events of probability about δ.
+    /// Maximum factor by which the odds of any guess change, except with probability of about δ.
     pub odds_factor: f64,
-    /// How often whoever holds both for equally likely guesses right whether a record is there.
+    /// Maximum accuracy of a membership inference attack on one record, given a 50% prior.
     pub right_guess_max: f64,
 }
 
 /// A model that would run on the data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct PreviewedModel {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`; nothing while its record is not here.
+    /// `name@version`; absent until this node has the Release record.
     pub name: Option<String>,
-    /// Who signed it.
+    /// Identity of the author.
     pub author: Option<PublicKey>,
-    /// Their published name.
+    /// Published name of that identity.
     pub author_name: Option<String>,
-    /// What runs it.
+    /// Runtime that runs the model.
     pub runtime: Option<String>,
-    /// Why its author withdrew it, if that is so.
+    /// Reason for the withdrawal, if the author withdrew the release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub withdrawn_reason: Option<String>,
 }

@@ -5,46 +5,45 @@ use fieldmark_protocol::{PublicKey, RecordId, ReportId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// How far this node's contribution is, and what proves it.
+/// Status of this node's contribution, with proof.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ShownReceipt {
     /// `joined`, `reserved`, `charged`, `uploaded`, `counted`, `refunded`, `failed`, …
     pub state: String,
-    /// More for people.
+    /// Human-readable details.
     pub detail: String,
-    /// What there is to show.
+    /// Proof of receipt and inclusion.
     #[serde(flatten)]
     pub proof: Proof,
 }
 
-/// What this node can show for its report.
+/// Evidence that this node's report was received and counted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Proof {
-    /// The report.
+    /// Report ID.
     pub report: ReportId,
-    /// When the leader received it, by the leader's clock; `None` without a receipt.
+    /// When the leader received the report, by the leader's clock; absent without a receipt.
     pub received_at_ms: Option<u64>,
     /// The leader's node key and its signature over the receipt, in hex.
     pub receipt: Option<(PublicKey, String)>,
-    /// The path to the root that the committee signed.
+    /// Merkle inclusion proof for the root that the committee signed.
     pub inclusion: Option<Included>,
 }
 
-/// A path that leads to the root of all k Transcripts.
+/// A Merkle path to the root in all k Transcripts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Included {
-    /// Position among the accepted ids, in the order of the root.
+    /// Position among the accepted report IDs, in leaf order.
     pub index: u64,
-    /// The replicate group it counts in, from 1, which follows from the position; `None` where there are
-    /// none.
+    /// The report's replicate group, starting at 1 and determined by its position; absent if there are no groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<u64>,
-    /// Accepted reports.
+    /// Number of accepted reports.
     pub count: u64,
     /// Hashes from the leaf to the root, nearest first.
     pub path: Vec<ContentHash>,
-    /// The root.
+    /// Merkle root.
     pub root: ContentHash,
-    /// The Transcript records, in committee order.
+    /// IDs of the Transcript records, in committee order.
     pub transcripts: Vec<RecordId>,
 }

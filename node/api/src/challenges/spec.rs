@@ -8,56 +8,56 @@ use utoipa::ToSchema;
 use crate::keys::section;
 
 section! {
-    /// A challenge as its operator writes it (`SPEC.toml`).
+    /// A challenge specification (`SPEC.toml`).
     pub struct ChallengeSpec {
-        /// Its name.
+        /// Challenge name.
         pub name: String => r#""digits-on-tills""#,
-        /// The scenario, for people.
+        /// Human-readable description of the scenario.
         #[serde(default)]
         pub scenario: String,
-        /// The slice that stands for the laboratory.
+        /// The baseline slice, which represents laboratory conditions.
         pub clean_slice: String => r#""clean""#,
-        /// References to releases: `name`, `name@version`, `author/name` or a record id.
+        /// Releases to compare, each as `name`, `name@version`, `author/name` or a record ID.
         pub models: Vec<String> => r#"["digits-cnn"]"#,
         /// Aggregators, leader first: an identity, a node key, or a published name.
         pub committee: Vec<String> => r#"["field-lab", "aggregator-two"]"#,
         /// ε per source record, 0.01 to 20.
         pub epsilon: f64 => "2.0",
-        /// δ, 1e-12 to 1e-3.
+        /// δ, from 1e-12 to 1e-3.
         pub delta: f64 => "1e-6",
-        /// Most source records that one report may count.
+        /// Maximum number of source records per report.
         pub records_max: u32 => "260",
         /// Length of the window in seconds, from its opening.
         pub window_seconds: u64 => "300",
-        /// How many seconds from now the window opens; until then the challenge is registered. Default: at once.
+        /// Seconds from now until the window opens; until then the challenge is `registered`. Default: open immediately.
         #[serde(default)]
         pub opens_in_seconds: u64,
-        /// Fewest reports that are released.
+        /// Minimum number of reports required for a release.
         pub min_batch: u32 => "2",
-        /// Disjoint batches that the accepted reports are divided into, 1 to 16, each with at least `min_batch`
-        /// reports and noise of its own: the board then shows how scores change when one is left out. Every
-        /// group costs the whole noise once more. Default 1: no groups.
+        /// Number of disjoint batches (1 to 16) into which accepted reports are split, each with at least `min_batch` reports
+        /// and its own noise. The leaderboard then shows how scores change when one group is left out. Each group adds the full
+        /// noise again. Default: 1 (no groups).
         #[serde(default = "one")]
         pub replicate_groups: u32,
-        /// The window ends early with this many reports. Default: only by time.
+        /// Number of reports at which the window closes early. Default: close only at the deadline.
         #[serde(default)]
         pub reports_expected: u32,
-        /// Who may contribute: identities or published names. Absent: anyone.
+        /// Eligible contributors, as identities or published names. Default: anyone.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub eligible: Option<Vec<String>>,
-        /// Instead of a list: whose endorsement as a contributor is needed, as identities or published names.
+        /// Alternative to `eligible`: the identities or published names whose endorsement a contributor needs.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub endorsed_by: Option<Vec<String>>,
-        /// How long the committee may take after the close, in seconds. Default: ten minutes.
+        /// Time allowed for the committee after the window closes, in seconds. Default: ten minutes.
         #[serde(default)]
         pub patience_seconds: u64,
-        /// What a score is: `accuracy` (default), `brier-score`, `closeness`, `win-rate` or `preference`.
+        /// Scoring metric: `accuracy` (default), `brier-score`, `closeness`, `win-rate` or `preference`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub metric: Option<String>,
-        /// Statistics beyond scores, by name; see the guide to metrics. Default: none.
+        /// Names of additional statistics; see the metrics guide. Default: none.
         #[serde(default)]
         pub statistics: Vec<String>,
-        /// Class names, in the order of tables; every model must know exactly these.
+        /// Class names, in table order. Every model must have exactly these classes.
         #[serde(default)]
         pub classes: Vec<String>,
         /// The positive class.
@@ -66,28 +66,28 @@ section! {
         /// Groups compared for fairness.
         #[serde(default)]
         pub groups: Vec<String>,
-        /// Bins of histograms, 2 to 50. Default: 10 where a statistic has bins.
+        /// Number of histogram bins, 2 to 50. Default: 10 for statistics that use bins.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub bins: Option<u32>,
-        /// Lowest and highest target of a regression.
+        /// Minimum and maximum regression target.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub target_range: Option<[f64; 2]>,
-        /// Whether statistics beyond scores are kept apart by slice. Default: false.
+        /// Whether additional statistics are broken down by slice. Default: false.
         #[serde(default)]
         pub by_slice: bool,
         /// Whether records may lack views in some slices. Default: false.
         #[serde(default)]
         pub missing_views: bool,
-        /// Squared sums for paired intervals. Default: true, unless views may be missing.
+        /// Whether to collect squared sums for paired confidence intervals. Default: true, unless views may be missing.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub paired: Option<bool>,
-        /// Confidence sums for calibration. Default: true for classes with every view.
+        /// Whether to collect confidence sums for calibration. Default: true for classification with no missing views.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub calibration: Option<bool>,
-        /// Makes it a feedback window that recurs: one model, one slice called `field`.
+        /// Makes the challenge a recurring feedback window, with one model and one slice named `field`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub feedback: Option<FeedbackSpec>,
-        /// The slices, in the order of the board.
+        /// The slices, in leaderboard order.
         pub slice: Vec<SliceSpec> => "",
     }
 }
@@ -95,37 +95,37 @@ section! {
 section! {
     /// A slice of a challenge.
     pub struct SliceSpec {
-        /// Its name, as datasets have it.
+        /// Slice name, as used in datasets.
         pub name: String => r#""clean""#,
-        /// What condition it is.
+        /// Description of the slice's condition.
         #[serde(default)]
         pub description: String,
     }
 }
 
 section! {
-    /// How the window comes again (`[feedback]`).
+    /// Recurrence of a feedback window (`[feedback]`).
     pub struct FeedbackSpec {
-        /// From one opening to the next, in seconds; at least the window's length.
+        /// Seconds between window openings; at least the window length.
         pub period_seconds: u64 => "86400",
-        /// How many windows there are in all.
+        /// Total number of windows.
         pub windows: u32 => "30",
-        /// Which share of the served predictions is drawn for the field score, above 0, at most 1.
+        /// Fraction of served predictions sampled for the field score, greater than 0 and at most 1.
         pub rate: f64 => "0.1",
     }
 }
 
-/// Something in a challenge that its operator must change.
+/// A validation error in a challenge specification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Mistake {
     /// The key in the file.
     pub key: String,
-    /// Which one, from 0, where the key has several.
+    /// Zero-based index, if the key has several values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<usize>,
-    /// What is wrong, and what belongs there.
+    /// What is wrong and what is expected.
     pub message: String,
-    /// Whether all that is wrong is that this node does not know a name; it may still hear of it.
+    /// Whether the only problem is a name that this node does not know yet.
     #[serde(default)]
     pub is_unknown: bool,
 }
@@ -149,10 +149,10 @@ impl fmt::Display for Mistake {
     }
 }
 
-/// Everything for which a node would not sign a challenge.
+/// All validation errors that prevent a node from signing a challenge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeMistakes {
-    /// Nothing where it would.
+    /// The errors; empty if the specification is valid.
     pub mistakes: Vec<Mistake>,
 }
 

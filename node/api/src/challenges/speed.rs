@@ -4,50 +4,50 @@ use fieldmark_protocol::RecordId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// How fast a challenge's models are here.
+/// Latency of a challenge's models on this machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ModelSpeeds {
-    /// The Challenge record.
+    /// ID of the Challenge record.
     pub challenge: RecordId,
-    /// Always true: other machines find others.
+    /// Always true: timings differ between machines.
     pub local: bool,
-    /// In the order of the task.
+    /// Timings, in the task's model order.
     pub models: Vec<ModelSpeed>,
 }
 
-/// One model, or why it was not timed.
+/// One model's timing, or the reason that it failed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub enum ModelSpeed {
-    /// It was timed.
+    /// The model was timed.
     Timed(Speed),
-    /// It was not.
+    /// The model could not be timed.
     Failed {
-        /// The Release record.
+        /// ID of the Release record.
         release: RecordId,
-        /// Why.
+        /// Error message.
         error: String,
     },
 }
 
-/// How fast one release is here.
+/// Latency of one release on this machine.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Speed {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// Requests timed, each with the public sample.
+    /// Number of timed requests, each using the public sample input.
     pub runs: usize,
-    /// Half of the requests took at most this long, in milliseconds.
+    /// Median latency (p50), in milliseconds.
     pub p50_ms: f64,
-    /// 95% of them.
+    /// 95th-percentile latency, in milliseconds.
     pub p95_ms: f64,
-    /// 99% of them.
+    /// 99th-percentile latency, in milliseconds.
     pub p99_ms: f64,
-    /// The most memory that the runner has held, in bytes; 0 where it could not be read.
+    /// Peak memory of the runner, in bytes; 0 if unavailable.
     pub memory_bytes_peak: u64,
-    /// Energy of the whole machine's processors by request, in joules; absent where it cannot be read.
+    /// Energy used per request by all of the machine's CPUs, in joules; absent if unavailable.
     pub energy_joules: Option<f64>,
 }
 

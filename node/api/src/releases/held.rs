@@ -4,94 +4,94 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-/// What is here.
+/// Locally stored releases and their disk usage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Held {
-    /// By name and version.
+    /// Releases, sorted by name and version.
     pub releases: Vec<HeldRow>,
-    /// Bytes of all models on the disk; unfinished files count whole.
+    /// Disk space used by all models, in bytes. Partial downloads count at their full size.
     pub used_bytes: u64,
-    /// Most bytes that models may take.
+    /// Disk quota for models, in bytes.
     pub quota_bytes: u64,
 }
 
-/// A release of which something is here.
+/// A release that is fully or partly stored locally.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HeldRow {
-    /// The Release record.
+    /// ID of the Release record.
     pub id: RecordId,
     /// Name of the model.
     pub name: String,
     /// Version.
     pub version: String,
-    /// Who signed it.
+    /// Identity of the author.
     pub author: PublicKey,
-    /// Their published name.
+    /// Published name of that identity.
     pub author_name: Option<String>,
-    /// Bytes of all artifacts.
+    /// Total size of all artifacts, in bytes.
     pub size_bytes: u64,
-    /// Bytes of them that are here.
+    /// Number of those bytes that are stored locally.
     pub held_bytes: u64,
-    /// Whether every file is here.
+    /// Whether all files are stored locally.
     pub whole: bool,
-    /// `held` until it is removed, `lent` while a challenge needs it, `unfinished` when it was not fetched whole.
+    /// `held` (kept until removed), `lent` (kept while a challenge needs it) or `unfinished` (partly downloaded).
     pub state: String,
-    /// The shortest words that mean it here.
+    /// Shortest reference that identifies the release on this node.
     pub reference: String,
-    /// What uses it: challenges that take reports, and its runner.
+    /// What is using the release: open challenges and its runner.
     pub used_by: Vec<String>,
     /// Whether it was withdrawn.
     pub withdrawn: bool,
 }
 
-/// How a release is removed.
+/// Options for removing a release.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
 pub struct Removal {
-    /// Even where its runner is loaded, or a challenge that takes reports measures it.
+    /// Remove the release even if it is loaded or entered in an open challenge.
     #[serde(default)]
     pub force: bool,
 }
 
-/// What was removed.
+/// A removed release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Removed {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// Bytes that nothing else needed.
+    /// Disk space freed, in bytes. Files that are still needed elsewhere are kept.
     pub freed_bytes: u64,
 }
 
-/// Why a release is withdrawn.
+/// Request to withdraw a release.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct WithdrawRelease {
-    /// For everybody who asks for it.
+    /// Reason, shown to everyone who requests the release.
     pub reason: String,
 }
 
-/// What was withdrawn.
+/// A withdrawn release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WithdrawnRelease {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
-    /// `name@version`.
+    /// The release, as `name@version`.
     pub name: String,
-    /// The Withdrawal record.
+    /// ID of the Withdrawal record.
     pub withdrawal: RecordId,
 }
 
-/// A pull that was ended.
+/// A cancelled download.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CancelledPull {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
 }
 
-/// Who has a release, as far as they said so in time.
+/// The nodes that confirmed before the timeout that they have a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Holders {
-    /// The Release record.
+    /// ID of the Release record.
     pub release: RecordId,
     /// Connected nodes that have every file.
     pub holders: Vec<Holder>,
@@ -100,10 +100,10 @@ pub struct Holders {
 /// A node that has every file of a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Holder {
-    /// Its key.
+    /// Node key.
     pub node_key: PublicKey,
-    /// Who answers for it.
+    /// Identity that operates the node.
     pub identity: Option<PublicKey>,
-    /// Their published name.
+    /// Published name of that identity.
     pub name: Option<String>,
 }
