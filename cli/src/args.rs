@@ -136,12 +136,10 @@ pub(crate) enum Command {
     )]
     Explain(Box<explain::Explain>),
     /// Show and limit privacy budgets
-    #[command(
-        after_help = "Example:\n  fieldmark budget ward-7\n\n\
+    #[command(after_help = "Example:\n  fieldmark budget ward-7\n\n\
                       Privacy budgets are tracked per data directory. The same data on a second node, or in a directory \
                       restored from a copy, has a separate budget that can be spent again. Submit all reports on a \
-                      dataset from one data directory."
-    )]
+                      dataset from one data directory.")]
     Budget(Budget),
     /// Record and report ground truth for served predictions
     Feedback(Feedback),

@@ -166,7 +166,8 @@ impl Node {
             .rfind('\n')
             .and_then(|end| text.get(..end))
             .unwrap_or_default();
-        let parse = |line: &str| serde_json::from_str(line).with_context(|| format!("invalid event: {line:?}"));
+        let parse =
+            |line: &str| serde_json::from_str(line).with_context(|| format!("invalid event: {line:?}"));
         whole.lines().map(parse).collect()
     }
 

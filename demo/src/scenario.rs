@@ -47,22 +47,22 @@ pub enum Ended {
 /// What the demo is asked for.
 #[derive(Debug, Args)]
 pub struct Options {
-    /// End once the board is there, instead of serving its page until Ctrl-C
+    /// Exit when the leaderboard is ready, instead of serving its page until Ctrl-C
     #[arg(long)]
     pub exit: bool,
-    /// Say what there is to try on the nodes while they run
+    /// Print commands to try on the nodes while they are running
     #[arg(long, conflicts_with = "exit")]
     pub stay: bool,
-    /// Go on after the board: the CNN is trained on the companies' images, which stay where they are
+    /// After the leaderboard, run federated training of the CNN on the companies' private images
     #[arg(long)]
     pub training: bool,
-    /// Decides which images each company holds
+    /// Random seed for assigning images to companies
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Write to this new folder and keep it, instead of one that every run replaces
+    /// Keep the output in this new directory, instead of one that each run replaces
     #[arg(long, value_name = "DIR")]
     pub keep: Option<PathBuf>,
-    /// Show every command
+    /// Print every command that the demo runs
     #[arg(long)]
     pub verbose: bool,
 }

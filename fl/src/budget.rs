@@ -105,7 +105,9 @@ pub enum BudgetError {
         found: Order,
     },
     /// The task's neighbour relation bounds nothing under the filter's.
-    #[error("a privacy loss under '{task}' gives no guarantee under this budget's neighbouring relation, '{filter}'")]
+    #[error(
+        "a privacy loss under '{task}' gives no guarantee under this budget's neighbouring relation, '{filter}'"
+    )]
     Relation {
         /// The filter's relation.
         filter: Relation,

@@ -123,7 +123,7 @@ pub enum Reason {
     TooFewOfAClass,
     /// The records of some group drown in the noise.
     TooFewOfAGroup,
-    /// A denominator is too small for its noise: targets or answers hardly vary.
+    /// A denominator is too small for its noise: labels or predictions have almost no variance.
     NoVariation,
     /// The release declares no reference distribution.
     NoReference,
@@ -136,7 +136,7 @@ impl Reason {
             Self::TooFewRecords => "too few records for this noise",
             Self::TooFewOfAClass => "too few records of some class for this noise",
             Self::TooFewOfAGroup => "too few records of some group for this noise",
-            Self::NoVariation => "targets or answers hardly vary",
+            Self::NoVariation => "labels or predictions have almost no variance",
             Self::NoReference => "the release declares no reference distribution",
         }
     }

@@ -242,8 +242,12 @@ pub fn unchanged(
     data: &Dataset,
     open: impl FnOnce(&ReadOptions) -> Result<DatasetFile, DataError>,
 ) -> Result<DatasetFile, CommandError> {
-    let mut reading = ReadOptions::of_note(&data.reading)
-        .map_err(|e| storage(format!("cannot read the stored read options of dataset '{}': {e}", data.name)))?;
+    let mut reading = ReadOptions::of_note(&data.reading).map_err(|e| {
+        storage(format!(
+            "cannot read the stored read options of dataset '{}': {e}",
+            data.name
+        ))
+    })?;
     reading.ignores_copies = true;
     let file = open(&reading).map_err(unreadable)?;
     if file.summary().version != data.version {

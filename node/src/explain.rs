@@ -181,7 +181,9 @@ impl From<ExplainError> for Ended {
     fn from(error: ExplainError) -> Self {
         Self(invalid(match error {
             ExplainError::Budget { parts, .. } => {
-                format!("explaining {parts} features would take too long on the node; run `fieldmark explain` on a file instead")
+                format!(
+                    "explaining {parts} features would take too long on the node; run `fieldmark explain` on a file instead"
+                )
             }
             error => error.to_string(),
         }))

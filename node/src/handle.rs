@@ -201,9 +201,9 @@ impl NodeHandle {
         let stopping = || CommandError::new("stopping", "the node is stopping");
         self.counters.looks_for_news();
         for text in addresses {
-            let addr: Multiaddr = text
-                .parse()
-                .map_err(|_| CommandError::new("invalid", format!("'{text}' is not a valid libp2p address")))?;
+            let addr: Multiaddr = text.parse().map_err(|_| {
+                CommandError::new("invalid", format!("'{text}' is not a valid libp2p address"))
+            })?;
             let net = self.net.get().ok_or_else(stopping)?;
             net.send(fieldmark_libp2p::Command::Dial { addr })
                 .await

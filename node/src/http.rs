@@ -248,7 +248,10 @@ async fn read<T: Send + 'static>(
         && let Some(damage) = &failure.damage
         && handle.command(Command::SetAside(damage.clone())).await.is_ok()
     {
-        let message = format!("{}; the damaged value has been quarantined, so try again", failure.message);
+        let message = format!(
+            "{}; the damaged value has been quarantined, so try again",
+            failure.message
+        );
         return Err(Failure::new(failure.status, failure.code, message));
     }
     read

@@ -53,8 +53,9 @@ fn lay_out(node: &NodeHandle, lesson: &Lesson, folder: &Path) -> Result<Release,
     for artifact in &base.artifacts {
         let held = node.runners.file_of(&base, &artifact.path).ok_or_else(|| {
             let name = format!("{}@{}", base.name, base.version);
-            let message =
-                format!("the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`");
+            let message = format!(
+                "the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`"
+            );
             CommandError::new("not-found", message)
         })?;
         let copy = folder.join(&artifact.path);
@@ -76,7 +77,8 @@ fn describe(manifest: &Path, finished: &Finished) -> Result<(), CommandError> {
     let text = fs::read_to_string(manifest).map_err(failed)?;
     let mut document: DocumentMut = text.parse().map_err(failed)?;
     let model = document.get_mut("model").and_then(Item::as_table_like_mut);
-    let model = model.ok_or_else(|| CommandError::new("invalid", "the base release's manifest has no [model] section"))?;
+    let model = model
+        .ok_or_else(|| CommandError::new("invalid", "the base release's manifest has no [model] section"))?;
     model.insert("version", value(finished.version.as_str()));
     model.insert("parent", value(finished.lesson.base.to_string()));
     fs::write(manifest, document.to_string()).map_err(failed)

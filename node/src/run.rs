@@ -94,7 +94,9 @@ pub enum NodeError {
     )]
     Announce(String),
     /// A port cannot be bound.
-    #[error("cannot listen on {address} for {what}: {source}; choose another port, or stop the process that is using it")]
+    #[error(
+        "cannot listen on {address} for {what}: {source}; choose another port, or stop the process that is using it"
+    )]
     Bind {
         what: &'static str,
         address: SocketAddr,
@@ -221,7 +223,9 @@ fn end_with_users(handle: &NodeHandle, asked: bool) -> Result<(), NodeError> {
         match handle.home.without_users() {
             // Held until this process is gone: who comes now waits for that, and starts the next node.
             Ok(lock) => std::mem::forget(lock),
-            Err(error) => tracing::warn!(%error, "cannot determine whether this node is still in use; shutting down"),
+            Err(error) => {
+                tracing::warn!(%error, "cannot determine whether this node is still in use; shutting down")
+            }
         }
         handle.shutdown();
     };

@@ -169,7 +169,12 @@ impl Runners {
     /// `not-found` when it is not known here.
     pub fn release(&self, id: RecordId) -> Result<Release, CommandError> {
         let view = catalogue::release(&self.store, &id).map_err(storage)?;
-        let missing = || CommandError::new("not-found", format!("release {} not found on this node", id.short()));
+        let missing = || {
+            CommandError::new(
+                "not-found",
+                format!("release {} not found on this node", id.short()),
+            )
+        };
         Ok(view.ok_or_else(missing)?.release)
     }
 
@@ -259,7 +264,10 @@ impl Runners {
     pub fn sample(&self, release: &Release) -> Result<Vec<Tensor>, CommandError> {
         let unfit = |detail: String| {
             let (name, version) = (&release.name, &release.version);
-            CommandError::new("invalid", format!("the sample input of {name}@{version}: {detail}"))
+            CommandError::new(
+                "invalid",
+                format!("the sample input of {name}@{version}: {detail}"),
+            )
         };
         let sample = self.manifest(release).and_then(|manifest| manifest.sample);
         let Some(sample) = sample else {
@@ -335,8 +343,9 @@ impl Runners {
         let release = self.release(id)?;
         if !blobs::is_complete(&self.store, &id).map_err(storage)? {
             let name = format!("{}@{}", release.name, release.version);
-            let message =
-                format!("the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`");
+            let message = format!(
+                "the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`"
+            );
             return Err(CommandError::new("not-found", message));
         }
         let prepared = self.builder.prepare(&release, Source::Store(&self.blobs)).await;

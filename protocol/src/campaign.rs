@@ -247,7 +247,9 @@ impl Campaign {
             })
             || self.round.round().is_none()
         {
-            return Err(CampaignError::Missing("valid first round to derive the other rounds from"));
+            return Err(CampaignError::Missing(
+                "valid first round to derive the other rounds from",
+            ));
         }
         self.compared(&first, RecordId::new([0xff; 32])).check()?;
         Ok(self.round.check()?)

@@ -19,7 +19,9 @@ pub enum TextError {
         found: usize,
     },
     /// A character outside the allowed set.
-    #[error("{what} '{text}' may contain only a-z, 0-9, '-', '_' and '.', and must start with a letter or digit")]
+    #[error(
+        "{what} '{text}' may contain only a-z, 0-9, '-', '_' and '.', and must start with a letter or digit"
+    )]
     Name {
         /// What the text is.
         what: &'static str,

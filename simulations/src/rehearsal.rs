@@ -53,7 +53,9 @@ pub enum RehearsalError {
     #[error(transparent)]
     Release(#[from] ReleaseError),
     /// Parts of different rehearsals.
-    #[error("the parts come from different simulations: the challenge, sites, options and fieldmark version must match")]
+    #[error(
+        "the parts come from different simulations: the challenge, sites, options and fieldmark version must match"
+    )]
     Different,
     /// A seed that two parts have.
     #[error("seed {0} appears in two parts and would be counted twice")]

@@ -50,10 +50,10 @@ texts = ["The cat sleeps on the sofa.", "A cat is asleep on the couch.", "Quarte
 cat, same, other = (one.embedding for one in client.embeddings.create(model=model, input=texts).data)
 assert sum(a * b for a, b in zip(cat, same)) > sum(a * b for a, b in zip(cat, other))
 
-with pytest.raises(openai.NotFoundError, match=f"the language models here are {model}"):
+with pytest.raises(openai.NotFoundError, match=f"available language models: {model}"):
     ask(capital, model="gpt-4o")
 with pytest.raises(openai.BadRequestError, match="context"):
     ask("word " * 9000, stream=True)
-with pytest.raises(openai.AuthenticationError, match="wrong token"):
+with pytest.raises(openai.AuthenticationError, match="invalid token"):
     openai.OpenAI(base_url=url, api_key="wrong").models.list()
 print("".join(pieces))

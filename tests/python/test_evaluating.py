@@ -88,8 +88,8 @@ class Evaluating(unittest.TestCase):
         apart = self.rows[["age"]].assign(height=self.rows.y)
         for rows, arguments, expected in [
             (apart.assign(a=self.rows.outcome, b=self.rows.outcome), {}, "the data: .* label='b'"),
-            (self.rows, {"label": "truth"}, "the data: label= names the column 'truth'"),
-            (self.rows, {"label": "outcome", "fill": "none"}, "invalid value 'none' for fill=: a number is needed"),
+            (self.rows, {"label": "truth"}, "the data: column 'truth' given in label= was not found"),
+            (self.rows, {"label": "outcome", "fill": "none"}, "invalid value 'none' for fill=: expected a number"),
             (self.rows, {"label": "outcome", "slices": {"young": "age <"}}, "the data: "),
         ]:
             with self.assertRaisesRegex(fieldmark.FieldmarkError, expected) as refused:

@@ -73,12 +73,12 @@ class Publishing(unittest.TestCase):
     def test_a_model_that_onnx_would_change_is_refused(self) -> None:
         numbers = self.rows[["age", "y"]]
         model = make_pipeline(FunctionTransformer(numpy.sign), LogisticRegression()).fit(numbers, self.truth)
-        with self.assertRaisesRegex(fieldmark.FieldmarkError, "this Pipeline cannot be written in ONNX: "):
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "this Pipeline cannot be converted to ONNX: "):
             self.node.publish(model, numbers, name="signs")
 
     def test_a_sample_without_a_column_is_refused_with_its_name(self) -> None:
         model = LogisticRegression().fit(self.rows[["age", "y"]], self.truth)
-        with self.assertRaisesRegex(fieldmark.FieldmarkError, "sample= lacks columns that the model was fitted with: y"):
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "sample= is missing columns that the model was fitted on: y"):
             self.node.publish(model, self.rows[["age"]], name="half")
 
     def test_it_says_whether_anybody_else_holds_a_copy(self) -> None:

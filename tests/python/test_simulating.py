@@ -59,7 +59,7 @@ class Simulating(unittest.TestCase):
                 with self.assertRaisesRegex(fieldmark.FieldmarkError, "epsilon") as refused:
                     fieldmark.simulate("wrong.toml", sites=[80, 120], seeds=2, executor=place)
                 self.assertNotRegex(str(refused.exception), "--|/tmp")
-        with self.assertRaisesRegex(fieldmark.FieldmarkError, "a range without gaps"):
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "a non-empty range with step 1"):
             fieldmark.simulate("wards.toml", sites=[80, 120], seeds=range(0, 10, 2))
 
 

@@ -12,7 +12,6 @@ mod wire;
 
 use std::env;
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::Duration;
@@ -83,7 +82,7 @@ impl Browser {
         candidates.into_iter().find(|path| path.is_file())
     }
 
-    /// Starts Chromium; `None`, said on standard error, where it is not installed.
+    /// Starts Chromium; `None`, and the test is skipped, where it is not installed.
     ///
     /// # Errors
     /// When it is installed and does not start.
@@ -91,12 +90,9 @@ impl Browser {
         match Self::find() {
             Some(program) => Self::start(programs, &program).map(Some),
             None => {
-                // Not captured by the test runner, as the printing macros would be.
-                let _ = writeln!(
-                    std::io::stderr(),
-                    "SKIPPED in the browser: Chromium is not installed (apt-get install chromium, or name it \
-                     in {CHROMIUM})"
-                );
+                crate::skip(&format!(
+                    "Chromium is not installed (apt-get install chromium, or name it in {CHROMIUM})"
+                ));
                 Ok(None)
             }
         }

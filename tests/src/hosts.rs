@@ -10,12 +10,10 @@
 //! Needs `ip` and `tc` (iproute2), `unshare` and `nsenter` (util-linux), and a kernel that lets this user make
 //! namespaces.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Child;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use rustix::process::getuid;
 use tempfile::TempDir;
 
 use crate::{Participant, Programs};
@@ -161,27 +159,11 @@ impl Hosts {
     }
 }
 
-/// What a test does with hosts that cannot be made: it passes, and says so. In a CI job of root, who has every right, that
-/// is an error.
-///
-/// # Errors
-/// The hosts' error, in such a job.
-pub fn or_skip(hosts: Result<Hosts>) -> Result<Option<Hosts>> {
-    let ci = std::env::var_os("CI").is_some_and(|value| value == "true");
-    match hosts {
-        Ok(hosts) => Ok(Some(hosts)),
-        Err(error) if ci && getuid().is_root() => Err(error.context("this CI job needs hosts of its own")),
-        Err(error) => {
-            let lines = format!("{error:#}");
-            // Not captured by the test runner, as the printing macros would be.
-            let _ = writeln!(
-                std::io::stderr(),
-                "SKIPPED: no hosts on this machine: {}",
-                lines.replace('\n', " ")
-            );
-            Ok(None)
-        }
-    }
+/// Skips the test where hosts cannot be made.
+#[must_use]
+pub fn or_skip(hosts: Result<Hosts>) -> Option<Hosts> {
+    let skipped = |error| crate::skip(&format!("cannot create network namespaces: {error:#}"));
+    hosts.map_err(skipped).ok()
 }
 
 /// Joins a namespace to a router by an interface called `name`. The router takes the first address of the subnet there,

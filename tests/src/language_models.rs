@@ -1,19 +1,14 @@
-//! Real servers of language models, Ollama and llama.cpp, each with a tiny model.
+//! Real servers of language models, Ollama and llama.cpp, with a tiny model and a real one.
 //!
-//! Neither is part of the project. `cargo xtask test` prepares a folder with both and names it in a variable; without it
-//! [`LanguageServer::ollama`] and [`LanguageServer::llama`] say so on standard error and return `None`, and the test that asked ends there.
-//! Servers listen on this machine alone, keep their files in a folder of their own, and are killed when dropped.
+//! `cargo xtask test` prepares a directory and names it in [`LANGUAGE_MODELS`]; without it these tests are skipped. Servers
+//! listen on loopback, keep their files in a directory of their own, and are killed when dropped.
 //!
-//! The folder holds:
-//!
-//! | path | what |
+//! | path | content |
 //! | --- | --- |
-//! | `ollama/`, `llama/` | the programs with their libraries, in `bin` and `lib` |
-//! | `store/` | Ollama's models [`SMOL`] and [`SMOL_Q4`] |
-//! | `smol-q4.gguf` | the second of them as a file, for llama.cpp |
+//! | `ollama/`, `llama/` | the binaries with their libraries, in `bin` and `lib` |
+//! | `store/` | Ollama's models [`TINY`], [`TINY_Q4`] and [`SMOL_Q4`] |
+//! | `NAME.gguf` | each of them as a file, for llama.cpp |
 
-use std::env;
-use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -24,13 +19,15 @@ use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
-use crate::{Programs, until};
+use crate::{Programs, prepared, until};
 
 /// Names the prepared folder.
 pub const LANGUAGE_MODELS: &str = "FIELDMARK_LANGUAGE_MODELS";
-/// SmolLM2 with 135 million parameters, as it was trained.
-pub const SMOL: &str = "smol";
-/// The same with weights of 4 bits. llama.cpp has it under this name, too.
+/// A model of 4 MB that repeats "The capital of France is Paris." without end (`tests/fixtures/tiny_gguf.py`).
+pub const TINY: &str = "tiny";
+/// The same with 4-bit weights.
+pub const TINY_Q4: &str = "tiny-q4";
+/// SmolLM2 with 135 million parameters and 4-bit weights, for benchmarks and where the quality of a response matters.
 pub const SMOL_Q4: &str = "smol-q4";
 /// Servers listen within a second; this is for a machine that is busy with other things.
 const START_MAX: Duration = Duration::from_secs(60);
@@ -45,37 +42,37 @@ pub struct LanguageServer {
 }
 
 impl LanguageServer {
-    /// Starts Ollama with both models; `None`, said on standard error, where it is not prepared.
+    /// Starts Ollama with all models; `None` skips the test.
     ///
     /// # Errors
     /// When it does not start.
     pub fn ollama() -> Result<Option<Self>> {
         let start = |folder: PathBuf| Self::ollama_in(&folder, &folder.join("store"));
-        prepared().map(start).transpose()
+        prepared(LANGUAGE_MODELS).map(start).transpose()
     }
 
-    /// Starts llama.cpp's server with [`SMOL_Q4`]; `None`, said on standard error, where it is not prepared.
+    /// Starts llama.cpp's server with one of the models; `None` skips the test.
     ///
     /// # Errors
     /// When it does not start.
-    pub fn llama() -> Result<Option<Self>> {
-        Self::llama_with(&["--ctx-size", "4096", "--parallel", "2"])
+    pub fn llama(name: &str) -> Result<Option<Self>> {
+        Self::llama_with(name, &["--ctx-size", "4096", "--parallel", "2"])
     }
 
     /// The same with other settings.
     ///
     /// # Errors
     /// When it does not start.
-    pub fn llama_with(settings: &[&str]) -> Result<Option<Self>> {
+    pub fn llama_with(name: &str, settings: &[&str]) -> Result<Option<Self>> {
         let start = |folder: PathBuf| {
-            let model = folder.join(SMOL_Q4).with_extension("gguf");
+            let model = folder.join(name).with_extension("gguf");
             Self::start(&folder.join("llama/bin/llama-server"), |command, port| {
-                command.arg("--model").arg(&model).args(["--alias", SMOL_Q4]);
+                command.arg("--model").arg(&model).args(["--alias", name]);
                 command.args(["--host", "127.0.0.1", "--port", &port.to_string()]);
                 command.args(settings).arg("--offline");
             })
         };
-        prepared().map(start).transpose()
+        prepared(LANGUAGE_MODELS).map(start).transpose()
     }
 
     /// Starts the Ollama of a prepared folder with the models in `store`.
@@ -141,42 +138,25 @@ impl Drop for LanguageServer {
     }
 }
 
-/// The GGUF file of [`SMOL_Q4`]; `None`, said on standard error, where it is not prepared.
+/// The GGUF file of one of the models; `None` skips the test.
 #[must_use]
-pub fn smol_weights() -> Option<PathBuf> {
-    prepared().map(|folder| folder.join(SMOL_Q4).with_extension("gguf"))
+pub fn gguf(name: &str) -> Option<PathBuf> {
+    prepared(LANGUAGE_MODELS).map(|folder| folder.join(name).with_extension("gguf"))
 }
 
-/// Makes a package of those weights in `folder`, after which it is named, with further options of `import`.
+/// Imports one of the models as a package in `folder`, after which it is named; `None` skips the test.
 ///
 /// # Errors
 /// When `import` fails.
-pub fn smol_package(programs: &Programs, folder: &Path, options: &[&str]) -> Result<Option<PathBuf>> {
-    let Some(weights) = smol_weights() else {
+pub fn gguf_package(programs: &Programs, name: &str, folder: &Path) -> Result<Option<PathBuf>> {
+    let Some(weights) = gguf(name) else {
         return Ok(None);
     };
     let mut import = programs.fieldmark();
     import
         .args(["import", "--license", "apache-2.0", "--from"])
         .arg(weights);
-    let done = import
-        .arg(folder)
-        .args(options)
-        .output()
-        .context("cannot start fieldmark")?;
+    let done = import.arg(folder).output().context("cannot start fieldmark")?;
     ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     Ok(Some(folder.to_owned()))
-}
-
-fn prepared() -> Option<PathBuf> {
-    let folder = env::var_os(LANGUAGE_MODELS).filter(|folder| !folder.is_empty());
-    if folder.is_none() {
-        // Not captured by the test runner, as the printing macros would be.
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED with real language models: {LANGUAGE_MODELS} names no folder with Ollama and llama.cpp (`cargo xtask test` \
-             prepares it)"
-        );
-    }
-    folder.map(PathBuf::from)
 }

@@ -12,8 +12,9 @@ pub use fieldmark_demo::{
     CommandOutput, Digits, LABELS, Node, NodeOptions, Nodes, PAUSE, PIXEL_MAX, Participant, People, Programs,
     Random, Ready, SIDE, SLICES, Spec, answer, together, until,
 };
+pub use fieldmark_skip::{prepared, skip};
 pub use hosts::{Home, Host, Hosts, Line, Running, Traffic, or_skip};
-pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL, SMOL_Q4, smol_package, smol_weights};
+pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL_Q4, TINY, TINY_Q4, gguf, gguf_package};
 pub use models::{MODELS, Packages, packages, user_cache};
 pub use server::{ProcessUsage, Server, descendants};
 pub use torchscript::torchscript;

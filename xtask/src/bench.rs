@@ -31,7 +31,7 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Suite {
-    /// What every user meets: the command, a node, the demo, a simulation
+    /// Start-up and run times of the command, a node, the demo and a simulation
     Smoke {
         /// Print one JSON object per line
         #[arg(long)]
@@ -41,9 +41,9 @@ enum Suite {
     Privacy(programs::Options),
     /// Uploads and joint verification of sealed reports
     Aggregation(programs::Options),
-    /// Bradley-Terry and boards
+    /// Bradley-Terry fits and leaderboards
     Ranking(programs::Options),
-    /// Servers of models under load, client included
+    /// Model servers under load, client included
     Serving(programs::Options),
     /// Private records, each in a process of its own, beside the same calls in one process
     Private(programs::Options),

@@ -62,7 +62,7 @@ impl Cache {
     /// # Errors
     /// When the folder or its lock file cannot be made.
     pub(crate) fn lock(&self) -> Result<Lock> {
-        fs::create_dir_all(&self.root).with_context(|| format!("cannot make {}", self.root.display()))?;
+        fs::create_dir_all(&self.root).with_context(|| format!("cannot create {}", self.root.display()))?;
         let path = self.root.join("setup.lock");
         let file = File::options().create(true).append(true).open(&path);
         let file = file.with_context(|| format!("cannot open {}", path.display()))?;
@@ -98,13 +98,13 @@ impl Cache {
         let retired = self.root.join(format!(".{flat}.retired"));
         remove(&staging)?;
         remove(&retired)?;
-        fs::create_dir_all(&staging).with_context(|| format!("cannot make {}", staging.display()))?;
+        fs::create_dir_all(&staging).with_context(|| format!("cannot create {}", staging.display()))?;
         let made = staging.join("made");
         fill(&made)?;
 
         let destination = self.root.join(name);
         if let Some(parent) = destination.parent() {
-            fs::create_dir_all(parent).with_context(|| format!("cannot make {}", parent.display()))?;
+            fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
         }
         if destination.symlink_metadata().is_ok() {
             rename(&destination, &retired)?;

@@ -17,10 +17,10 @@ pub(crate) struct Options {
     /// Time for each target
     #[arg(long)]
     seconds: Option<u64>,
-    /// Makes the inputs: the same seed, the same inputs
+    /// Seed of the mutations
     #[arg(long)]
     seed: Option<u64>,
-    /// Name the targets and end
+    /// List the targets and exit
     #[arg(long)]
     list: bool,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Options {
 /// When the build cannot be started.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let mut command = workspace.cargo();
-    command.args(["run", "--quiet", "--locked", "--package", "fieldmark-fuzz", "--"]);
+    command.args(["run", "--quiet", "--locked", "--bin", "fieldmark-fuzz", "--"]);
     command.args(options.arguments());
     Ok(match process::status(&mut command)?.code().map(u8::try_from) {
         Some(Ok(code)) => ExitCode::from(code),

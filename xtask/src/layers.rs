@@ -8,7 +8,7 @@ use std::fmt;
 
 use anyhow::{Result, bail};
 
-use crate::workspace::Workspace;
+use crate::workspace::{FEATURES, Workspace};
 
 mod graph;
 #[cfg(test)]
@@ -69,6 +69,12 @@ const EXPORT: &str = "fieldmark-export";
 const TABLES: &str = "fieldmark-tables";
 const PROMPTS: &str = "fieldmark-prompts";
 const IMPORTS: &str = "fieldmark-imports";
+const STORE: &str = "fieldmark-store";
+const CARD: &str = "fieldmark-card";
+const RESULTS: &str = "fieldmark-results";
+const EVAL: &str = "fieldmark-eval";
+const HTTP: &str = "fieldmark-http";
+const SKIP: &str = "fieldmark-skip";
 const CLI: &str = "fieldmark-cli";
 const SIMULATIONS: &str = "fieldmark-simulations";
 const FUZZ: &str = "fieldmark-fuzz";
@@ -76,120 +82,119 @@ const DEMO: &str = "fieldmark-demo";
 const TESTS: &str = "fieldmark-tests";
 const XTASK: &str = "xtask";
 
-/// What is below the node's machines.
-const BELOW_CORE: &[&str] = &[PROTO, PROTOCOL, API, LEDGER, FL];
+/// What every library may use: formats, statistics and result types.
+const BASE: &[&str] = &[PROTO, PROTOCOL, FL, RESULTS];
 
-/// What is below the node's rooms.
-const BELOW_ROOMS: &[&str] = &[PROTO, PROTOCOL, API, LEDGER, FL, ROCKS, CORE, DATA, IMAGES];
+/// The node's state machines and what they use.
+const PURE_NODE: &[&str] = &[API, LEDGER, CORE];
 
-/// The node's rooms.
-const ROOMS: &[&str] = &[
-    COMPRESS, EXPLAIN, SERVING, TENSORS, SUPERVISOR, PACKAGE, PREDICTION, NET, BLOBS, PAGES, TABLES, LOADGEN,
-    PROVIDERS, PROMPTS, IMPORTS, EXPORT,
+/// `node/data`
+const DATASETS: &[&str] = &[DATA, IMAGES, TABLES];
+
+/// `node/runtime`, without the runners, which are started and never linked.
+const RUNTIME: &[&str] = &[TENSORS, GPUS, SUPERVISOR, SERVING, LOADGEN];
+
+/// `node/models`, without `export`, which is above `node/eval`.
+const MODELS: &[&str] = &[STORE, CARD, PACKAGE, COMPRESS];
+
+/// `node/eval`
+const EVALUATION: &[&str] = &[EVAL, PREDICTION, PROMPTS, PROVIDERS, IMPORTS, EXPLAIN];
+
+/// The node's storage, network and pages.
+const SHELLS: &[&str] = &[ROCKS, NET, BLOBS, HTTP, PAGES];
+
+/// What a runner may use.
+const BELOW_RUNNER: &[&[&str]] = &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]];
+
+/// All libraries, for the packages at the top.
+const LIBRARIES: &[&[&str]] = &[
+    BASE,
+    PURE_NODE,
+    DATASETS,
+    RUNTIME,
+    MODELS,
+    EVALUATION,
+    SHELLS,
+    &[EXPORT, SANDBOX, ACCOUNTING, NODE, SIMULATIONS, DEMO, SKIP],
 ];
 
 /// Every package of the workspace. One that is not built yet is no violation; one that is not listed is.
 const LAYERS: &[Layer] = &[
     layer(PROTO, "proto", &[]),
     layer(PROTOCOL, "protocol", &[&[PROTO]]),
-    layer(API, "node/api", &[&[PROTO, PROTOCOL]]),
     layer(LEDGER, "ledger", &[&[PROTO, PROTOCOL]]),
     layer(ROCKS, "ledger/rocks", &[&[PROTO, PROTOCOL, LEDGER]]),
     layer(FL, "fl", &[&[PROTO, PROTOCOL]]),
     layer(ACCOUNTING, "fl/accounting", &[&[FL]]),
+    layer(RESULTS, "node/results", &[&[PROTOCOL]]),
+    layer(HTTP, "node/http", &[]),
+    layer(DATA, "node/data", &[BASE, &[IMAGES]]),
+    layer(IMAGES, "node/data/images", &[]),
+    layer(TABLES, "node/data/tables", &[]),
+    layer(TENSORS, "node/runtime/tensors", &[&[PROTO, PROTOCOL]]),
+    layer(GPUS, "node/runtime/gpus", &[]),
+    layer(LOADGEN, "node/runtime/loadgen", &[]),
+    layer(
+        SUPERVISOR,
+        "node/runtime/supervisor",
+        &[&[PROTO, PROTOCOL, TENSORS, GPUS]],
+    ),
+    layer(
+        SERVING,
+        "node/runtime/serving",
+        &[&[PROTO, PROTOCOL, HTTP, TENSORS, SUPERVISOR]],
+    ),
     layer(
         SANDBOX,
         "node/runtime/runners/sandbox",
         &[&[PROTO, PROTOCOL, TENSORS, GPUS]],
     ),
-    layer(
-        PYTHON_RUNNER,
-        "node/runtime/runners/python",
-        &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]],
-    ),
-    layer(
-        RUNNER,
-        "node/runtime/runners/torch",
-        &[&[PROTO, PROTOCOL, TENSORS, FL, SANDBOX]],
-    ),
-    layer(
-        ONNX,
-        "node/runtime/runners/onnx",
-        &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]],
-    ),
-    layer(
-        GGUF_RUNNER,
-        "node/runtime/runners/gguf",
-        &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]],
-    ),
     layer(LAUNCHER, "node/runtime/runners/launcher", &[]),
-    layer(CORE, "node/core", &[BELOW_CORE]),
-    layer(DATA, "node/data", &[&[PROTO, PROTOCOL, API, FL, IMAGES]]),
-    layer(IMAGES, "node/data/images", &[]),
-    layer(
-        PREDICTION,
-        "node/eval/prediction",
-        &[&[PROTO, PROTOCOL, API, FL, DATA, IMAGES, TENSORS]],
-    ),
-    layer(TENSORS, "node/runtime/tensors", &[&[PROTO, PROTOCOL]]),
-    layer(GPUS, "node/runtime/gpus", &[]),
-    layer(LOADGEN, "node/runtime/loadgen", &[]),
-    layer(PROVIDERS, "node/eval/providers", &[&[PROMPTS]]),
-    layer(
-        SERVING,
-        "node/runtime/serving",
-        &[&[PROTO, PROTOCOL, TENSORS, SUPERVISOR]],
-    ),
-    layer(
-        SUPERVISOR,
-        "node/runtime/supervisor",
-        &[BELOW_ROOMS, &[TENSORS, GPUS]],
-    ),
-    layer(NET, "node/network/libp2p", &[BELOW_ROOMS]),
-    layer(BLOBS, "node/network/blobs", &[BELOW_ROOMS, &[NET]]),
+    layer(RUNNER, "node/runtime/runners/torch", BELOW_RUNNER),
+    layer(ONNX, "node/runtime/runners/onnx", BELOW_RUNNER),
+    layer(PYTHON_RUNNER, "node/runtime/runners/python", BELOW_RUNNER),
+    layer(GGUF_RUNNER, "node/runtime/runners/gguf", BELOW_RUNNER),
+    layer(STORE, "node/models/store", &[]),
+    layer(CARD, "node/models/card", &[&[PROTOCOL]]),
     layer(
         PACKAGE,
         "node/models/package",
-        &[BELOW_ROOMS, &[TENSORS, SUPERVISOR, SERVING, BLOBS]],
+        &[BASE, DATASETS, RUNTIME, &[STORE, SKIP]],
     ),
-    layer(
-        COMPRESS,
-        "node/models/compress",
-        &[&[PROTOCOL, FL, TENSORS, SUPERVISOR, PACKAGE]],
-    ),
-    layer(EXPLAIN, "node/eval/explain", &[&[DATA, PREDICTION, TENSORS]]),
-    layer(PAGES, "node/pages", &[BELOW_ROOMS, &[IMPORTS, EXPLAIN]]),
+    layer(COMPRESS, "node/models/compress", &[BASE, RUNTIME, &[PACKAGE]]),
+    // An exported page carries the preprocessing of `prediction`.
     layer(
         EXPORT,
         "node/models/export",
-        &[&[PROTOCOL, IMAGES, TENSORS, PREDICTION, PACKAGE, PAGES]],
+        &[BASE, DATASETS, RUNTIME, MODELS, &[PREDICTION]],
     ),
-    layer(TABLES, "node/data/tables", &[]),
-    layer(PROMPTS, "node/eval/prompts", &[&[DATA]]),
-    layer(IMPORTS, "node/eval/imports", &[BELOW_ROOMS]),
-    layer(NODE, "node", &[BELOW_ROOMS, ROOMS]),
-    layer(SIMULATIONS, "simulations", &[BELOW_CORE, &[CORE, TABLES, PAGES]]),
+    layer(EVAL, "node/eval", &[BASE, DATASETS, RUNTIME, MODELS]),
+    layer(PREDICTION, "node/eval/prediction", &[BASE, DATASETS, &[TENSORS]]),
+    layer(PROMPTS, "node/eval/prompts", &[DATASETS]),
+    layer(PROVIDERS, "node/eval/providers", &[&[HTTP, PROMPTS]]),
+    layer(IMPORTS, "node/eval/imports", &[DATASETS, &[EVAL]]),
+    layer(EXPLAIN, "node/eval/explain", &[DATASETS, &[TENSORS, PREDICTION]]),
+    layer(API, "node/api", &[&[PROTO, PROTOCOL, RESULTS]]),
+    layer(CORE, "node/core", &[BASE, &[API, LEDGER]]),
+    layer(NET, "node/network/libp2p", &[&[PROTOCOL, SKIP]]),
+    layer(BLOBS, "node/network/blobs", &[&[STORE, NET]]),
+    layer(PAGES, "node/pages", &[BASE, PURE_NODE, &[CARD, EVAL, EXPLAIN]]),
     layer(
-        FUZZ,
-        "fuzz",
-        &[BELOW_ROOMS, ROOMS, &[ACCOUNTING, NODE, SANDBOX, SIMULATIONS]],
+        NODE,
+        "node",
+        &[BASE, PURE_NODE, DATASETS, RUNTIME, MODELS, EVALUATION, SHELLS],
     ),
+    layer(SIMULATIONS, "simulations", &[BASE, PURE_NODE, &[TABLES, PAGES]]),
     layer(DEMO, "demo", &[]),
-    layer(
-        CLI,
-        "cli",
-        &[BELOW_ROOMS, ROOMS, &[ACCOUNTING, NODE, SIMULATIONS, DEMO]],
-    ),
-    layer(
-        TESTS,
-        "tests",
-        &[BELOW_ROOMS, ROOMS, &[NODE, SIMULATIONS, DEMO, CLI]],
-    ),
-    layer(XTASK, "xtask", &[&[DEMO, TESTS]]),
+    layer(CLI, "cli", LIBRARIES),
+    layer(FUZZ, "fuzz", LIBRARIES),
+    layer(SKIP, "tests/skip", &[]),
+    layer(TESTS, "tests", LIBRARIES),
+    layer(XTASK, "xtask", &[&[DEMO, TESTS, SKIP]]),
 ];
 
 /// Packages without socket, task, file, clock or thread of their own.
-const PURE: &[&str] = &[PROTO, PROTOCOL, API, LEDGER, FL, ACCOUNTING, CORE];
+const PURE: &[&str] = &[PROTO, PROTOCOL, RESULTS, API, LEDGER, FL, ACCOUNTING, CORE];
 
 /// Crates that do IO, wait or start threads.
 const IO: &[&str] = &[
@@ -252,6 +257,8 @@ const BANS: &[Ban] = &[
         scope: Scope::Only(&[
             SIMULATIONS,
             DATA,
+            PACKAGE,
+            EXPORT,
             SANDBOX,
             RUNNER,
             PYTHON_RUNNER,
@@ -305,10 +312,10 @@ impl fmt::Display for Violation {
                 folder,
                 expected,
             } => {
-                write!(f, "{package} lies in {folder}, expected in {expected}")
+                write!(f, "{package} is in {folder}, expected in {expected}")
             }
             Self::Direction { package, uses } => {
-                write!(f, "{package} → {uses}: not in its direction")
+                write!(f, "{package} → {uses}: this dependency is not allowed")
             }
             Self::Reach { path, why } => write!(f, "{}: {why}", path.join(" → ")),
         }
@@ -351,14 +358,16 @@ pub(crate) fn starts_programs(workspace: &Workspace, packages: &[String]) -> Res
     }
     let supervisor = BTreeSet::from([SUPERVISOR]);
     let starts = |package: &String| {
-        [TESTS, SUPERVISOR].contains(&package.as_str()) || !graph.reached(package, &supervisor).is_empty()
+        [TESTS, XTASK, SUPERVISOR].contains(&package.as_str())
+            || !graph.reached(package, &supervisor).is_empty()
     };
     Ok(packages.iter().any(starts))
 }
 
 fn check(graph: &Graph) -> Vec<Violation> {
     let mut violations = Vec::new();
-    for (package, folder) in graph.members() {
+    // `FEATURES` depends on everything, and nothing may depend on it.
+    for (package, folder) in graph.members().filter(|(package, _)| *package != FEATURES) {
         match LAYERS.iter().find(|layer| layer.package == package) {
             None => violations.push(Violation::Unlisted {
                 package: package.into(),

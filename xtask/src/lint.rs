@@ -7,6 +7,7 @@ use crate::process::{self, Stages, seconds};
 use crate::workspace::Workspace;
 use crate::{layers, setup};
 
+mod features;
 mod house;
 mod licences;
 mod pages;
@@ -19,11 +20,12 @@ mod python;
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
     let stages = Stages::start();
     stages.stage("setup", || setup::ensure(workspace))?;
-    let checks: [(&str, &dyn Fn() -> Result<()>); 8] = [
+    let checks: [(&str, &dyn Fn() -> Result<()>); 9] = [
         ("fmt", &|| formatting(workspace)),
         ("house", &|| house::run(workspace)),
         ("pages", &|| pages::run(workspace)),
         ("layers", &|| layers::run(workspace)),
+        ("features", &|| features::run(workspace)),
         ("licences", &|| licences::run(workspace)),
         ("deny", &|| licences::deny(workspace)),
         ("python", &|| python::run(workspace)),

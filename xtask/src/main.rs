@@ -47,19 +47,19 @@ enum Command {
     Demo(fieldmark_demo::scenario::Options),
     /// Build everything and run every test
     Test(test::Options),
-    /// Check formatting, house rules, layers, licences and clippy
+    /// Check formatting, style, links, layers, features, licences, Python and clippy
     Lint,
-    /// Check who depends on whom
+    /// Check the dependency rules between packages
     Layers,
     /// Run many seeds of a simulation scenario
     Sim(sim::Options),
-    /// Give the decoders mutated bytes
+    /// Fuzz the decoders with mutated inputs
     Fuzz(fuzz::Options),
-    /// Try every runtime on this machine's GPU and processor, and print a table
+    /// Try every runtime on this machine's GPU and CPU, and print a table
     Gpu,
-    /// Make the Python wheel with all programs
+    /// Build the Python wheel with all binaries
     Package(package::Options),
-    /// Measure against named baselines
+    /// Run benchmarks against their baselines
     Bench(bench::Options),
 }
 

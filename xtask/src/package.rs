@@ -22,7 +22,7 @@ use crate::portable::Folders;
 use crate::workspace::Workspace;
 use crate::{process, setup};
 
-const PROGRAMS: [&str; 7] = [
+pub(crate) const PROGRAMS: [&str; 7] = [
     "fieldmark",
     "fieldmark-launcher",
     "fieldmark-runner",
@@ -75,7 +75,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         let content = read(program)?;
         folders
             .check(&content)
-            .with_context(|| format!("{name} is not for other machines"))?;
+            .with_context(|| format!("{name} cannot be distributed"))?;
         let symbols = process::capture(Command::new("objdump").arg("-T").arg(program))?;
         if let Some(symbol) = newest(&symbols) {
             bail!("{name} needs {symbol}, which systems of the tag {TAG} lack");
@@ -124,7 +124,7 @@ struct Wheel {
 
 impl Wheel {
     fn create(folder: &Path) -> Result<Self> {
-        fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+        fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let mut partial = tempfile::Builder::new();
         partial
             .suffix(".partial")
@@ -169,7 +169,7 @@ impl Wheel {
     fn finish(mut self, readme: &str) -> Result<PathBuf> {
         let folder = format!("fieldmark-{VERSION}.dist-info");
         let metadata = format!(
-            "Metadata-Version: 2.1\nName: fieldmark\nVersion: {VERSION}\nSummary: How models do on real work, on data that never \
+            "Metadata-Version: 2.1\nName: fieldmark\nVersion: {VERSION}\nSummary: Evaluate and improve models on private data that never \
              leaves its owners\nLicense: Apache-2.0 OR MIT\nRequires-Python: >=3.10\nRequires-Dist: onnxruntime==1.23.2\n\
              Provides-Extra: torch\nRequires-Dist: torch==2.11.0; extra == 'torch'\nProvides-Extra: \
              sklearn\nRequires-Dist: scikit-learn; extra == 'sklearn'\nRequires-Dist: skl2onnx; extra == 'sklearn'\nRequires-Dist: \

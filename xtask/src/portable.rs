@@ -1,7 +1,7 @@
-//! Programs for other machines: built so that they name no folder of this one, and checked for that.
+//! Binaries for other machines: built so that they contain no path of this one, and checked for that.
 //!
-//! Compilers write the paths of sources into panic messages and assertions. Cargo gives those of the workspace relative to it;
-//! packages, generated code and the headers of libraries have absolute ones, which flags shorten.
+//! Compilers write source paths into panic messages and assertions. Cargo passes those of the workspace as relative paths;
+//! dependencies, generated code and C headers have absolute ones, which compiler flags shorten.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -9,11 +9,11 @@ use std::fs;
 use std::iter;
 use std::path::PathBuf;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail};
 use memchr::memmem;
 
 use crate::cache::Cache;
-use crate::workspace::{Binaries, Workspace};
+use crate::workspace::{Binaries, FEATURES, Workspace};
 
 /// Characters of a path that a message repeats.
 const PATH_MAX: usize = 300;
@@ -76,24 +76,37 @@ impl Folders {
             )
             .env("CFLAGS", map("-ffile-prefix-map").join(" "))
             .env("CXXFLAGS", map("-ffile-prefix-map").join(" "));
+        // Features that only tests need stay out of the wheel.
+        let exclude = ["--exclude", FEATURES];
         let targets = names.iter().flat_map(|name| ["--bin", name]);
-        let targets: Vec<&str> = iter::once("--release").chain(targets).collect();
+        let targets: Vec<&str> = iter::once("--release").chain(exclude).chain(targets).collect();
         Workspace::build_with(command, &targets)
     }
 
-    /// Refuses a program that names one of them.
+    /// Rejects a binary that contains a path into one of the directories.
+    ///
+    /// The name of a directory alone proves nothing: `/proc/PID/root/sockets` contains that of root's home. A path of this
+    /// machine continues with something that is in the directory.
     ///
     /// # Errors
-    /// When it does; the message has the whole path.
-    pub(crate) fn check(&self, program: &[u8]) -> Result<()> {
+    /// When it contains one; the message has the whole path.
+    pub(crate) fn check(&self, binary: &[u8]) -> Result<()> {
         // Of a clone in `/src`, "/src/" would be found in the relative path of every source.
         let root = Some(&self.root).filter(|root| root.matches('/').count() > 1);
         for folder in self.shortened.iter().chain(root) {
-            let found = memmem::find(program, format!("{folder}/").as_bytes());
-            let text = found.and_then(|at| program.get(at..)).unwrap_or_default();
-            let path = text.iter().take_while(|byte| byte.is_ascii_graphic());
-            let path: String = path.map(|byte| char::from(*byte)).take(PATH_MAX).collect();
-            ensure!(path.is_empty(), "it names a folder of this machine: {path}");
+            let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+            let paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+            for at in memmem::find_iter(binary, format!("{folder}/").as_bytes()) {
+                let text = binary.get(at..).unwrap_or_default();
+                if paths
+                    .iter()
+                    .any(|path| text.starts_with(path.as_os_str().as_encoded_bytes()))
+                {
+                    let path = text.iter().take_while(|byte| byte.is_ascii_graphic());
+                    let path: String = path.map(|byte| char::from(*byte)).take(PATH_MAX).collect();
+                    bail!("it contains a path of this machine: {path}");
+                }
+            }
         }
         Ok(())
     }
@@ -157,15 +170,61 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_names_a_folder_is_refused_with_the_path() {
-        let folders = |root: &str| Folders {
-            shortened: vec!["/home/ada".to_owned()],
-            root: root.to_owned(),
+    fn a_binary_with_a_path_of_this_machine_is_rejected_with_the_path() {
+        let machine = tempfile::tempdir().unwrap();
+        let (home, clone) = (machine.path().join("ada"), machine.path().join("clone"));
+        fs::create_dir_all(home.join("x")).unwrap();
+        fs::create_dir_all(clone.join("cli")).unwrap();
+        let (home, clone) = (home.to_str().unwrap(), clone.to_str().unwrap());
+        let check = |root: &str, binary: String| {
+            let folders = Folders {
+                shortened: vec![home.to_owned()],
+                root: root.to_owned(),
+            };
+            folders
+                .check(binary.as_bytes())
+                .map_err(|error| error.to_string())
         };
-        let check = |root, program: &str| folders(root).check(program.as_bytes()).map_err(|e| e.to_string());
-        let refused = check("/src", "no such file/home/ada/x/out/code.rs\0other").unwrap_err();
-        assert!(refused.ends_with(": /home/ada/x/out/code.rs"), "{refused}");
-        assert!(check("/srv/clone", "/srv/clone/cli/src/main.rs").is_err());
-        assert!(check("/src", "cli/src/main.rs").is_ok());
+        let rejected = check(
+            "/src",
+            format!("{home}/sockets no such file{home}/x/out/code.rs\0other"),
+        )
+        .unwrap_err();
+        assert!(
+            rejected.ends_with(&format!(": {home}/x/out/code.rs")),
+            "{rejected}"
+        );
+        assert!(check(clone, format!("{clone}/cli/src/main.rs")).is_err());
+        assert!(check("/src", "cli/src/main.rs".to_owned()).is_ok());
+        assert!(check("/src", format!("/proc/1{home}/sockets")).is_ok());
+    }
+
+    /// The wheel takes 20 minutes to build, so the check runs over the string constants of the development binaries. Paths
+    /// that the wheel's compiler flags would shorten are removed first.
+    #[test]
+    fn todays_binaries_could_be_packaged_by_root() {
+        let mut folders = Folders::of(&Workspace::locate().unwrap()).unwrap();
+        let home = env::var("HOME").unwrap();
+        let mut compiled = folders.shortened.clone();
+        compiled.retain(|folder| *folder != home);
+        compiled.extend([".cargo", ".rustup"].map(|name| format!("{home}/{name}")));
+        folders.shortened.push("/root".to_owned());
+        let programs = fieldmark_tests::Programs::beside_this_test().unwrap();
+        for name in crate::package::PROGRAMS {
+            let section = tempfile::NamedTempFile::new().unwrap();
+            let mut objcopy = std::process::Command::new("objcopy");
+            objcopy.args(["--output-target=binary", "--only-section=.rodata"]);
+            crate::process::run(objcopy.arg(programs.path(name)).arg(section.path())).unwrap();
+            let mut constants = fs::read(section.path()).unwrap();
+            assert!(!constants.is_empty(), "{name}");
+            for folder in &compiled {
+                for at in memmem::find_iter(&constants, folder).collect::<Vec<_>>() {
+                    constants[at..at + folder.len()].fill(b'.');
+                }
+            }
+            folders
+                .check(&constants)
+                .unwrap_or_else(|error| panic!("{name}: {error}"));
+        }
     }
 }

@@ -1,20 +1,23 @@
-//! `cargo xtask test`: the programs are built once, then every test runs, or those of some packages alone.
+//! `cargo xtask test`: builds the binaries that tests start, then runs all tests or those of some packages.
 //!
-//! The programs are built before the tests, because many tests start them. Whether tests in a browser run or
-//! are skipped is said before. The test runner's own closing line stays the last one.
+//! A test whose prerequisite is missing records a skip (`fieldmark-skip`). The last line counts those, and with `CI=true` a
+//! skip fails the run.
 
+use std::collections::BTreeSet;
 use std::process::{ExitCode, ExitStatus};
+use std::{env, fs};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
-use fieldmark_tests::Browser;
+use fieldmark_skip::SKIPS;
+use tempfile::NamedTempFile;
 
 use crate::layers;
 use crate::process::{self, Stages, seconds};
 use crate::setup;
 use crate::setup::language_models;
 use crate::setup::packages::{CLIENTS, MODULE};
-use crate::workspace::{PROGRAMS, TESTED, Workspace};
+use crate::workspace::{FEATURES, PROGRAMS, Workspace};
 
 /// What `cargo xtask test` is asked for.
 #[derive(Debug, Args)]
@@ -27,7 +30,7 @@ pub(crate) struct Options {
     arguments: Vec<String>,
 }
 
-/// Sets up, builds and runs the tests; ends with the runner's own exit code.
+/// Sets up, builds and runs the tests; ends with the runner's exit code.
 ///
 /// # Errors
 /// When the setup or the build fails, or the runner cannot be started.
@@ -48,28 +51,43 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
             tests.env(packages.variable, folder);
         }
         tests.envs(stages.stage("language models", language_models::variables)?);
-        stages.stage("build", || {
-            workspace.build(if everything { TESTED } else { PROGRAMS })
-        })?;
+        let tests: &[&str] = if everything { &["--tests"] } else { &[] };
+        stages.stage("build", || workspace.build(&[PROGRAMS, tests].concat()))?;
     }
     if everything && options.arguments.is_empty() {
         let mut documentation = workspace.cargo();
-        documentation.args(["test", "--workspace", "--doc"]);
+        documentation.args(["test", "--workspace", "--doc", "--quiet"]);
         stages.stage("doctests", || process::run(&mut documentation))?;
     }
-    match Browser::find() {
-        Some(program) => eprintln!("== browser: pages are tried in {}", program.display()),
-        None => eprintln!("== browser: no Chromium is installed, so tests in a browser are SKIPPED"),
+    if everything {
+        tests.arg("--workspace");
+    } else {
+        let packages = options.packages.iter().map(String::as_str).chain([FEATURES]);
+        tests.args(packages.flat_map(|name| ["--package", name]));
     }
-    eprintln!("== tests: started after {}", seconds(stages.elapsed()));
-    let packages = options.packages.iter().flat_map(|name| ["--package", name]);
-    tests
-        .arg("--no-fail-fast")
-        .args(everything.then_some("--workspace"))
-        .args(packages)
-        .args(TESTED)
-        .args(&options.arguments);
-    Ok(exit_code(process::status(&mut tests)?))
+    let skips = NamedTempFile::new().context("cannot create a temporary file")?;
+    tests.args(["--no-fail-fast", "--tests"]).args(&options.arguments);
+    let ended = stages.stage("tests", || process::status(tests.env(SKIPS, skips.path())))?;
+    let is_ci = env::var_os("CI").is_some_and(|value| value == "true");
+    let (report, code) = outcome(ended, &fs::read_to_string(skips.path())?, is_ci);
+    eprintln!("{report}, in {}", seconds(stages.elapsed()));
+    Ok(code)
+}
+
+/// The closing lines and the exit code, given the recorded skips.
+fn outcome(ended: ExitStatus, skips: &str, is_ci: bool) -> (String, ExitCode) {
+    let lines: BTreeSet<&str> = skips.lines().collect();
+    let tests: BTreeSet<&str> = lines.iter().filter_map(|line| line.split(": ").next()).collect();
+    let (verdict, code) = match ended.success() {
+        true if is_ci && !tests.is_empty() => ("failed, because CI allows no skips", ExitCode::FAILURE),
+        true => ("passed", ExitCode::SUCCESS),
+        false => ("failed", exit_code(ended)),
+    };
+    let listed: String = lines.iter().map(|line| format!("SKIPPED {line}\n")).collect();
+    (
+        format!("{listed}== tests {verdict}: {} skipped", tests.len()),
+        code,
+    )
 }
 
 fn exit_code(ended: ExitStatus) -> ExitCode {
@@ -91,6 +109,21 @@ mod tests {
         assert_eq!(
             format!("{:?}", exit_code(ended)),
             format!("{:?}", ExitCode::from(101))
+        );
+    }
+
+    #[test]
+    fn a_skipped_test_is_counted_once_and_fails_ci() {
+        let passed = Command::new("true").status().unwrap();
+        let skips = "export::page: no npm\nexport::page: no Chromium\nhosts::reach: no namespaces\n";
+        let (report, code) = outcome(passed, skips, false);
+        assert!(report.contains("SKIPPED export::page: no Chromium"), "{report}");
+        assert!(report.ends_with("\n== tests passed: 2 skipped"), "{report}");
+        assert_eq!(code, ExitCode::SUCCESS);
+        assert_eq!(outcome(passed, skips, true).1, ExitCode::FAILURE);
+        assert_eq!(
+            outcome(passed, "", true),
+            ("== tests passed: 0 skipped".to_owned(), ExitCode::SUCCESS)
         );
     }
 

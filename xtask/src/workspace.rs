@@ -1,8 +1,7 @@
 //! The workspace this command was called in, and the one way it is built.
 //!
-//! Tests, demo, simulations and benches all call [`Workspace::build`], which selects targets and never packages:
-//! cargo unites the features of the packages it is asked for, so that another selection of packages would compile
-//! much of the graph again.
+//! Cargo unites the features of the packages that it is asked for, so that another selection would compile much of the graph
+//! again. Every build therefore selects the package [`FEATURES`], which depends on everything.
 
 use std::collections::BTreeMap;
 use std::env;
@@ -14,8 +13,8 @@ use cargo_metadata::{Message, Metadata, MetadataCommand};
 
 use crate::process;
 
-/// Every target but the benches, which `cargo test` would run to the end.
-pub(crate) const TESTED: &[&str] = &["--lib", "--bins", "--tests", "--examples"];
+/// The package in `xtask/features`.
+pub(crate) const FEATURES: &str = "fieldmark-features";
 /// Every program.
 pub(crate) const PROGRAMS: &[&str] = &["--bins"];
 
@@ -152,7 +151,8 @@ impl Binaries {
     fn parse(messages: &[u8]) -> Result<Self> {
         let mut paths = BTreeMap::new();
         for message in Message::parse_stream(messages) {
-            let Message::CompilerArtifact(artifact) = message.context("cargo's build messages broke off")?
+            let Message::CompilerArtifact(artifact) =
+                message.context("cannot read cargo's build messages")?
             else {
                 continue;
             };

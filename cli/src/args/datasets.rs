@@ -65,10 +65,10 @@ pub(crate) struct Reading {
     #[arg(long, value_name = "COLUMN", hide_short_help = true)]
     pub(crate) text_pair: Option<String>,
     /// Columns to exclude from the features, in addition to attr.NAME columns and string columns
-    #[arg(long, value_name = "COLUMN", value_delimiter = ', ', hide_short_help = true)]
+    #[arg(long, value_name = "COLUMN", value_delimiter = ',', hide_short_help = true)]
     pub(crate) attributes: Vec<String>,
     /// Allowed label values [default: any]
-    #[arg(long, value_name = "LABEL", value_delimiter = ', ', hide_short_help = true)]
+    #[arg(long, value_name = "LABEL", value_delimiter = ',', hide_short_help = true)]
     pub(crate) labels: Vec<String>,
     /// Text file encoding, such as windows-1252 [default: UTF-8, or UTF-16 if detected]
     #[arg(long, value_name = "NAME", hide_short_help = true)]
@@ -77,7 +77,12 @@ pub(crate) struct Reading {
     #[arg(long, value_name = "SEPARATOR", hide_short_help = true)]
     pub(crate) decimal: Option<String>,
     /// Value range of every feature, such as 0..16; for images, the input range of models that declare none [default: 0..1]
-    #[arg(long, value_name = "LOW..HIGH", allow_hyphen_values = true, hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "LOW..HIGH",
+        allow_hyphen_values = true,
+        hide_short_help = true
+    )]
     pub(crate) range: Option<String>,
     /// Replacement for missing values; nan passes them to the model [default: missing values are errors]
     #[arg(long, value_name = "NUMBER", allow_negative_numbers = true, value_parser = filler, hide_short_help = true)]
@@ -95,7 +100,12 @@ pub(crate) struct Reading {
     #[arg(long, value_name = "NAME=CONDITION", hide_short_help = true)]
     pub(crate) slice: Vec<String>,
     /// Define slices of corrupted views with severity 1 to 5, such as low-light=3,dusk:low-light=1
-    #[arg(long, value_name = "[SLICE:]NAME=N", value_delimiter = ', ', hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "[SLICE:]NAME=N",
+        value_delimiter = ',',
+        hide_short_help = true
+    )]
     pub(crate) severity_of: Vec<String>,
 }
 

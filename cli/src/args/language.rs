@@ -22,7 +22,12 @@ pub(crate) struct Language {
     #[arg(long, value_name = "HOST", hide_short_help = true)]
     pub(crate) send_data_to: Vec<String>,
     /// Environment variable that holds the API key for --endpoint
-    #[arg(long, value_name = "VARIABLE", default_value = "FIELDMARK_ENDPOINT_KEY", hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "VARIABLE",
+        default_value = "FIELDMARK_ENDPOINT_KEY",
+        hide_short_help = true
+    )]
     pub(crate) key_from: String,
     /// Task file with the prompt and scoring [default: inferred from the data]
     ///

@@ -163,7 +163,12 @@ pub(crate) struct Question {
 #[command(next_help_heading = "Runtime options")]
 pub(crate) struct RunnerArgs {
     /// Interpreter for Python models: a command on the PATH, or a path
-    #[arg(long, value_name = "COMMAND", default_value = "python3", hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "COMMAND",
+        default_value = "python3",
+        hide_short_help = true
+    )]
     pub(crate) python: PathBuf,
     /// Sandbox mode; with `off`, the model runs with all your permissions
     #[arg(long, value_enum, default_value = "required", hide_short_help = true)]

@@ -14,7 +14,16 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Find and share models",
-        &["search", "pull", "publish", "issue", "subscribe", "unsubscribe", "subscriptions", "webhook"],
+        &[
+            "search",
+            "pull",
+            "publish",
+            "issue",
+            "subscribe",
+            "unsubscribe",
+            "subscriptions",
+            "webhook",
+        ],
     ),
     (
         "Challenges and leaderboards",
@@ -49,11 +58,15 @@ pub(super) fn is_listed(name: &str) -> bool {
 
 /// Lays out the help of the whole command line.
 pub(super) fn lay_out(root: Command) -> Command {
-    let short = format!("{}\n\n{}", section(&root, "Common commands", COMMON), index(&root));
-    let long: Vec<String> = GROUPS
-        .iter()
-        .map(|(title, names)| section(&root, title, names))
-        .collect();
+    let short = format!(
+        "{}\n\n{}",
+        section(&root, "Common commands", COMMON),
+        index(&root)
+    );
+    // Scripts find the commands in the indented block below "Commands:".
+    let group = |(title, names): &(&str, &[&str])| format!(" {}", section(&root, title, names));
+    let groups: Vec<String> = GROUPS.iter().map(group).collect();
+    let long = format!("{}\n{}", heading(&root, "Commands"), groups.join("\n\n"));
     let template = [
         "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}",
         heading(&root, "Options").as_str(),
@@ -62,7 +75,7 @@ pub(super) fn lay_out(root: Command) -> Command {
     .concat();
     root.help_template(template)
         .before_help(short)
-        .before_long_help(long.join("\n\n"))
+        .before_long_help(long)
         .mut_subcommands(examples_first)
 }
 
@@ -91,7 +104,11 @@ fn index(root: &Command) -> String {
     let width = titles.max().unwrap_or_default();
     let mut lines = vec![heading(root, "More commands")];
     for (title, names) in GROUPS {
-        let rest: Vec<&str> = names.iter().copied().filter(|name| !COMMON.contains(name)).collect();
+        let rest: Vec<&str> = names
+            .iter()
+            .copied()
+            .filter(|name| !COMMON.contains(name))
+            .collect();
         lines.push(format!("  {title:width$}  {}", rest.join(", ")));
     }
     lines.join("\n")

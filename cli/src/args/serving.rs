@@ -67,7 +67,13 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "URL")]
     pub(crate) url: Option<String>,
     /// Token for the server at --url
-    #[arg(long, env = "FIELDMARK_SERVE_TOKEN", hide_env_values = true, value_name = "TOKEN", hide_short_help = true)]
+    #[arg(
+        long,
+        env = "FIELDMARK_SERVE_TOKEN",
+        hide_env_values = true,
+        value_name = "TOKEN",
+        hide_short_help = true
+    )]
     pub(crate) token: Option<String>,
     /// Scenarios to run [default: all; single-stream and offline for a language model]
     #[arg(long, value_enum, value_delimiter = ',', value_name = "SCENARIO,…")]

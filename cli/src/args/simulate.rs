@@ -37,7 +37,13 @@ pub(crate) struct Simulate {
     pub(crate) challenges: u64,
     /// Threads for a rehearsal, challenge-level scenario or coverage study; results do not depend on it [default:
     /// one per core]
-    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true, hide_short_help = true)]
+    #[arg(
+        long,
+        value_name = "N",
+        default_value_t = 0,
+        hide_default_value = true,
+        hide_short_help = true
+    )]
     pub(crate) threads: usize,
     /// Output directory for the HTML report and tables
     ///

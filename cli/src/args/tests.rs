@@ -188,7 +188,10 @@ fn every_visible_command_is_in_exactly_one_group() {
     let (short, long) = (help("", "-h"), help("", "--help"));
     for name in visible {
         assert!(long.contains(&format!("\n  {name}  ")), "{name}: {long}");
-        assert!(short.split([' ', ',', '\n']).any(|word| word == name), "{name}: {short}");
+        assert!(
+            short.split([' ', ',', '\n']).any(|word| word == name),
+            "{name}: {short}"
+        );
     }
     for name in ["import", "publish", "search", "pull", "serve"] {
         assert!(short.contains(&format!("\n  {name}  ")), "{name}: {short}");
@@ -211,8 +214,16 @@ fn examples_come_before_options() {
     for (flag, examples, hints) in [("-h", 1, 1), ("--help", 3, 0)] {
         let text = help("evaluate", flag);
         let (before, after) = text.split_once("\nOptions:\n").unwrap();
-        assert_eq!(before.matches("\n  fieldmark evaluate ").count(), examples, "{text}");
-        assert_eq!(after.matches("Use --help for all options").count(), hints, "{text}");
+        assert_eq!(
+            before.matches("\n  fieldmark evaluate ").count(),
+            examples,
+            "{text}"
+        );
+        assert_eq!(
+            after.matches("Use --help for all options").count(),
+            hints,
+            "{text}"
+        );
     }
     assert!(help("data views", "-h").contains("--max 16 \\\n    --severity-of"));
 }

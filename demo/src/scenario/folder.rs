@@ -22,7 +22,8 @@ impl Folder {
 
     /// A new folder at a place that holds nothing.
     pub(super) fn new(root: &Path) -> Result<Self> {
-        let root = std::path::absolute(root).with_context(|| format!("{} is not a valid path", root.display()))?;
+        let root =
+            std::path::absolute(root).with_context(|| format!("{} is not a valid path", root.display()))?;
         if fs::read_dir(&root).is_ok_and(|mut entries| entries.next().is_some()) {
             bail!(
                 "{} is not empty; choose an empty or new directory",

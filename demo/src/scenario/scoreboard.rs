@@ -118,7 +118,9 @@ impl Scoreboard {
         };
         let field = widest(&mut self.models.iter().map(|row| row.field));
         let slice = widest(&mut self.models.iter().flat_map(|row| row.slices.values().copied()));
-        let (field, slice) = field.zip(slice).context("a leaderboard score has no confidence interval")?;
+        let (field, slice) = field
+            .zip(slice)
+            .context("a leaderboard score has no confidence interval")?;
         Ok(Widths { field, slice })
     }
 

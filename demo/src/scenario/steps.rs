@@ -42,10 +42,7 @@ pub(super) struct Network {
 /// Runs every step up to the board, and checks it; with `training` a campaign follows.
 pub(super) fn run(run: &mut Run<'_>, seed: u64, training: bool) -> Result<Network> {
     let companies = COMPANIES.map(|company| company.name).join(", ");
-    let what = format!(
-        "{} held-out images are split among {companies}",
-        FIELD.len()
-    );
+    let what = format!("{} held-out images are split among {companies}", FIELD.len());
     run.phase("deal", &what, |run| deal(run, seed))?;
     let what = format!(
         "{} data directories with keys, all trusting one committee (fieldmark init, trust add)",
@@ -80,11 +77,9 @@ pub(super) fn run(run: &mut Run<'_>, seed: u64, training: bool) -> Result<Networ
         "the operator signs the challenge (fieldmark challenge create)",
         |run| open(run, &people),
     )?;
-    run.phase(
-        "join",
-        "the companies join (fieldmark challenge join)",
-        |run| join(run, &people),
-    )?;
+    run.phase("join", "the companies join (fieldmark challenge join)", |run| {
+        join(run, &people)
+    })?;
     run.phase(
         "window",
         "models are pulled and evaluated, reports verified, noise added, shares revealed",
@@ -206,7 +201,9 @@ fn plan(run: &Run<'_>, people: &People) -> Result<Widths> {
         },
     )?;
     let expected = Widths::expected(&plan, u64::from(spec.reports_expected))?;
-    run.tell(&format!("expected half-widths of 95% confidence intervals: {expected}"));
+    run.tell(&format!(
+        "expected half-widths of 95% confidence intervals: {expected}"
+    ));
     Ok(expected)
 }
 

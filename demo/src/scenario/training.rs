@@ -51,8 +51,7 @@ pub(super) fn run(run: &mut Run<'_>, people: &People, committee: &[&str], source
         "the companies join, within a privacy budget (fieldmark campaign join)",
         |run| join(run, people),
     )?;
-    let what =
-        "gradients are clipped, summed and released with noise; every node computes the next weights";
+    let what = "gradients are clipped, summed and released with noise; every node computes the next weights";
     let started = Instant::now();
     run.phase("rounds", what, |run| follow(run, author))?;
     let figures = serde_json::json!({ "rounds": ROUNDS, "seconds": started.elapsed().as_secs_f64() });

@@ -241,6 +241,12 @@ mod tests {
         let text = "id,mechanism,params,delta,accept_lo,accept_hi\na,gaussian,{},1e-5,,1\nb,pure,\"{\"\"eps0\"\": 1}\",,,1\n";
         let rows = read(text.as_bytes()).unwrap();
         assert_eq!(rows[0].figure().unwrap_err().to_string(), "gaussian needs sigma");
-        assert!(rows[1].figure().unwrap_err().to_string().contains("requires a delta"));
+        assert!(
+            rows[1]
+                .figure()
+                .unwrap_err()
+                .to_string()
+                .contains("requires a delta")
+        );
     }
 }

@@ -60,7 +60,9 @@ impl Calibration {
         for ((count, right), sum) in bins {
             let possible = *count < 1 << 53 && right <= count && (0.0..=*count as f64).contains(sum);
             if !possible {
-                return Err("a bin's correct count or confidence sum exceeds its number of predictions".to_owned());
+                return Err(
+                    "a bin's correct count or confidence sum exceeds its number of predictions".to_owned(),
+                );
             }
         }
         Ok(())

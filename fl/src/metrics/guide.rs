@@ -82,7 +82,7 @@ impl Metric {
         use Statistic as S;
         match self {
             Self::Accuracy => ("accuracy", "Accuracy", Some(S::Confusion)),
-            Self::NoInformationRate => ("no-information-rate", "Most frequent class", Some(S::Confusion)),
+            Self::NoInformationRate => ("no-information-rate", "Majority-class baseline", Some(S::Confusion)),
             Self::Precision => ("precision", "Precision", Some(S::Confusion)),
             Self::Recall => ("recall", "Recall", Some(S::Confusion)),
             Self::F1 => ("f1", "F1", Some(S::Confusion)),
@@ -144,7 +144,11 @@ impl Metric {
             ),
             Self::Brier => ("Σ Σ_k (p_k − y_k)² / n", "0 to 2", Lower),
             Self::LogLoss => ("Σ min(−ln p_truth, 6) / n", "0 to 6 nats", Lower),
-            Self::Rmse => ("R·√(Σe²/n), e as a fraction of the target's range R", "0 to R", Lower),
+            Self::Rmse => (
+                "R·√(Σe²/n), e as a fraction of the target's range R",
+                "0 to R",
+                Lower,
+            ),
             Self::Mae => ("R·Σ|e|/n", "0 to R", Lower),
             Self::Bias => ("R·Σe/n", "−R to R", NearZero),
             Self::R2 => ("1 − (Σe²/n) / (Σy²/n − (Σy/n)²)", "up to 1", Higher),

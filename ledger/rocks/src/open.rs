@@ -173,7 +173,9 @@ fn settle(dir: &Path, db: DB, format: &Format) -> Result<DB, OpenError> {
                 });
             }
             let batch = stamped(Batch::new(), known);
-            store.commit(&batch).map_err(failed("write the format version of"))?;
+            store
+                .commit(&batch)
+                .map_err(failed("write the format version of"))?;
             known
         }
     };

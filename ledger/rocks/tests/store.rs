@@ -99,58 +99,55 @@ fn a_second_node_on_a_folder_is_told_about_the_first() {
 
 #[test]
 fn a_second_process_on_a_folder_is_told_about_the_first() {
+    if let Some(dir) = in_child() {
+        let error = RocksStore::open(&dir).unwrap_err();
+        return assert!(matches!(error, OpenError::Locked { .. }), "{error}");
+    }
     let dir = tempfile::tempdir().unwrap();
     let store = RocksStore::open(dir.path()).unwrap();
     assert!(
-        child("child_opens", dir.path()).success(),
+        String::from_utf8_lossy(
+            &child("a_second_process_on_a_folder_is_told_about_the_first", dir.path()).stdout
+        )
+        .contains("1 passed"),
         "the child saw no lock"
     );
     drop(store);
 }
 
-#[test]
-#[ignore = "run by a_second_process_on_a_folder_is_told_about_the_first"]
-fn child_opens() {
-    let Some(dir) = std::env::var_os("FIELDMARK_TEST_DIR") else {
-        return;
-    };
-    let error = RocksStore::open(Path::new(&dir)).unwrap_err();
-    assert!(matches!(error, OpenError::Locked { .. }), "{error}");
+/// The directory that the parent process gave, if this is the second run of a test.
+fn in_child() -> Option<std::path::PathBuf> {
+    std::env::var_os("FIELDMARK_TEST_DIR").map(Into::into)
 }
 
-/// Runs one ignored test of this file in another process.
-fn child(test: &str, dir: &Path) -> std::process::ExitStatus {
+/// Runs a test of this file again in another process.
+fn child(test: &str, dir: &Path) -> std::process::Output {
     Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--ignored"])
+        .args(["--exact", test])
         .env("FIELDMARK_TEST_DIR", dir)
         .output()
         .unwrap()
-        .status
 }
 
 /// The bug this would catch: a commit that returns before its log is on disk.
 #[test]
 fn a_killed_process_keeps_every_commit_that_returned() {
+    if let Some(dir) = in_child() {
+        let mut store = RocksStore::open(&dir).unwrap();
+        for i in 0..100u8 {
+            write(&mut store, Column::Aggregation, &[i], &[i; 1000]);
+        }
+        std::process::abort();
+    }
     let dir = tempfile::tempdir().unwrap();
     assert!(
-        !child("child_commits_and_dies", dir.path()).success(),
+        !child("a_killed_process_keeps_every_commit_that_returned", dir.path())
+            .status
+            .success(),
         "the child was to abort"
     );
     let store = RocksStore::open(dir.path()).unwrap();
     assert_eq!(store.scan_all(Column::Aggregation, &[]).unwrap().len(), 100);
-}
-
-#[test]
-#[ignore = "run by a_killed_process_keeps_every_commit_that_returned"]
-fn child_commits_and_dies() {
-    let Some(dir) = std::env::var_os("FIELDMARK_TEST_DIR") else {
-        return;
-    };
-    let mut store = RocksStore::open(Path::new(&dir)).unwrap();
-    for i in 0..100u8 {
-        write(&mut store, Column::Aggregation, &[i], &[i; 1000]);
-    }
-    std::process::abort();
 }
 
 fn file(dir: &Path, is_it: fn(&str) -> bool) -> std::path::PathBuf {
@@ -205,12 +202,16 @@ fn a_damaged_folder_is_refused_with_what_to_do() {
     ];
     for (name, deed) in deeds {
         let dir = tempfile::tempdir().unwrap();
-        assert!(!child("child_commits_and_dies", dir.path()).success());
+        assert!(
+            !child("a_killed_process_keeps_every_commit_that_returned", dir.path())
+                .status
+                .success()
+        );
         deed(dir.path());
         let error = RocksStore::open(dir.path()).expect_err(name);
         assert!(matches!(error, OpenError::Damaged { .. }), "{name}: {error:?}");
         assert!(
-            error.to_string().contains("restore the folder from a backup"),
+            error.to_string().contains("restore the directory from a backup"),
             "{name}: {error}"
         );
     }
@@ -303,8 +304,12 @@ fn fill(store: &mut impl Store) {
 
 const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/v1");
 
+/// With `FIELDMARK_WRITE_FIXTURE=1` the fixture is written first.
 #[test]
 fn a_store_of_version_1_opens_and_shows_what_it_held() {
+    if std::env::var_os("FIELDMARK_WRITE_FIXTURE").is_some() {
+        write_fixture(Path::new(FIXTURE));
+    }
     let dir = tempfile::tempdir().unwrap();
     for entry in std::fs::read_dir(FIXTURE).unwrap() {
         let entry = entry.unwrap();
@@ -334,12 +339,8 @@ fn a_store_of_version_1_opens_and_shows_what_it_held() {
     }
 }
 
-/// `cargo test -p fieldmark-ledger-rocks -- --ignored write_the_fixture`, before a version's successor is
-/// written; the fixture of a version never changes afterwards.
-#[test]
-#[ignore = "writes tests/fixtures/v1"]
-fn write_the_fixture_of_this_version() {
-    let fixture = Path::new(FIXTURE);
+/// Writes the fixture of the current format, before its successor is written. A fixture never changes afterwards.
+fn write_fixture(fixture: &Path) {
     assert!(!fixture.exists(), "a fixture never changes");
     fill(&mut RocksStore::open(fixture).unwrap());
     // Opening again moves the log into tables.

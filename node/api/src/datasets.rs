@@ -1,6 +1,5 @@
 //! Private datasets that a node was told of. The data stays where it is.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use fieldmark_results::Profile;

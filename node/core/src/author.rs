@@ -195,7 +195,10 @@ pub fn check_challenge(task: &Task, challenge: &Challenge) -> Result<(), String>
     Task::decode(&task.encode()).map_err(|error| error.to_string())?;
     params::check(task).map_err(|error| error.to_string())?;
     if !task.counts_unlabelled() {
-        return Err("a feedback window must allow missing views, because served predictions may never get a label".to_owned());
+        return Err(
+            "a feedback window must allow missing views, because served predictions may never get a label"
+                .to_owned(),
+        );
     }
     // Read back before the task is signed, which would stand alone without its challenge.
     Challenge::decode(&challenge.encode()).map_err(|error| error.to_string())?;

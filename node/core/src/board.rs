@@ -348,11 +348,17 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
         );
     }
     if inputs.task.author_equivocated || inputs.challenge.author_equivocated {
-        notices.push("The operator's log forked after this challenge: the operator equivocated \
-            (signed conflicting records).".to_owned());
+        notices.push(
+            "The operator's log forked after this challenge: the operator equivocated \
+            (signed conflicting records)."
+                .to_owned(),
+        );
     }
     for release in inputs.releases.iter().filter(|r| r.author_equivocated) {
-        notices.push(format!("The author of {} equivocated (signed conflicting records).", release.release.name));
+        notices.push(format!(
+            "The author of {} equivocated (signed conflicting records).",
+            release.release.name
+        ));
     }
     for release in inputs
         .releases

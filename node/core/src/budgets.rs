@@ -32,7 +32,9 @@ const RESTORE: &str = "restore the data directory from a backup";
 pub(crate) fn closed<T>(read: Result<T, StoreError>) -> Result<Result<T, CommandError>, StoreError> {
     match read {
         Err(StoreError::Damaged(damage)) if matches!(damage.column, Column::Budgets | Column::Datasets) => {
-            let message = format!("{damage}; the amount already spent is unknown, so no more budget can be spent: {RESTORE}");
+            let message = format!(
+                "{damage}; the amount already spent is unknown, so no more budget can be spent: {RESTORE}"
+            );
             Ok(Err(CommandError::new("budget", message)))
         }
         read => read.map(Ok),

@@ -60,7 +60,9 @@ pub enum SpecError {
     #[error(transparent)]
     Resolve(#[from] ResolveError),
     /// An aggregator or contributor is not known.
-    #[error("no identity named '{text}' was found on this node; specify an identity key, or connect to their node first")]
+    #[error(
+        "no identity named '{text}' was found on this node; specify an identity key, or connect to their node first"
+    )]
     NoNode {
         /// As written.
         text: String,
@@ -97,9 +99,7 @@ pub enum SpecError {
         known: String,
     },
     /// The metric cannot be had from what else is asked for.
-    #[error(
-        "'{metric}' compares models pairwise and cannot be used with {with}; change one of the two"
-    )]
+    #[error("'{metric}' compares models pairwise and cannot be used with {with}; change one of the two")]
     Disagree {
         metric: &'static str,
         /// What it disagrees with.
@@ -390,7 +390,11 @@ name = "blur"
         let confusion = "metric = \"preference\"\nstatistics = [\"confusion\"]\nclasses = [\"x\", \"y\"]";
         assert!(refused(confusion).contains("cannot be used with statistic 'confusion'"));
         let range = "metric = \"accuracy\"\ntarget_range = [0.0, 1.0]";
-        assert!(refused(range).contains("right answers"), "{}", refused(range));
+        assert!(
+            refused(range).contains("measures accuracy"),
+            "{}",
+            refused(range)
+        );
         assert!(refused("metric = \"closeness\"").contains("target range"));
         assert!(refused("metric = \"speed\"").contains("unknown value 'speed'"));
         let alone = SPEC.replace("[\"a\", \"b\", \"c\"]", "[\"a\"]\nmetric = \"win-rate\"");

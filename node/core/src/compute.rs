@@ -52,9 +52,10 @@ impl Shape {
                 Vdaf::new(&schema, self.aggregators)
             }
             Form::Gradient { length, norm_max } => {
-                let shape =
-                    gradient_shape(*length, *norm_max).ok_or("the gradient's length or norm is outside the range that a \
-                        report supports")?;
+                let shape = gradient_shape(*length, *norm_max).ok_or(
+                    "the gradient's length or norm is outside the range that a \
+                        report supports",
+                )?;
                 Vdaf::new(shape, self.aggregators)
             }
         };

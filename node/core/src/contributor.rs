@@ -184,7 +184,10 @@ impl Contribution {
     #[must_use]
     pub fn describe(&self, challenge: &str) -> String {
         let (became, has_report) = match self.state {
-            State::Joined => ("the models are being fetched and tested on their sample inputs", false),
+            State::Joined => (
+                "the models are being fetched and tested on their sample inputs",
+                false,
+            ),
             State::Reserved => (
                 "the budget is reserved, and the models are being evaluated",
                 false,

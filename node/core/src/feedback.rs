@@ -306,8 +306,7 @@ fn take_part(
         return Ok(());
     };
     if ctx.shared.policy.keeping.inputs_max == 0 {
-        let detail =
-            "this node does not store served predictions (`serving.keep` is 0), so there is nothing to report";
+        let detail = "this node does not store served predictions (`serving.keep` is 0), so there is nothing to report";
         ctx.event(Event::Contribution {
             task: batch.task,
             state: "skipped".to_owned(),

@@ -238,7 +238,12 @@ impl Helper {
                     pending.working.push(id);
                     jobs.push((held.report_id, message.message.clone()));
                 }
-                None => return refused(RefusalCode::Rejected, "verification of a report was not started on this node"),
+                None => {
+                    return refused(
+                        RefusalCode::Rejected,
+                        "verification of a report was not started on this node",
+                    );
+                }
             }
         }
         if jobs.is_empty() {
@@ -401,7 +406,10 @@ fn conclude(
         return if same {
             Ok(Ok(done))
         } else {
-            refused(RefusalCode::Rejected, "the batch was already concluded with a different result")
+            refused(
+                RefusalCode::Rejected,
+                "the batch was already concluded with a different result",
+            )
         };
     }
     let expected = usize::try_from(task.reports_expected).unwrap_or(usize::MAX);
@@ -411,7 +419,10 @@ fn conclude(
     }
     for id in &concluded.accepted {
         if seat::get(&ctx.view, batch, seat::OUTPUT, id.as_bytes())?.is_none() {
-            return refused(RefusalCode::Rejected, "the conclusion accepts a report that this node did not accept");
+            return refused(
+                RefusalCode::Rejected,
+                "the conclusion accepts a report that this node did not accept",
+            );
         }
     }
     for id in concluded.rejected.keys() {

@@ -32,7 +32,10 @@ pub(crate) fn comment(
     opens: Option<bool>,
 ) -> CommandResult {
     let Some(thread) = issues::thread(&ctx.view, &issue)? else {
-        return refuse("not-found", format!("issue {} not found on this node", issue.short()));
+        return refuse(
+            "not-found",
+            format!("issue {} not found on this node", issue.short()),
+        );
     };
     let view = &thread.issue;
     if let Some(opens) = opens {

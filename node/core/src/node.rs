@@ -540,7 +540,11 @@ fn included(
     let has_groups = tasks::task(&ctx.view, &batch.task)?.is_some_and(|view| view.task.has_groups());
     let concluded = Concluded::load(&ctx.view, batch)?;
     match concluded.filter(|_| group_seed.is_some() == has_groups) {
-        None => ctx.refuse(inbound, RefusalCode::Retry, "the batch is not concluded on this node"),
+        None => ctx.refuse(
+            inbound,
+            RefusalCode::Retry,
+            "the batch is not concluded on this node",
+        ),
         Some(concluded) => match concluded.inclusion(&report, group_seed.as_ref()) {
             Some(inclusion) => ctx.respond(inbound, rpc_response::Body::Inclusion(inclusion)),
             None => ctx.refuse(inbound, RefusalCode::Rejected, "the report was not counted"),

@@ -207,11 +207,15 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, label: String, local: b
         let known = &view.release.labels;
         return refuse(
             "invalid",
-            format!("'{label}' is not a label of {}; its labels are {known:?}", view.label()),
+            format!(
+                "'{label}' is not a label of {}; its labels are {known:?}",
+                view.label()
+            ),
         );
     }
     if view::entered(&ctx.view, &id)? {
-        let message = format!("prediction {id} is already part of a window's report, so its label cannot be changed");
+        let message =
+            format!("prediction {id} is already part of a window's report, so its label cannot be changed");
         return refuse("conflict", message);
     }
     // A truth that may be reported is not lost to a look at the least certain.

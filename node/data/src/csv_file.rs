@@ -129,7 +129,10 @@ impl CsvTable {
             Broken::Encoding => DataError::Csv {
                 path,
                 location: Some(location),
-                detail: format!("a character that is not valid {}", self.records.source.encoding.name()),
+                detail: format!(
+                    "a character that is not valid {}",
+                    self.records.source.encoding.name()
+                ),
                 fix: "set the file's encoding (--encoding windows-1252 for Western European Windows), or save it as UTF-8",
             },
         }

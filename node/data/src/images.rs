@@ -234,7 +234,11 @@ fn read(path: &Path) -> Result<Vec<u8>, DataError> {
 
 fn decoded(path: &Path, bytes: &[u8]) -> Result<Decoded, DataError> {
     if bytes.is_empty() {
-        return Err(bad(path, "the file is empty", "replace it with the image, or remove it"));
+        return Err(bad(
+            path,
+            "the file is empty",
+            "replace it with the image, or remove it",
+        ));
     }
     if bytes.starts_with(b"version https://git-lfs") {
         let detail = "it is a Git LFS pointer, not the actual image";
@@ -327,13 +331,8 @@ fn safe(folder: &Path, file: &str) -> Result<PathBuf, DataError> {
     }
     for part in parts {
         path.push(part);
-        let found = fs::symlink_metadata(&path).map_err(|_| {
-            bad(
-                &path,
-                "image not found",
-                "correct the path or remove the row",
-            )
-        })?;
+        let found = fs::symlink_metadata(&path)
+            .map_err(|_| bad(&path, "image not found", "correct the path or remove the row"))?;
         if found.is_symlink() {
             return Err(bad(
                 &path,
@@ -366,7 +365,11 @@ pub fn picture(path: &Path, shape: ImageShape, range: Range) -> Result<Planes, D
     let mut sides = shape.width.into_iter().chain(shape.height);
     if sides.any(|side| !(1..=SCALED_SIDE_MAX).contains(&side)) {
         let detail = format!("images can only be resized to 1 to {SCALED_SIDE_MAX} pixels per side");
-        return Err(bad(path, detail, "pass the model numeric input instead of an image"));
+        return Err(bad(
+            path,
+            detail,
+            "pass the model numeric input instead of an image",
+        ));
     }
     let picture = shaped(picture_file(path)?.picture, shape);
     Ok(Planes {
@@ -455,7 +458,10 @@ impl Rows for ImageRows {
         let mut warnings = self.columns().warnings.clone();
         let reduced = "have more than 8 bits per channel and were reduced to 8";
         warnings.extend(self.reduced.describe(reduced));
-        warnings.extend(self.moving.describe("are animated, so only their first frame is read"));
+        warnings.extend(
+            self.moving
+                .describe("are animated, so only their first frame is read"),
+        );
         warnings
     }
 }

@@ -125,13 +125,7 @@ impl ParquetTable {
     fn open_unguarded(path: &Path) -> Result<Self, DataError> {
         let file = File::open(path).map_err(|e| io_error(path, "open", e))?;
         let file_bytes = file.metadata().map_err(|e| io_error(path, "read", e))?.len();
-        let unreadable = |e: ParquetError| {
-            broken(
-                path,
-                format!("not a valid Parquet file ({e})"),
-                RESAVE,
-            )
-        };
+        let unreadable = |e: ParquetError| broken(path, format!("not a valid Parquet file ({e})"), RESAVE);
         let reader = SerializedFileReader::new(file).map_err(unreadable)?;
         let about = reader.metadata().file_metadata();
         let notes = Notes::read(about.key_value_metadata().map_or(&[], Vec::as_slice));

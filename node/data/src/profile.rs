@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-pub use fieldmark_api::datasets::{ColumnProfile, Profile, Spread};
+pub use fieldmark_results::{ColumnProfile, Profile, Spread};
 use icu_normalizer::ComposingNormalizerBorrowed;
 
 use crate::columns::Columns;
@@ -194,9 +194,8 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
         .labels
         .iter()
         .filter(|label| is_gap(label) && !options.labels.contains(label));
-    warnings.extend(
-        gaps.map(|label| format!("'{label}' is read as a label, but may indicate a missing value")),
-    );
+    warnings
+        .extend(gaps.map(|label| format!("'{label}' is read as a label, but may indicate a missing value")));
     let absent = options
         .labels
         .iter()
@@ -229,7 +228,8 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
         }
     }
     if profile.identical > 0 {
-        let text = "records have the same view and label as another record; if they are duplicates, remove them";
+        let text =
+            "records have the same view and label as another record; if they are duplicates, remove them";
         warnings.push(format!("{} {text}", profile.identical));
     }
     warnings

@@ -234,8 +234,7 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
         && ending_is_json(path)
         && is_one(only)
     {
-        let detail =
-            "the file is a single JSON object, not a table; expected one object per line or an array of objects";
+        let detail = "the file is a single JSON object, not a table; expected one object per line or an array of objects";
         return Err(DataError::options(path, detail.to_owned()));
     }
     let mut names: Vec<String> = Vec::new();

@@ -474,7 +474,11 @@ pub(crate) fn sign(
         Some((_, example)) if !example.1.contains(',') && separator.is_none_or(|sign| sign == ',') => {
             Ok(Some(Decimal::Point))
         }
-        Some((at, example)) => refused(at, example, "is ambiguous: its separator could mark decimals or thousands"),
+        Some((at, example)) => refused(
+            at,
+            example,
+            "is ambiguous: its separator could mark decimals or thousands",
+        ),
         None => Ok(None),
     }
 }

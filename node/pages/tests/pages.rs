@@ -297,7 +297,10 @@ fn the_headline_claims_no_more_than_the_rank_sets() {
     board.models[0].rank = [1, 4];
     assert!(shown(&board).contains("No significant difference from digits-vit-tiny@0.3.0 and 2 more."));
     let close = shown(&sample::close_board());
-    assert!(close.contains("No significant difference between any two models") && !close.contains("leads with a field score of"));
+    assert!(
+        close.contains("No significant difference between any two models")
+            && !close.contains("leads with a field score of")
+    );
 }
 
 #[test]
@@ -494,7 +497,7 @@ fn a_flood_of_issues_is_told_and_not_shown() {
 #[test]
 fn a_board_names_who_failed_and_hides_cells_of_too_few_records() {
     let page = shown(&sample::pairs_board());
-    assert!(page.contains("published two aggregates that differ"));
+    assert!(page.contains("published two conflicting aggregates"));
     assert!(page.contains("Pairwise strength") && page.contains("+1.35"));
     assert!(page.contains("too few records"));
     assert!(page.contains("previous window:"));
@@ -517,7 +520,7 @@ fn a_trend_draws_each_model_and_says_what_is_certain() {
     let page = pages::challenge(SITE, &page).into_string();
     assert_eq!(page.matches("class=\"trend-plot\"").count(), 3);
     assert!(page.contains("▼ fell ") && page.contains("▲ rose "));
-    assert!(page.contains("≠ 12 → 11 contributors, some 2,000 records fewer in "));
+    assert!(page.contains("≠ 12 → 11 contributors, about 2,000 fewer records in "));
     assert!(
         page.contains("digits-linear@0.9.1, low-light: "),
         "slices have drawings of their own"

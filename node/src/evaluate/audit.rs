@@ -26,8 +26,11 @@ use super::private::Alone;
 /// What the task promises.
 const EPSILON: f64 = 4.0;
 const DELTA: f64 = 1e-6;
-/// Records of the smaller dataset.
-const RECORDS: u32 = 401;
+/// Records of the smaller dataset. A model that flips all their predictions moves the report by more than ten standard
+/// deviations of its noise, so more records would not add to the power of the audit.
+const RECORDS: u32 = 41;
+/// The bound that 20,000 runs give when the two datasets are always told apart.
+const EPSILON_CEILING: f64 = 6.5;
 /// The number that only the record in question has.
 const TRIGGER: f32 = 7.0;
 
@@ -316,7 +319,7 @@ async fn compare(name: &str, curious: &Curious, way: Way) {
     let (open, guarded) = (found(curious, way).await, found(curious, Way::Forks).await);
     println!("{name}: {way:?} {open:.2}, forks {guarded:.2}");
     assert!(
-        open > EPSILON && guarded <= EPSILON,
+        open > EPSILON_CEILING && guarded <= EPSILON,
         "{name}: {open} and {guarded}"
     );
 }

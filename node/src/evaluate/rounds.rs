@@ -161,9 +161,13 @@ async fn gradients(
 ) -> Result<Vec<u64>, CommandError> {
     let data = joined(node, dataset)?;
     let kept = kept(node, &data, statistics, lesson).await?;
-    let shape = gradient_shape(lesson.length, lesson.norm_max)
-        .ok_or_else(|| CommandError::new("invalid", "the gradient's length or norm is outside the range that a report \
-            supports"))?;
+    let shape = gradient_shape(lesson.length, lesson.norm_max).ok_or_else(|| {
+        CommandError::new(
+            "invalid",
+            "the gradient's length or norm is outside the range that a report \
+            supports",
+        )
+    })?;
     let mut training = Training::new(lesson.recipe, &kept.base);
     for released in &lesson.released {
         training.step(released);
@@ -266,7 +270,12 @@ async fn kept(
 fn base(node: &NodeHandle, lesson: &Lesson) -> Result<Vec<f32>, CommandError> {
     let release = node.runners.release(lesson.base)?;
     let path = node.runners.file_of(&release, &release.entry);
-    let missing = || CommandError::new("not-found", "the artifacts of the base release are not on this node");
+    let missing = || {
+        CommandError::new(
+            "not-found",
+            "the artifacts of the base release are not on this node",
+        )
+    };
     let read = || {
         let mut file = File::open(path.ok_or_else(missing)?).map_err(super::storage)?;
         let places = Weights::find(&mut file, &lesson.parameters);

@@ -256,7 +256,9 @@ impl Config {
         let network = &self.network;
         let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         if !(1..=32).contains(&network.len()) || !network.chars().all(fits) {
-            return invalid(format!("network '{network}' must be 1 to 32 characters from a-z, 0-9 and '-'"));
+            return invalid(format!(
+                "network '{network}' must be 1 to 32 characters from a-z, 0-9 and '-'"
+            ));
         }
         if self.listen.len() > ADDRESSES_MAX || self.bootstrap.len() > ADDRESSES_MAX {
             return invalid(format!(
@@ -275,13 +277,22 @@ impl Config {
             }
         }
         if !(0.0..=1.0).contains(&self.serving.rate) {
-            return invalid(format!("serving.rate = {} must be between 0 and 1", self.serving.rate));
+            return invalid(format!(
+                "serving.rate = {} must be between 0 and 1",
+                self.serving.rate
+            ));
         }
         if !(0.01..=20.0).contains(&self.epsilon_max) {
-            return invalid(format!("epsilon_max = {} must be between 0.01 and 20", self.epsilon_max));
+            return invalid(format!(
+                "epsilon_max = {} must be between 0.01 and 20",
+                self.epsilon_max
+            ));
         }
         if !(1e-12..=1e-3).contains(&self.delta_max) {
-            return invalid(format!("delta_max = {:e} must be between 1e-12 and 1e-3", self.delta_max));
+            return invalid(format!(
+                "delta_max = {:e} must be between 1e-12 and 1e-3",
+                self.delta_max
+            ));
         }
         if !(1..=RECORDS_MAX).contains(&self.records_max) {
             return invalid(format!(

@@ -233,8 +233,12 @@ pub(super) fn find_to_join(store: &dyn Read, reference: &str) -> Result<Found, F
 }
 
 fn held(store: &dyn Read, id: RecordId) -> Result<Found, Failure> {
-    let missing =
-        |what: &str| Failure::not_found(format!("the {what} of challenge {} has not reached this node yet", id.short()));
+    let missing = |what: &str| {
+        Failure::not_found(format!(
+            "the {what} of challenge {} has not reached this node yet",
+            id.short()
+        ))
+    };
     let challenge = tasks::challenge(store, &id)?.ok_or_else(|| missing("record"))?;
     let task = tasks::task(store, &challenge.challenge.task)?.ok_or_else(|| missing("task"))?;
     let batch = batch::batch(store, task.batch())?;

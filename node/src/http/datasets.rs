@@ -141,7 +141,10 @@ fn sketched_again(dataset: &Dataset, secret: &[u8; 32]) -> Result<DatasetSketch,
     let file = fieldmark_node_data::open_with(&dataset.path, &noted.clone().fresh());
     let file = file.or_else(|_| fieldmark_node_data::open_with(&dataset.path, &noted))?;
     if file.summary().version != dataset.version {
-        return Err(Failure::invalid(format!("{} has changed since it was added", dataset.path)));
+        return Err(Failure::invalid(format!(
+            "{} has changed since it was added",
+            dataset.path
+        )));
     }
     Ok(crate::sketch::of(file, secret)?)
 }

@@ -102,7 +102,9 @@ pub(super) async fn remove(
         let unfinished = held::unfinished(store)?.contains(&id);
         if !unfinished && !blobs::is_complete(store, &id)? {
             let (name, version) = (&release.name, &release.version);
-            let message = format!("{name}@{version} has no files on this node; `fieldmark list` shows the stored releases");
+            let message = format!(
+                "{name}@{version} has no files on this node; `fieldmark list` shows the stored releases"
+            );
             return Err(Failure::not_found(message));
         }
         Ok((id, release))
@@ -110,7 +112,8 @@ pub(super) async fn remove(
     .await?;
     let name = format!("{}@{}", release.name, release.version);
     if laid_out::is_claimed(handle.home.path(), &release) {
-        let message = format!("{name} is being served by `fieldmark serve` on this machine; stop that server first");
+        let message =
+            format!("{name} is being served by `fieldmark serve` on this machine; stop that server first");
         return Err(Failure::refused(message));
     }
     let _files = handle.runners.tidying().await;

@@ -46,8 +46,8 @@ pub(super) async fn show(
     super::read(&handle, move |store| {
         let id = issues::resolve(store, &id)?;
         let thread = issues::thread(store, &id)?;
-        let thread =
-            thread.ok_or_else(|| Failure::not_found(format!("issue {} not found on this node", id.short())))?;
+        let thread = thread
+            .ok_or_else(|| Failure::not_found(format!("issue {} not found on this node", id.short())))?;
         Ok(Json(detail(thread)))
     })
     .await

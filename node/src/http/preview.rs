@@ -84,7 +84,9 @@ fn invalid(error: &dyn std::fmt::Display) -> Failure {
 
 fn leaves(task: &Task) -> Result<ReportSize, Failure> {
     let vdaf = params::shape(task).vdaf().map_err(|e| invalid(&e))?;
-    let schema = vdaf.schema().ok_or_else(|| invalid(&"the task has no statistics"))?;
+    let schema = vdaf
+        .schema()
+        .ok_or_else(|| invalid(&"the task has no statistics"))?;
     let part = |row: StatisticRow| ReportPart {
         numbers: row.entries,
         words: words(&row.name).to_owned(),
@@ -109,9 +111,7 @@ fn words(name: &str) -> &'static str {
         (_, Some(Statistic::Brier)) => "squared errors of the predicted probabilities",
         (_, Some(Statistic::LogLoss)) => "log loss of each model",
         (_, Some(Statistic::Regression)) => "errors, targets, and their squares",
-        (_, Some(Statistic::ScoreHistogram)) => {
-            "score histograms for positive and other records"
-        }
+        (_, Some(Statistic::ScoreHistogram)) => "score histograms for positive and other records",
         (_, Some(Statistic::Wins)) => "pairwise win counts between models",
         (_, Some(Statistic::GroupConfusion)) => "correct and incorrect predictions by group",
         (_, Some(Statistic::Drift)) => "distribution of predictions",
@@ -152,7 +152,9 @@ fn shows(task: &Task) -> Vec<String> {
     let others = match &task.eligibility {
         Eligibility::List(_) => "The list of eligible contributors and the number that took part are public.",
         Eligibility::EndorsedBy(_) => "The endorsed identities and the number that took part are public.",
-        _ => "The number of contributors is public. Anyone may take part, so all other reports could come from a single party.",
+        _ => {
+            "The number of contributors is public. Anyone may take part, so all other reports could come from a single party."
+        }
     };
     let all = [
         "The aggregators see that you took part, and when.",

@@ -82,8 +82,9 @@ impl Asked {
         super::read(handle, move |store| {
             let id = catalogue::resolve(store, &infer.release)?;
             let view = catalogue::release(store, &id)?;
-            let view =
-                view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))?;
+            let view = view.ok_or_else(|| {
+                Failure::not_found(format!("release {} not found on this node", id.short()))
+            })?;
             Ok(Self {
                 id,
                 name: view.label(),

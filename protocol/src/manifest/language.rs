@@ -38,7 +38,9 @@ impl Manifest {
     pub(super) fn check_language(&self) -> Result<(), DescriptionError> {
         if self.model.runtime != Runtime::Gguf {
             return match self.language {
-                Some(_) => Err(wrong("this section applies only to the 'gguf' runtime; remove it")),
+                Some(_) => Err(wrong(
+                    "this section applies only to the 'gguf' runtime; remove it",
+                )),
                 None => Ok(()),
             };
         }
@@ -58,7 +60,9 @@ impl Manifest {
         let counts = self.language.iter();
         let mut counts = counts.flat_map(|language| [language.context, language.answer_tokens_max]);
         match counts.find_map(|count| count.filter(|count| !(1..=TOKENS_MAX).contains(count))) {
-            Some(count) => Err(wrong(&format!("expected 1 to {TOKENS_MAX} tokens, found {count}"))),
+            Some(count) => Err(wrong(&format!(
+                "expected 1 to {TOKENS_MAX} tokens, found {count}"
+            ))),
             None => Ok(()),
         }
     }
@@ -66,7 +70,9 @@ impl Manifest {
     pub(super) fn check_adapters(&self, release: &Release) -> Result<(), DescriptionError> {
         let mut adapters = self.language.iter().flat_map(|language| &language.adapters);
         match adapters.find(|path| !release.artifacts.iter().any(|file| file.path == **path)) {
-            Some(path) => Err(wrong(&format!("the adapter '{path}' is not a file in the package"))),
+            Some(path) => Err(wrong(&format!(
+                "the adapter '{path}' is not a file in the package"
+            ))),
             None => Ok(()),
         }
     }

@@ -235,7 +235,10 @@ impl Input {
             })
         };
         if !self.columns.is_empty() && self.picture.is_some() {
-            return wrong("an input is either an image or table columns; set only one of `picture` and `columns`".to_owned());
+            return wrong(
+                "an input is either an image or table columns; set only one of `picture` and `columns`"
+                    .to_owned(),
+            );
         }
         let taken = self.shape.get(1..).unwrap_or_default();
         let taken = taken.iter().try_fold(1_i64, |all, size| all.checked_mul(*size));

@@ -201,7 +201,7 @@ impl Extra {
         )?;
         match self.score {
             ScoreKind::Closeness => need(target, "closeness", "a target range")?,
-            ScoreKind::Correct => need(!target, "classification accuracy", "classes, not a target range")?,
+            ScoreKind::Correct => need(!target, "accuracy", "classes, not a target range")?,
             ScoreKind::BrierScore => need(!target, "a Brier score", "classes, not a target range")?,
             _ => {}
         }

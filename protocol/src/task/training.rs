@@ -79,7 +79,9 @@ impl Training {
         let last = u64::from(round.rounds) - 1;
         range("the round number", 0, last, round.number.into())?;
         if round.previous.is_some() != (round.number > 0) {
-            return Err(TaskError::Missing("valid previous round: every round except the first must reference one"));
+            return Err(TaskError::Missing(
+                "valid previous round: every round except the first must reference one",
+            ));
         }
         Ok(())
     }

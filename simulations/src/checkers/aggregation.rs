@@ -203,7 +203,10 @@ fn measured(
             let values = sent.or_else(|| evidence.truth.measured.get(&(view.batch, *contributor)));
             match values.and_then(|values| plain(vdaf, values)) {
                 Some(values) => add(sum, &values),
-                None => violations.push(format!("{} was counted but has no measurement", contributor.short())),
+                None => violations.push(format!(
+                    "{} was counted but has no measurement",
+                    contributor.short()
+                )),
             }
         }
     }
@@ -257,7 +260,9 @@ pub(super) fn groups_are_equal(
             violations.push(format!("{name} signed groups that differ from those it drew"));
         }
         if *first.get_or_insert_with(|| seed.clone()) != seed {
-            violations.push(format!("{name} and another honest aggregator drew different groups"));
+            violations.push(format!(
+                "{name} and another honest aggregator drew different groups"
+            ));
         }
     }
     Ok(violations)
@@ -297,9 +302,9 @@ fn noise<'e>(
         .map_or(&[][..], Vec::as_slice);
     Ok(match draws.iter().find(|draw| draw.share == *share) {
         None => Err(format!("{name} published a share it never drew")),
-        Some(draw) if draw.sigma_squared != task.privacy.sigma_squared => {
-            Err(format!("{name} sampled noise with a different scale from the task's"))
-        }
+        Some(draw) if draw.sigma_squared != task.privacy.sigma_squared => Err(format!(
+            "{name} sampled noise with a different scale from the task's"
+        )),
         Some(draw) => Ok(draw.values.as_slice()),
     })
 }

@@ -32,7 +32,9 @@ pub(super) fn anybody_can_recompute(evidence: &Evidence) -> Result<Violations, S
                 .transpose()?;
             match (last.flatten(), result.flatten()) {
                 (Some(finished), Some(result)) if lessons::follows(&finished, &result.release) => {}
-                _ => violations.push(format!("{name} computes a result that differs from the published one")),
+                _ => violations.push(format!(
+                    "{name} computes a result that differs from the published one"
+                )),
             }
         } else if course.stage != Stage::Stopped {
             violations.push(format!("{name} sees the campaign {}", course.stage.name()));

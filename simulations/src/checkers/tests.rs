@@ -235,17 +235,21 @@ fn groups_that_differ_or_do_not_add_up_are_seen() {
             [9; 32],
         );
     });
-    planted_in(&two, "signed groups that differ from those it drew", |evidence, batch| {
-        for seat in 0..3 {
-            let witness = witness(evidence, Role::Aggregator(seat));
-            put(
-                witness,
-                Column::Aggregation,
-                &state_key(batch, GROUP_SEED),
-                [9; 32],
-            );
-        }
-    });
+    planted_in(
+        &two,
+        "signed groups that differ from those it drew",
+        |evidence, batch| {
+            for seat in 0..3 {
+                let witness = witness(evidence, Role::Aggregator(seat));
+                put(
+                    witness,
+                    Column::Aggregation,
+                    &state_key(batch, GROUP_SEED),
+                    [9; 32],
+                );
+            }
+        },
+    );
     planted_in(&two, "drew no groups", |evidence, batch| {
         let witness = witness(evidence, Role::Aggregator(2));
         delete(witness, Column::Aggregation, &state_key(batch, GROUP_SEED));
@@ -337,20 +341,23 @@ fn sign(store: &MemoryStore, participant: &Participant, kind: Kind, payload: Vec
 
 #[test]
 fn an_abort_that_names_nobody_is_seen() {
-    planted("an abort blames the wrong aggregator, or none", |evidence, batch| {
-        let participant = witness(evidence, Role::Aggregator(1)).participant.clone();
-        let operator = witness(evidence, Role::Operator);
-        let abort = fieldmark_protocol::aggregation::Abort {
-            batch,
-            reason: fieldmark_protocol::aggregation::AbortReason::Misbehaviour,
-            detail: "it was not me".into(),
-        };
-        let record = sign(&operator.store, &participant, Kind::Abort, abort.encode());
-        let log::Ingest::Stored(writes) = log::ingest(&operator.store, &record).unwrap() else {
-            panic!("the abort is the next of its log")
-        };
-        operator.store.commit(&writes).unwrap();
-    });
+    planted(
+        "an abort blames the wrong aggregator, or none",
+        |evidence, batch| {
+            let participant = witness(evidence, Role::Aggregator(1)).participant.clone();
+            let operator = witness(evidence, Role::Operator);
+            let abort = fieldmark_protocol::aggregation::Abort {
+                batch,
+                reason: fieldmark_protocol::aggregation::AbortReason::Misbehaviour,
+                detail: "it was not me".into(),
+            };
+            let record = sign(&operator.store, &participant, Kind::Abort, abort.encode());
+            let log::Ingest::Stored(writes) = log::ingest(&operator.store, &record).unwrap() else {
+                panic!("the abort is the next of its log")
+            };
+            operator.store.commit(&writes).unwrap();
+        },
+    );
 }
 
 #[test]

@@ -129,7 +129,10 @@ fn comparison((setting, planned, came): (&str, &ShownReport, &ShownReport)) -> V
             .iter()
             .zip(&came.neighbours)
             .map(|(planned, came)| {
-                let what = format!("{} is significantly better than {}", planned.better, planned.worse);
+                let what = format!(
+                    "{} is significantly better than {}",
+                    planned.better, planned.worse
+                );
                 row(what, percent(Some(planned.apart)), percent(Some(came.apart)))
             }),
     );

@@ -186,7 +186,10 @@ impl StudyReport {
             (2.., Some(ordered)) => format!(" (all pairs simultaneously: {})", percent(ordered)),
             _ => String::new(),
         };
-        let (windows, each) = (self.windows, "a significant difference between each pair of adjacent models");
+        let (windows, each) = (
+            self.windows,
+            "a significant difference between each pair of adjacent models",
+        );
         let mut words = if one >= NEEDED_CHANCE {
             format!(
                 "One window detects {each} with {} probability{}.",

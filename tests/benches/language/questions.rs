@@ -77,7 +77,7 @@ pub(crate) fn measure(as_json: bool) -> Result<()> {
 
 /// llama.cpp with two slots, beside the same with one question at a time.
 fn real(folder: &Path, as_json: bool) -> Result<()> {
-    let Some(server) = LanguageServer::llama()? else {
+    let Some(server) = LanguageServer::llama(SMOL_Q4)? else {
         return Ok(());
     };
     eprintln!("asking llama.cpp");

@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{LanguageServer, Programs, SMOL_Q4, smol_package, together, until};
+use fieldmark_tests::{LanguageServer, Programs, SMOL_Q4, gguf_package, together, until};
 use serde_json::json;
 
 use super::{Options, Row, load};
@@ -19,8 +19,12 @@ const SETTINGS: [&str; 5] = ["--ctx-size", "8192", "--parallel", "8", "--kv-unif
 
 pub(crate) fn rows(_: &Options) -> Result<Vec<Row>> {
     let folder = tempfile::tempdir()?;
-    let package = smol_package(&Programs::beside_this_test()?, &folder.path().join(SMOL_Q4), &[])?;
-    let (Some(package), Some(direct)) = (package, LanguageServer::llama_with(&SETTINGS)?) else {
+    let package = gguf_package(
+        &Programs::beside_this_test()?,
+        SMOL_Q4,
+        &folder.path().join(SMOL_Q4),
+    )?;
+    let (Some(package), Some(direct)) = (package, LanguageServer::llama_with(SMOL_Q4, &SETTINGS)?) else {
         return Ok(Vec::new());
     };
     let (server, _scratch) = load::server(&[package], &["--device", "cpu"])?;

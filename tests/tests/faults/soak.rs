@@ -2,7 +2,7 @@
 //! descriptor and no memory.
 //!
 //! Runs for [`SECONDS`], or as long as the variable `FIELDMARK_SOAK_SECONDS` says:
-//! `FIELDMARK_SOAK_SECONDS=3600 cargo xtask test -E 'binary(soak)' --no-capture` is the hour that a release is held to.
+//! `FIELDMARK_SOAK_SECONDS=3600 cargo xtask test --profile soak soak:: --no-capture` is the hour that a release is held to.
 
 #![expect(clippy::print_stdout, reason = "a long run says how it stands")]
 

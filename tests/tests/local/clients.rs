@@ -16,8 +16,7 @@ fn here(path: &str) -> PathBuf {
 
 #[test]
 fn public_clients_get_what_the_original_frameworks_answer() -> Result<()> {
-    let Some(clients) = std::env::var_os(CLIENTS) else {
-        eprintln!("SKIPPED: {CLIENTS} is not set; `cargo xtask test` installs the clients and sets it");
+    let Some(clients) = fieldmark_tests::prepared(CLIENTS) else {
         return Ok(());
     };
     let scratch = tempfile::tempdir()?;

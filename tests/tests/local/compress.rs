@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
-    CommandOutput, Digits, LANGUAGE_MODELS, Node, NodeOptions, Participant, Programs, answer, smol_weights,
+    CommandOutput, Digits, LANGUAGE_MODELS, Node, NodeOptions, Participant, Programs, TINY, answer, gguf,
     user_cache,
 };
 use serde_json::Value;
@@ -184,8 +184,7 @@ fn too_few_records_show_nothing_and_nothing_is_written() -> Result<()> {
         "{done:?}"
     );
     assert!(
-        done.stderr
-            .contains("100 records are too few to tell. With about 970"),
+        done.stderr.contains("100 records are too few. About 970"),
         "{done:?}"
     );
     assert!(!desk.path("digits-cnn-fp16").exists());
@@ -205,7 +204,7 @@ fn private_calibration_is_said_twice_and_publish_finds_the_parent() -> Result<()
     );
     assert!(
         done.stdout
-            .contains("written: ./digits-cnn-int8 (1.0.0+int8, parent digits-cnn@1.0.0"),
+            .contains("wrote ./digits-cnn-int8 (1.0.0+int8, parent digits-cnn@1.0.0"),
         "{done:?}"
     );
     let variant = desk.path("digits-cnn-int8");
@@ -226,7 +225,7 @@ fn private_calibration_is_said_twice_and_publish_finds_the_parent() -> Result<()
     let variant = variant.to_string_lossy();
     let early = typed(&["publish", &variant])?;
     assert!(
-        early.code == Some(1) && early.last_words().contains("Publish that first"),
+        early.code == Some(1) && early.last_words().contains("Publish the original first"),
         "{early:?}"
     );
     let original = typed(&["publish", &in_project("demo/assets/cnn")])?
@@ -272,7 +271,7 @@ fn numbers_are_scored_by_r_squared_and_rows_are_drawn_from_the_reference() -> Re
     // Its last weights are transposed on the way, against a note of their shape.
     desk.compress(&format!("./rents --dataset {data} --method int8-dynamic"))?;
     assert!(
-        says(&found, "notes", "256 rows drawn from") && found["metric"] == "r2",
+        says(&found, "notes", "256 rows sampled from") && found["metric"] == "r2",
         "{found}"
     );
     let evaluated = desk
@@ -342,7 +341,7 @@ fn a_method_that_fails_is_a_row_and_python_is_shown_the_way() -> Result<()> {
     }
     let found = desk.compress("./bare --dataset digits.csv --method int8,fp16")?;
     assert!(
-        says(&found["variants"][0], "failed", "no sample to calibrate on"),
+        says(&found["variants"][0], "failed", "no sample input to calibrate on"),
         "{found}"
     );
     assert_eq!(found["written"]["folder"], "./digits-mlp-fp16");
@@ -358,22 +357,19 @@ fn a_method_that_fails_is_a_row_and_python_is_shown_the_way() -> Result<()> {
 
 #[test]
 fn gguf_goes_through_llama_quantize() -> Result<()> {
-    let (desk, Some(small)) = (Desk::new()?, smol_weights()) else {
+    let (desk, Some(weights)) = (Desk::new()?, gguf(TINY)) else {
         return Ok(());
     };
-    // The largest of Ollama's files is the same model with weights of 16 bits.
-    let blobs = fs::read_dir(small.with_file_name("store/blobs"))?.flatten();
-    let sizes = blobs.filter_map(|blob| Some((blob.metadata().ok()?.len(), blob.path())));
-    let (size, weights) = sizes.max().context("Ollama has no model")?;
-    std::os::unix::fs::symlink(weights, desk.path("smol.gguf"))?;
-    desk.run("import --from smol.gguf smol --license apache-2.0 --labels yes,no")?
+    let size = fs::metadata(&weights)?.len();
+    std::os::unix::fs::symlink(weights, desk.path("tiny.gguf"))?;
+    desk.run("import --from tiny.gguf tiny --license apache-2.0 --labels yes,no")?
         .success()?;
     fs::write(
         desk.path("asked.csv"),
         "text,label\nIs snow white?,yes\nIs fire cold?,no\n",
     )?;
-    let found = desk.compress("./smol --dataset asked.csv --method q8_0")?;
-    let written = fs::metadata(desk.path("smol-q8_0/model-q8_0.gguf"))?.len();
+    let found = desk.compress("./tiny --dataset asked.csv --method q8_0")?;
+    let written = fs::metadata(desk.path("tiny-q8_0/model-q8_0.gguf"))?.len();
     // 8.5 bits in place of 16.
     assert!(
         (0.52..0.55).contains(&(written as f64 / size as f64)),
@@ -388,13 +384,12 @@ fn gguf_goes_through_llama_quantize() -> Result<()> {
 }
 
 #[test]
-#[ignore = "downloads PyTorch, 600 MB"]
 fn torchscript_goes_through_onnx() -> Result<()> {
     let desk = Desk::new()?;
     let found = desk.compress(
         "PROJECT/demo/assets/trainable --dataset digits.csv --method fp16 --keep-within 0.5 --out half",
     )?;
-    assert!(says(&found, "notes", "an export to ONNX"), "{found}");
+    assert!(says(&found, "notes", "an ONNX export"), "{found}");
     assert!(fs::read_to_string(desk.path("half/fieldmark.toml"))?.contains("runtime = \"onnx\""));
     assert!(!desk.path("half/model.pt").exists());
     desk.run("check half")?.success()?;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Output;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{LanguageServer, Programs, SMOL, SMOL_Q4};
+use fieldmark_tests::{LanguageServer, Programs, TINY, TINY_Q4};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -110,7 +110,7 @@ fn a_table_and_two_models_give_a_verdict() -> Result<()> {
     for words in [
         "text → label, 10 labels, 120 records",
         "1     careful:1b  100.0%",
-        "careful:1b is better than hasty by",
+        "careful:1b is significantly better than hasty, by",
         "tickets.disagree.csv",
     ] {
         ensure!(told.contains(words), "{words}: {told}");
@@ -173,7 +173,9 @@ fn tasks_are_saved_changed_and_taken_from_other_tools() -> Result<()> {
     ))?;
     ensure!(
         judged["models"][0]["overall"]["value"] == 0.5
-            && judged["notes"].to_string().contains("opinion of judge"),
+            && judged["notes"]
+                .to_string()
+                .contains("LLM-judge scores from judge"),
         "{judged}"
     );
     let questions = "question,answer\nWhere is the tower?,Paris\nWhere is the bridge?,London\n";
@@ -196,7 +198,7 @@ fn what_cannot_be_asked_is_told_before_anything_is_sent() -> Result<()> {
     let server = knows_the_answers(&desk)?;
     let with = format!("--dataset tickets.csv --endpoint {}", server.url());
     desk.refused(&format!("evaluate hasti {with}"), "hasty")?;
-    desk.refused(&format!("evaluate hasty hasty {with}"), "named twice")?;
+    desk.refused(&format!("evaluate hasty hasty {with}"), "listed twice")?;
     desk.refused(&format!("evaluate hasty {with} --label colour"), "colour")?;
     desk.refused(&format!("evaluate hasty {with} --range 0..1"), "--task")?;
     desk.refused(
@@ -233,7 +235,7 @@ fn scores_of_other_tools_get_the_same_verdicts() -> Result<()> {
 
 #[test]
 fn real_servers_are_asked() -> Result<()> {
-    let (Some(ollama), Some(llama)) = (LanguageServer::ollama()?, LanguageServer::llama()?) else {
+    let (Some(ollama), Some(llama)) = (LanguageServer::ollama()?, LanguageServer::llama(TINY_Q4)?) else {
         return Ok(());
     };
     let desk = Desk::new()?;
@@ -243,7 +245,7 @@ fn real_servers_are_asked() -> Result<()> {
         table.lines().take(9).collect::<Vec<_>>().join("\n"),
     )?;
     let both = desk.json(&format!(
-        "evaluate {SMOL} {SMOL_Q4} --dataset few.csv --endpoint {}",
+        "evaluate {TINY} {TINY_Q4} --dataset few.csv --endpoint {}",
         ollama.address()
     ))?;
     ensure!(
@@ -258,7 +260,7 @@ fn real_servers_are_asked() -> Result<()> {
         "{both}"
     );
     let one = desk.json(&format!(
-        "evaluate {SMOL_Q4} --dataset few.csv --endpoint {}",
+        "evaluate {TINY_Q4} --dataset few.csv --endpoint {}",
         llama.address()
     ))?;
     ensure!(

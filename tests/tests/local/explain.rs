@@ -184,19 +184,19 @@ fn a_seed_repeats_and_mistakes_are_told() -> Result<()> {
     assert!(first == with(1)? && first != with(2)?);
     desk.refused(
         &format!("{staff} --record nobody"),
-        "has no record 'nobody'; its ids are such as 'p000'",
+        "has no record 'nobody'; example ids: 'p000'",
     )?;
     desk.refused(
         &format!("{staff} --record p000 --questions 5"),
-        "allow at least 11 with --questions",
+        "allow at least 11 with --max-evals",
     )?;
     desk.refused(&format!("{staff} --class maybe"), "has no class 'maybe'")?;
     desk.refused(
         &format!("{staff} --picture 8x8"),
-        "are no pictures of 8 × 8 pixels",
+        "are not greyscale or colour images of 8 × 8 pixels",
     )?;
     fs::write(desk.path("why.html"), "mine")?;
-    desk.refused(&format!("{staff} --html why.html"), "nothing is overwritten")
+    desk.refused(&format!("{staff} --html why.html"), "will not be overwritten")
 }
 
 /// The model adds up a text's words: `good` speaks for one class and `bad` for the other. It does not know `not`.
@@ -249,7 +249,7 @@ fn words_are_marked_and_the_one_behind_the_mistakes_is_found() -> Result<()> {
         page.resize(390, 900)?;
         assert_eq!((page.count("article")?, page.count("script")?), (6, 0));
         assert!(page.text(".words")?.contains("<script>alert(1)</script>"));
-        assert!(page.text(".private")?.contains("holds records"));
+        assert!(page.text(".private")?.contains("contains raw records"));
         assert_eq!(page.text(".words .for-4")?, "good");
         let colour =
             page.eval("getComputedStyle(document.querySelector('.words .for-4')).backgroundColor")?;
@@ -325,17 +325,14 @@ fn a_record_needs_no_label() -> Result<()> {
             (without.1, &expected["value"])
         );
         adds_up(found)?;
-        desk.refused(
-            &line(without.0),
-            "has no labels, so no answer can be called wrong",
-        )?;
+        desk.refused(&line(without.0), "has no labels, which error analysis needs")?;
     }
     let alone = desk.json("./fixtures/frameworks/resnet --dataset new/02.jpg --questions 100")?;
     assert_eq!(text(&alone, "/records/0/record"), "02.jpg");
     fs::write(desk.path("torn.jpg"), "text")?;
     desk.refused(
         "./fixtures/frameworks/resnet --dataset torn.jpg",
-        "error: torn.jpg: it is no PNG",
+        "error: torn.jpg: not a PNG",
     )
 }
 

@@ -7,7 +7,6 @@ mod pictures;
 mod texts;
 
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -59,10 +58,7 @@ impl Author {
         if Command::new("npm").arg("--version").output().is_ok() {
             return Self::new().map(Some);
         }
-        writeln!(
-            std::io::stderr(),
-            "SKIPPED: pages are exported with npm, which is not installed"
-        )?;
+        fieldmark_tests::skip("npm is not installed");
         Ok(None)
     }
 
@@ -169,7 +165,7 @@ fn ready(page: &mut Page<'_>) -> Result<()> {
     );
     let notes = page.text("#notes")?;
     ensure!(
-        page.count("#notes .caveat")? == 0 && notes.contains("works without a network"),
+        page.count("#notes .caveat")? == 0 && notes.contains("works offline"),
         "{notes}"
     );
     let foreign = "performance.getEntriesByType('resource').filter(one => !one.name.startsWith(location.origin)).length";
@@ -249,7 +245,7 @@ fn a_release_answers_its_sample_and_a_drawing_without_a_network() -> Result<()> 
     );
     page.click("#inputs summary")?;
     enter(&mut page, "image", "1, 2, 3")?;
-    ensure!(answered(&mut page, press)? == "image takes 64 numbers; there are 3.");
+    ensure!(answered(&mut page, press)? == "image: expected 64 values, found 3.");
 
     let all = page
         .eval("document.querySelector('footer').textContent")?
@@ -392,7 +388,7 @@ fn a_new_export_is_seen_at_the_next_visit_and_a_wrong_one_is_not_used() -> Resul
         .visit(&mut browser)
         .err()
         .context("the page took other weights")?;
-    ensure!(refused.to_string().contains("arrived damaged"), "{refused}");
+    ensure!(refused.to_string().contains("is corrupt"), "{refused}");
 
     let noise = fixture("private/noise.onnx");
     let said = author
@@ -434,7 +430,7 @@ fn what_cannot_be_exported_is_refused_with_the_way_that_there_is() -> Result<()>
     author.copy(&demo("logistic"))?;
     for (model, dir, expected) in [
         (fixture("reference/pipeline"), "site", "skl2onnx"),
-        (demo("logistic"), "model", "it holds README.md"),
+        (demo("logistic"), "model", "the directory contains README.md"),
         (demo("logistic"), "site", "npm pack onnxruntime-web@"),
     ] {
         let said = refusal(&model, dir)?;

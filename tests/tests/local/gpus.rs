@@ -6,7 +6,6 @@
 //! Only root can make nodes; for others these say so and end.
 
 use std::fs;
-use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
@@ -72,11 +71,7 @@ fn typed(folder: &Path, words: &[&str]) -> Result<Option<CommandOutput>> {
     };
     let tried = on_machine(&[], Path::new("true"))?;
     if tried.code != Some(0) {
-        writeln!(
-            std::io::stderr(),
-            "SKIPPED: no GPU can be made up here: {}",
-            tried.last_words()
-        )?;
+        fieldmark_tests::skip(&format!("cannot simulate a GPU: {}", tried.last_words()));
         return Ok(None);
     }
     on_machine(words, &programs.path("fieldmark")).map(Some)
@@ -128,14 +123,14 @@ fn a_chosen_gpu_that_fails_is_passed_over_with_a_word_and_a_named_one_is_not() -
     };
     let said = chosen.success()?.stderr;
     assert!(
-        said.contains("rent runs on the processor: amd:0 is not reached"),
+        said.contains("rent runs on the CPU: amd:0 is unavailable"),
         "{said}"
     );
     assert!(said.contains("pip install onnxruntime-migraphx"), "{said}");
     let named =
         typed(folder.path(), &[&evaluate[..], &["--device", "amd:0"]].concat())?.context("it was made")?;
     assert!(
-        named.code != Some(0) && named.stderr.contains("amd:0 is not reached"),
+        named.code != Some(0) && named.stderr.contains("amd:0 is unavailable"),
         "{named:?}"
     );
     Ok(())
@@ -157,7 +152,7 @@ fn doctor_names_the_gpu_and_what_each_runtime_lacks_for_it() -> Result<()> {
             .unwrap_or_default()
             .to_owned()
     };
-    let gpu = "AMD GPU 1002:ffff, 8.00 GiB of memory, 8.00 GiB free; reached by python";
+    let gpu = "AMD GPU 1002:ffff, 8.00 GiB of memory, 8.00 GiB free; usable by python";
     assert_eq!(said("GPU amd:0", "detail"), gpu, "{told}");
     assert!(
         said("GPU amd:0 for torchscript", "fix").contains("ONNX"),

@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use anyhow::{Context as _, Result};
 use fieldmark_prompts::{Message, Parameters, Question, Role};
 use fieldmark_providers::{Effort, Engine, Server, ask_all, that_have};
-use fieldmark_tests::{LanguageServer, SMOL_Q4};
+use fieldmark_tests::{LanguageServer, SMOL_Q4, TINY_Q4};
 use serde_json::json;
 
 fn question(text: &str) -> Question {
@@ -25,11 +25,11 @@ fn question(text: &str) -> Question {
 }
 
 /// An answer, one as JSON, one with its likeliest tokens, and a question that is too long for the model.
-fn assert_answers(server: &LanguageServer, engine: Engine) -> Result<()> {
+fn assert_answers(server: &LanguageServer, engine: Engine, model: &str) -> Result<()> {
     let server = Server::at(&server.address(), None, &[])?;
     assert_eq!(server.engine, engine);
     assert!(server.version.is_some());
-    let served = that_have(SMOL_Q4, &[server])?.served;
+    let served = that_have(model, &[server])?.served;
     let questions = [
         question("What is the capital of France?"),
         Question {
@@ -82,15 +82,15 @@ fn assert_answers(server: &LanguageServer, engine: Engine) -> Result<()> {
 #[test]
 fn ollama_answers_as_it_is_asked() -> Result<()> {
     match LanguageServer::ollama()? {
-        Some(server) => assert_answers(&server, Engine::Ollama),
+        Some(server) => assert_answers(&server, Engine::Ollama, SMOL_Q4),
         None => Ok(()),
     }
 }
 
 #[test]
 fn llama_cpp_answers_as_it_is_asked() -> Result<()> {
-    match LanguageServer::llama()? {
-        Some(server) => assert_answers(&server, Engine::LlamaCpp),
+    match LanguageServer::llama(TINY_Q4)? {
+        Some(server) => assert_answers(&server, Engine::LlamaCpp, TINY_Q4),
         None => Ok(()),
     }
 }

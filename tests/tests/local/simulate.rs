@@ -41,7 +41,7 @@ fn an_operator_asks_in_an_empty_folder_whether_models_will_be_told_apart() -> Re
     let folder = folder.path();
     ensure!(done(folder, "simulate --list")?.0.contains("hospitals"));
     done(folder, "simulate --example hospitals --out .")?;
-    refused(folder, "simulate --example hospitals --out .", "exists already")?;
+    refused(folder, "simulate --example hospitals --out .", "already exists")?;
     let (plan, _) = done(
         folder,
         "challenge plan wards.toml --sites sites.csv --epsilon 1,2,4 --gap 0.007 --json",
@@ -89,7 +89,7 @@ fn options_take_effect_or_say_that_they_do_not() -> Result<()> {
     refused(
         folder,
         "simulate smoke.toml --windows 2",
-        "--windows is for rehearsing a challenge",
+        "--windows applies only when rehearsing a challenge",
     )?;
     done(folder, "simulate --example hospitals --out .")?;
     refused(folder, "simulate wards.toml", "--sites")?;

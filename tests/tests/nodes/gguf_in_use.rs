@@ -1,10 +1,10 @@
-//! A real language model in GGUF, used as any other model is: asked, labelled, compared, measured, watched for drift, and run on
+//! A language model in GGUF, used as any other model is: asked, labelled, compared, measured, watched for drift, and run on
 //! private records.
 //!
 //! What this guards: an answer that is printed otherwise than it is kept; a model that writes on for a client that is gone; answers
 //! that are asked for twice; a change of language that goes unseen; free text that contributors refuse to measure.
 //!
-//! Where the model is not prepared these say so and end: see `fieldmark_tests::LanguageServer`.
+//! The model is the tiny one of `fieldmark_tests::TINY`, behind the real `llama-server`.
 
 use std::fs;
 use std::io::Read as _;
@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{
-    Browser, LanguageServer, Node, NodeOptions, Nodes, Participant, People, Programs, SMOL, Server,
-    smol_weights, together, until,
+    Browser, LanguageServer, Node, NodeOptions, Nodes, Participant, People, Programs, Server, TINY, gguf,
+    together, until,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -37,7 +37,7 @@ struct Desk {
 
 impl Desk {
     fn new() -> Result<Option<Self>> {
-        let Some(weights) = smol_weights() else {
+        let Some(weights) = gguf(TINY) else {
             return Ok(None);
         };
         let folder = tempfile::tempdir()?;
@@ -77,7 +77,7 @@ impl Desk {
         )?;
         fs::write(
             folder.join("README.md"),
-            "---\nlicense: apache-2.0\n---\n# SmolLM2\nAnswers briefly.\n",
+            "---\nlicense: apache-2.0\n---\n# Tiny\nAnswers briefly.\n",
         )?;
         Ok(self.path(name))
     }
@@ -167,13 +167,13 @@ fn answers_are_printed_kept_and_labelled() -> Result<()> {
         "{listed}"
     );
     for (place, truth, verdict) in [
-        (0, "--right", "right"),
-        (1, "--wrong", "wrong"),
-        (2, "A dog", "wrong"),
+        (0, "--right", "correct"),
+        (1, "--wrong", "incorrect"),
+        (2, "A dog", "incorrect"),
     ] {
         let id = text(&waiting, &format!("/waiting/{place}/request_id"))?;
         let told = desk.printed(&["feedback", "give", id, truth])?;
-        ensure!(told.contains(&format!("which was {verdict}")), "{told}");
+        ensure!(told.contains(&format!(" was {verdict};")), "{told}");
     }
     let tally = desk.json(&["feedback", "show"])?;
     assert_eq!(
@@ -191,11 +191,11 @@ fn answers_are_printed_kept_and_labelled() -> Result<()> {
         text(&sorted, "/request_ids/0")?,
         text(&sorted, "/predictions/0/label")?,
     );
-    desk.refused(&["feedback", "give", id, "perhaps"], "no label")?;
-    desk.refused(&["feedback", "give", id, "--wrong"], "tell the one that is right")?;
+    desk.refused(&["feedback", "give", id, "perhaps"], "is not a label of")?;
+    desk.refused(&["feedback", "give", id, "--wrong"], "provide the correct label")?;
     ensure!(
         desk.printed(&["feedback", "give", id, label])?
-            .contains("which was right")
+            .contains(" was correct;")
     );
     node.stop()
 }
@@ -212,7 +212,7 @@ fn label_in_a_browser(desk: &Desk) -> Result<()> {
     // Typing what the model wrote makes it right, which tells that the typed text arrives.
     page.type_text("#correction", text(&answer, "/predictions/0/text")?)?;
     page.click("#labels button[data-label='Wrong']")?;
-    page.wait_for_text("#message", "Nothing waits")?;
+    page.wait_for_text("#message", "No predictions to label")?;
     assert_eq!(
         number(&desk.json(&["feedback", "show"])?, "/tallies/0/correct")?,
         2.0
@@ -319,7 +319,7 @@ fn compare_with_ollama(desk: &Desk) -> Result<()> {
         let mixed = desk.json(&[
             "evaluate",
             "writer",
-            SMOL,
+            TINY,
             "--dataset",
             "moods.csv",
             "--task",
@@ -511,12 +511,11 @@ fn expected_answers(author: &Participant, folder: &Path) -> Result<String> {
 }
 
 #[test]
-#[ignore = "a window lasts minutes, of which its last quarter must suffice for two records"]
 fn free_text_that_was_served_is_reported_in_a_window() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let network = Network::start(&desk)?;
     together(network.people.all(), |one| one.ask(&["infer", "writer"]))?;
-    let keys = "records_max = 2\nopens_in_seconds = 20\nwindow_seconds = 400\n[feedback]\nperiod_seconds = 3600\nwindows = 2\nrate = 1.0";
+    let keys = "records_max = 2\nopens_in_seconds = 8\nwindow_seconds = 60\n[feedback]\nperiod_seconds = 3600\nwindows = 2\nrate = 1.0";
     network.released(&network.spec(&desk, "field", keys)?, |one| {
         one.ask(&["feedback", "join", "brief", "--epsilon", "20"])?;
         for verdict in ["--right", "--wrong"] {

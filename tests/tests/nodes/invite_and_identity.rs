@@ -281,12 +281,12 @@ fn a_lost_laptop_costs_no_identity_and_leaves_no_node_key_valid() -> Result<()> 
         fs::metadata(&backup)?.permissions().mode() & 0o777 == 0o600,
         "others can read it"
     );
-    refused(&laptop, &with_secret("backup"), FAILED, "there is a file already")?;
+    refused(&laptop, &with_secret("backup"), FAILED, "the file already exists")?;
     refused(
         &laptop,
         &with_secret("restore"),
         FAILED,
-        "there is a data folder here already",
+        "a data directory already exists here",
     )?;
 
     // Published after the backup was made, and known to Bob alone.
@@ -303,7 +303,7 @@ fn a_lost_laptop_costs_no_identity_and_leaves_no_node_key_valid() -> Result<()> 
         &desktop,
         &["publish", &package],
         FAILED,
-        "not yet learned from others",
+        "not yet recovered its previously signed records",
     )?;
     until("the desktop to have learned what was signed", LIMIT, || {
         let known = desktop.ask(&["identity", "show"])?;
@@ -344,10 +344,10 @@ fn an_invite_to_another_network_or_a_changed_one_leaves_everything_as_it_was() -
         &elsewhere,
         &["join", line],
         FAILED,
-        "this data folder is in the network 'trial'",
+        "this data directory belongs to network 'trial'",
     )?;
     let shorter = line.get(..line.len() - 7).context("a long line")?;
-    refused(&nowhere, &["join", shorter], USAGE, "cut off")?;
+    refused(&nowhere, &["join", shorter], USAGE, "truncated")?;
     ensure!(!nowhere.data.exists(), "a folder was made");
     // The text says all that the line means.
     let told = said(&nowhere, &["join", line])?;

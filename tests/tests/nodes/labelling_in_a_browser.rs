@@ -63,7 +63,7 @@ fn a_person_labels_what_was_served() -> Result<()> {
         page.click("#order-uncertain")?;
         page.wait_for_text("#why", "never reported")?;
         page.click("#labels button[data-label='7']")?;
-        page.wait_for_text("#message", "Nothing waits")?;
+        page.wait_for_text("#message", "No predictions to label")?;
         ensure!(labelled(atlas)? == (2, 3), "a label of that order does not count");
     }
     nodes.stop()
@@ -123,7 +123,7 @@ fn words_and_columns_are_explained_as_one_prediction_follows_the_other() -> Resu
         "a text stays a text"
     );
     page.click("#labels button[data-label='POSITIVE']")?;
-    page.wait_for_text("#explanation", "for 7 records on average")?;
+    page.wait_for_text("#explanation", "for the mean of 7 background records")?;
     ensure!(
         page.text("#explanation .amounts")?.contains("age = 1"),
         "columns have their names"

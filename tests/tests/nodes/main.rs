@@ -14,4 +14,3 @@ mod pages_in_a_browser;
 mod python;
 mod released;
 mod texts;
-mod weights;

@@ -56,12 +56,11 @@ fn succeed(command: &mut Command) -> Result<()> {
 
 #[test]
 fn models_answer_as_in_python_and_interpreters_share_a_node() -> Result<()> {
-    let Some(packages) = std::env::var_os(MODULE) else {
-        eprintln!("SKIPPED: {MODULE} is not set; `cargo xtask test` installs the packages and sets it");
+    let Some(packages) = fieldmark_tests::prepared(MODULE) else {
         return Ok(());
     };
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
-    let mut python = python(&programs, folder.path(), Path::new(&packages))?;
+    let mut python = python(&programs, folder.path(), &packages)?;
     let tests = ["-m", "unittest", "discover", "--start-directory"];
     succeed(python.args(tests).arg(here("python")))
 }
@@ -93,8 +92,7 @@ fn pose_another(programs: &Programs, folder: &Path) -> Result<()> {
 
 #[test]
 fn every_example_and_the_notebook_work_beside_the_demo() -> Result<()> {
-    let Some(packages) = std::env::var_os(MODULE) else {
-        eprintln!("SKIPPED: {MODULE} is not set; `cargo xtask test` installs the packages and sets it");
+    let Some(packages) = fieldmark_tests::prepared(MODULE) else {
         return Ok(());
     };
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
@@ -117,7 +115,7 @@ fn every_example_and_the_notebook_work_beside_the_demo() -> Result<()> {
         fs::copy(images, folder.path().join(file))?;
     }
     pose_another(&programs, folder.path())?;
-    let mut python = python(&programs, folder.path(), Path::new(&packages))?;
+    let mut python = python(&programs, folder.path(), &packages)?;
     let done = succeed(
         python
             .arg(here("python/drive.py"))

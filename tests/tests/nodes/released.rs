@@ -1,6 +1,6 @@
 //! Data folders of released versions open, and tell what they told.
 //!
-//! `tests/fixtures/released` has the folders of the first version, and of the second one company's. Where all that the versions left
+//! `tests/fixtures/released` has the folders of the first and third version, and of the second one company's. Where all that the versions left
 //! lies beside the project (`../shared/released`), that is tried too.
 
 use std::fs;
@@ -24,7 +24,7 @@ struct Release {
     asked: &'static [(&'static str, &'static str)],
 }
 
-const RELEASES: [Release; 2] = [
+const RELEASES: [Release; 3] = [
     Release {
         name: "bbcf12a",
         folders: ["released", ""],
@@ -47,6 +47,18 @@ const RELEASES: [Release; 2] = [
             ("campaign show digits-under-bad-light", "campaign"),
             ("campaign verify digits-under-bad-light", "campaign-verify"),
             ("leaderboard digits-under-bad-light-result", "result-board"),
+        ],
+    },
+    Release {
+        name: "1143b00",
+        folders: ["1143b00", "nodes"],
+        company: "atlas",
+        table: ("private/atlas.clean.csv", r#""source":"digits""#),
+        asked: &[
+            ("challenge receipt digits-in-the-field", "atlas-receipt"),
+            ("leaderboard digits-in-the-field", "board"),
+            ("trust list", "atlas-trust"),
+            ("list", "atlas-held"),
         ],
     },
 ];
@@ -164,7 +176,7 @@ fn folders_of_released_versions_open_and_tell_what_they_told() -> Result<()> {
 fn everything_that_released_versions_left_opens() -> Result<()> {
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released");
     if !archives.is_dir() {
-        eprintln!("SKIPPED: no {}", archives.display());
+        fieldmark_tests::skip(&format!("{} not found", archives.display()));
         return Ok(());
     }
     RELEASES.iter().try_for_each(|release| release.opens(&archives))

@@ -38,7 +38,7 @@ pub(crate) struct Options {
     /// Rows of a table
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]
     rows: u64,
-    /// Pictures
+    /// Number of images
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     pictures: u64,
     /// Short texts

@@ -15,7 +15,7 @@ pub(crate) struct Options {
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
-    /// Length of the measure
+    /// Duration of the measurement
     #[arg(long, value_name = "N", default_value_t = 600)]
     seconds: u64,
 }

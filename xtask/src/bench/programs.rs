@@ -39,7 +39,7 @@ pub(crate) struct Options {
     /// Print one JSON object per line
     #[arg(long)]
     pub(super) json: bool,
-    /// More for the program itself
+    /// Arguments for the benchmark binary
     #[arg(last = true)]
     pub(super) arguments: Vec<String>,
 }

@@ -144,7 +144,7 @@ struct Node {
 }
 
 fn start_node(program: &Path) -> Result<(Node, f64)> {
-    let data = tempfile::tempdir().context("cannot make a data folder")?;
+    let data = tempfile::tempdir().context("cannot create a data folder")?;
     process::capture(Command::new(program).args(INIT).arg(data.path()))?;
     let mut command = Command::new(program);
     command

@@ -53,7 +53,7 @@ pub(super) fn run(workspace: &Workspace, options: &programs::Options) -> Result<
         let figure = |name: &str| figures.get(name).and_then(Value::as_f64);
         let (rounds, seconds) = figure("rounds")
             .zip(figure("seconds"))
-            .context("the demo tells no rounds")?;
+            .context("the demo reported no rounds")?;
         Ok(seconds / rounds * ROUNDS)
     });
     Line::new("training/rounds", "s", ROUNDS_GOAL, seconds).print(options.json)?;

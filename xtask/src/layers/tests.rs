@@ -54,7 +54,25 @@ fn the_direction_of_the_house_is_accepted() {
 #[test]
 fn a_step_against_the_direction_is_named() {
     let found = printed(&["fieldmark-ledger -> fieldmark-fl"]);
-    assert_eq!(found, ["fieldmark-ledger → fieldmark-fl: not in its direction"]);
+    assert_eq!(
+        found,
+        ["fieldmark-ledger → fieldmark-fl: this dependency is not allowed"]
+    );
+}
+
+#[test]
+fn data_models_runtime_and_eval_may_use_nothing_of_the_node_above_them() {
+    let is_in = |package: &str, folders: &[&str]| {
+        let layer = LAYERS.iter().find(|layer| layer.package == package).unwrap();
+        folders.iter().any(|folder| layer.folder.starts_with(folder))
+    };
+    let libraries = ["node/data", "node/models", "node/runtime", "node/eval"];
+    for layer in LAYERS.iter().filter(|layer| is_in(layer.package, &libraries)) {
+        for used in layer.may_use.iter().copied().flatten() {
+            let is_above = is_in(used, &["node/api", "node/core", "node/network", "node/pages"]);
+            assert!(!is_above && *used != NODE, "{} → {used}", layer.package);
+        }
+    }
 }
 
 #[test]
@@ -62,7 +80,7 @@ fn tests_keep_the_direction_too() {
     let found = printed(&["fieldmark-protocol ~> fieldmark-node-core"]);
     assert_eq!(
         found,
-        ["fieldmark-protocol → fieldmark-node-core: not in its direction"]
+        ["fieldmark-protocol → fieldmark-node-core: this dependency is not allowed"]
     );
 }
 
@@ -103,11 +121,11 @@ fn the_store_is_an_adapter_for_node_cli_and_tests() {
         "fieldmark-node-core -> fieldmark-ledger-rocks",
         "fieldmark-cli -> fieldmark-ledger-rocks",
         "fieldmark-tests -> fieldmark-ledger-rocks",
-        "fieldmark-blobs -> fieldmark-ledger-rocks",
+        "fieldmark-node -> fieldmark-ledger-rocks",
     ]);
     assert_eq!(
         found,
-        ["fieldmark-node-core → fieldmark-ledger-rocks: not in its direction"]
+        ["fieldmark-node-core → fieldmark-ledger-rocks: this dependency is not allowed"]
     );
 }
 
@@ -118,7 +136,7 @@ fn a_package_without_a_layer_or_in_another_folder_is_named() {
     graph.add("fieldmark-fl", Some("federated"));
     let found: Vec<String> = check(&graph).iter().map(ToString::to_string).collect();
     assert!(found[0].starts_with("fieldmark-attic (attic) has no layer"));
-    assert_eq!(found[1], "fieldmark-fl lies in federated, expected in fl");
+    assert_eq!(found[1], "fieldmark-fl is in federated, expected in fl");
 }
 
 #[test]

@@ -27,7 +27,7 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
         }
     }
     if breaches > 0 {
-        bail!("house rules are broken in {breaches} places");
+        bail!("{breaches} style violations");
     }
     println!("house: {} files", files.len());
     Ok(())

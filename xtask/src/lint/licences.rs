@@ -76,7 +76,7 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
 /// When it finds a breach, or cannot fetch the list of known faults.
 pub(super) fn deny(workspace: &Workspace) -> Result<()> {
     if process::find_in_path("cargo-deny").is_none() {
-        println!("deny: cargo-deny is not installed, so known faults of dependencies are SKIPPED");
+        println!("deny: cargo-deny is not installed, so dependencies are not checked for advisories");
         return Ok(());
     }
     process::run(workspace.cargo().args(["deny", "check"]))

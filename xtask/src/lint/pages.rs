@@ -31,7 +31,7 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
         }
     }
     if breaches > 0 {
-        bail!("pages lead nowhere in {breaches} places");
+        bail!("{breaches} broken links or test names");
     }
     println!("pages: {} files", pages.len());
     Ok(())

@@ -1,21 +1,24 @@
-//! Real servers of language models for tests: Ollama and llama.cpp from conda-forge, and a tiny model from Hugging Face.
+//! Real servers of language models for tests: Ollama and llama.cpp from conda-forge, a tiny model that a script makes, and
+//! SmolLM2 from Hugging Face.
 //!
-//! `fieldmark_tests::LanguageServer` describes the folder and starts them. They are optional: where `micromamba` or `curl` is missing,
-//! tests with them are skipped.
+//! `fieldmark_tests::LanguageServer` describes the directory and starts them. Without `micromamba` or `curl`, tests that need
+//! them are skipped.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-use fieldmark_tests::{LANGUAGE_MODELS, LanguageServer, SMOL, SMOL_Q4};
+use fieldmark_tests::{LANGUAGE_MODELS, LanguageServer, SMOL_Q4, TINY, TINY_Q4};
 use serde_json::Value;
 
 use super::{Download, install};
 use crate::cache::Cache;
 use crate::process;
 
-const PLACE: &str = "language-models-1";
+/// Change the number when the content changes, the script included.
+const PLACE: &str = "language-models-2";
+const TINY_SCRIPT: &str = include_str!("../../../tests/fixtures/tiny_gguf.py");
 const TOOLS: [&str; 2] = ["micromamba", "curl"];
 /// The newest that conda-forge has, as users have them; those for a processor, because others bring CUDA.
 const PROGRAMS: [(&str, &str); 2] = [("ollama", "ollama=*=cpu*"), ("llama", "llama.cpp=*=cpu*")];
@@ -46,11 +49,11 @@ pub(crate) fn ensure() -> Result<Option<PathBuf>> {
     let cache = Cache::locate()?;
     if !LanguageModels.ready(&cache) {
         if let Some(missing) = TOOLS.iter().find(|tool| process::find_in_path(tool).is_none()) {
-            eprintln!("== language models: {missing} is not installed, so tests with real ones are SKIPPED");
+            eprintln!("== language models: {missing} is not installed, so tests that need them are skipped");
             return Ok(None);
         }
         if let Err(error) = install(&cache, &cache.lock()?, &LanguageModels) {
-            eprintln!("== language models: tests with real ones are SKIPPED ({error:#})");
+            eprintln!("== language models: tests that need them are skipped ({error:#})");
             return Ok(None);
         }
     }
@@ -72,7 +75,7 @@ impl Download for LanguageModels {
 
     fn make(&self, made: &Path) -> Result<()> {
         let scratch = made.parent().unwrap_or(made);
-        fs::create_dir_all(made).with_context(|| format!("cannot make {}", made.display()))?;
+        fs::create_dir_all(made).with_context(|| format!("cannot create {}", made.display()))?;
         for (folder, package) in PROGRAMS {
             let mut command = Command::new("micromamba");
             command.args(["create", "--yes", "--quiet", "--no-rc", "--override-channels"]);
@@ -82,13 +85,30 @@ impl Download for LanguageModels {
             command.arg("--prefix").arg(made.join(folder)).arg(package);
             process::capture(&mut command)?;
         }
-        let weights = scratch.join("weights");
-        download(&weights)?;
+        let (smol, tiny) = (scratch.join("smol"), scratch.join("tiny.gguf"));
+        download(&smol)?;
+        process::run(Command::new("python3").args(["-c", TINY_SCRIPT]).arg(&tiny))?;
         let store = made.join("store");
-        create(made, &store, &weights)?;
-        let model = made.join(SMOL_Q4).with_extension("gguf");
-        fs::hard_link(blob(&store, SMOL_Q4)?, &model)
-            .with_context(|| format!("cannot link {}", model.display()))
+        let server = LanguageServer::ollama_in(made, &store)?;
+        for (name, source, is_quantised) in [
+            (TINY, &tiny, false),
+            (TINY_Q4, &tiny, true),
+            (SMOL_Q4, &smol, true),
+        ] {
+            let file = scratch.join("Modelfile");
+            fs::write(&file, format!("FROM {}\n", source.display())).context("cannot write a Modelfile")?;
+            let mut create = Command::new(made.join("ollama/bin/ollama"));
+            create.env("OLLAMA_HOST", server.address()).env("HOME", scratch);
+            create.args(["create", name, "--file"]).arg(&file);
+            if is_quantised {
+                create.args(["--quantize", "q4_K_M"]);
+            }
+            process::capture(&mut create)?;
+            let model = made.join(name).with_extension("gguf");
+            fs::hard_link(blob(&store, name)?, &model)
+                .with_context(|| format!("cannot link {}", model.display()))?;
+        }
+        Ok(())
     }
 }
 
@@ -104,24 +124,6 @@ fn download(to: &Path) -> Result<()> {
     ]);
     command.arg(to).arg("--remote-name-all");
     process::capture(command.args(FILES.map(|file| format!("{MODEL}/{file}")))).map(|_| ())
-}
-
-/// Has Ollama read the weights, once as they are and once with 4 bits.
-fn create(made: &Path, store: &Path, weights: &Path) -> Result<()> {
-    let server = LanguageServer::ollama_in(made, store)?;
-    let file = weights.join("Modelfile");
-    fs::write(&file, "FROM .\n").with_context(|| format!("cannot write {}", file.display()))?;
-    for (name, options) in [(SMOL, &[][..]), (SMOL_Q4, &["--quantize", "q4_K_M"])] {
-        let mut command = Command::new(made.join("ollama/bin/ollama"));
-        command.env("OLLAMA_HOST", server.address()).env("HOME", weights);
-        command
-            .args(["create", name])
-            .args(options)
-            .arg("--file")
-            .arg(&file);
-        process::capture(&mut command)?;
-    }
-    Ok(())
 }
 
 /// The file in which Ollama keeps the weights of a model.

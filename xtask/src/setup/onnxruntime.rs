@@ -78,7 +78,7 @@ pub(super) fn folder(cache: &Cache) -> PathBuf {
 /// Moves the libraries and the licences to `made` and gives the library its plain name.
 fn keep(package: &Path, made: &Path) -> Result<()> {
     let lib = made.join("lib");
-    fs::create_dir_all(&lib).with_context(|| format!("cannot make {}", lib.display()))?;
+    fs::create_dir_all(&lib).with_context(|| format!("cannot create {}", lib.display()))?;
     move_named("nvidia", package, &lib)?;
     for name in move_named("libonnxruntime", &package.join(CAPI), &lib)? {
         if name.starts_with(LIBRARY) && name != LIBRARY {

@@ -44,7 +44,7 @@ fn pip(scratch: &Path) -> Result<Command> {
     // Wheels of half a gigabyte are unpacked in the temporary folder, which may be small; here it is
     // on the cache's own disk, so that the last move is a rename.
     let temporary = scratch.join("tmp");
-    std::fs::create_dir_all(&temporary).with_context(|| format!("cannot make {}", temporary.display()))?;
+    std::fs::create_dir_all(&temporary).with_context(|| format!("cannot create {}", temporary.display()))?;
     let mut command = Command::new("python3");
     command.args([
         "-m",

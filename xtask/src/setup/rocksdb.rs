@@ -86,7 +86,7 @@ fn make(workspace: &Workspace, made: &Path) -> Result<()> {
     for output in outputs {
         let library = output?.path().join("out").join(LIBRARY);
         if library.is_file() {
-            fs::create_dir_all(made).with_context(|| format!("cannot make {}", made.display()))?;
+            fs::create_dir_all(made).with_context(|| format!("cannot create {}", made.display()))?;
             fs::copy(&library, made.join(LIBRARY)).context("cannot keep the compiled library")?;
             return Ok(());
         }

@@ -105,8 +105,8 @@ impl Download for Torch {
         let site = made.join("site");
         pip::install(&self.packages(), Some(PYTHON), &package, scratch)?;
         if self.gpu {
-            fs::create_dir_all(made).with_context(|| format!("cannot make {}", made.display()))?;
-            fs::rename(&package, &site).with_context(|| format!("cannot make {}", site.display()))?;
+            fs::create_dir_all(made).with_context(|| format!("cannot create {}", made.display()))?;
+            fs::rename(&package, &site).with_context(|| format!("cannot create {}", site.display()))?;
         } else {
             keep_cpu(&package, &site)?;
             remove(&package)?;
@@ -136,7 +136,7 @@ fn keep_cpu(package: &Path, site: &Path) -> Result<()> {
     for path in kept {
         let (from, to) = (package.join(&path), site.join(&path));
         if let Some(parent) = to.parent() {
-            fs::create_dir_all(parent).with_context(|| format!("cannot make {}", parent.display()))?;
+            fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
         }
         fs::rename(&from, &to).with_context(|| format!("cannot move {}", from.display()))?;
     }
@@ -146,7 +146,7 @@ fn keep_cpu(package: &Path, site: &Path) -> Result<()> {
 /// Makes `libtorch` beside `site`, of relative links, so that the whole can be renamed.
 fn link(made: &Path) -> Result<()> {
     let lib = made.join("libtorch/lib");
-    fs::create_dir_all(&lib).with_context(|| format!("cannot make {}", lib.display()))?;
+    fs::create_dir_all(&lib).with_context(|| format!("cannot create {}", lib.display()))?;
     for name in LIBRARIES {
         let target = relative(&library(&made.join("site"), name)?, made)?;
         make_link(&Path::new("../..").join(target), &lib.join(name))?;
@@ -162,7 +162,7 @@ fn link(made: &Path) -> Result<()> {
 }
 
 fn make_link(target: &Path, at: &Path) -> Result<()> {
-    symlink(target, at).with_context(|| format!("cannot make the link {}", at.display()))
+    symlink(target, at).with_context(|| format!("cannot create the link {}", at.display()))
 }
 
 fn library(folder: &Path, name: &str) -> Result<PathBuf> {

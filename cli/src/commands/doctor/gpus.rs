@@ -45,7 +45,7 @@ pub(super) fn gpus(config: Option<&SupervisorConfig>) -> anyhow::Result<Vec<Chec
             match block_on(Box::pin(probe_gpu(config, facts.runtime.clone(), gpu.device)))? {
                 Ok(()) => reaching.push(facts.name),
                 Err(cause) => {
-                    let own = format!("{} is not reached: ", gpu.device);
+                    let own = format!("{} is unavailable: ", gpu.device);
                     let name = format!("GPU {} for {}", gpu.device, facts.name);
                     others.push(failed(&name, cause.strip_prefix(&own).unwrap_or(&cause)));
                 }

@@ -160,7 +160,7 @@ mod tests {
             text.contains("a@1 fell by 0.1000 [-0.1200, -0.0800] from w0 to w1"),
             "{text}"
         );
-        let told = "≠ from w0 to w1: 12 → 11 contributors, some 2,000 records fewer";
+        let told = "≠ from w0 to w1: 12 → 11 contributors, about 2,000 fewer records";
         assert!(
             text.contains(told) && text.contains("0.700 [0.690, 0.710] ≠"),
             "{text}"

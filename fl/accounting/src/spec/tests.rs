@@ -10,7 +10,10 @@ fn error(mechanism: &str, params: &Value) -> String {
 
 #[test]
 fn what_is_wrong_is_said() {
-    assert!(error("gausian", &json!({})).contains("unknown mechanism \"gausian\"; supported mechanisms: gaussian"));
+    assert!(
+        error("gausian", &json!({}))
+            .contains("unknown mechanism \"gausian\"; supported mechanisms: gaussian")
+    );
     assert_eq!(error("gaussian", &json!({})), "gaussian needs sigma");
     assert_eq!(
         error("gaussian", &json!({"sigma": "x"})),
@@ -73,5 +76,8 @@ fn a_sampled_discrete_gaussian_is_answered_by_rdp_and_pld_alike() {
     let (rdp, pld) = (of("rdp"), of("pld"));
     assert!(pld <= rdp && rdp < 1.25 * pld, "{rdp} {pld}");
     let wrong = json!({"q": 0.01, "sigma": 8, "neighbouring": "replace_one"});
-    assert!(error("poisson_subsampled_discrete_gaussian", &wrong).contains("does not support the neighbouring relation"));
+    assert!(
+        error("poisson_subsampled_discrete_gaussian", &wrong)
+            .contains("does not support the neighbouring relation")
+    );
 }

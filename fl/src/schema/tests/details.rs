@@ -363,7 +363,10 @@ fn an_index_outside_the_task_is_named() {
         ..*details.unwrap()
     };
     let error = schema.measure(&[RecordOutcome::detailed(outside)]).unwrap_err();
-    assert_eq!(error.to_string(), "record 0: group 2 is out of range (the task has 2)");
+    assert_eq!(
+        error.to_string(),
+        "record 0: group 2 is out of range (the task has 2)"
+    );
     let error = schema.measure(&[RecordOutcome::default()]).unwrap_err();
     assert_eq!(error, MeasureError::NoDetails { record: 0 });
 }

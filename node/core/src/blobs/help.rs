@@ -112,7 +112,12 @@ impl Help {
     pub(super) fn describe(&self) -> String {
         let told = self.refusals.iter().filter(|(_, cause)| !cause.is_empty());
         let told: String = told
-            .map(|(node, cause)| format!("; node {} was asked to fetch it for this node: {cause}", node.short()))
+            .map(|(node, cause)| {
+                format!(
+                    "; node {} was asked to fetch it for this node: {cause}",
+                    node.short()
+                )
+            })
             .collect();
         match told.is_empty() && self.moved_at > 0 {
             true => "; the node that was fetching it for this node stopped responding".to_owned(),

@@ -86,20 +86,26 @@ impl Blobs {
         if download.lent_at.is_some() {
             self.cancel(ctx, id);
         }
-        Ok(Err("it cannot reach any node that has the release either".to_owned()))
+        Ok(Err(
+            "it cannot reach any node that has the release either".to_owned()
+        ))
     }
 
     /// Whether the owner's limits allow another release.
     fn has_room(&self, ctx: &Context<'_>, id: &RecordId) -> Result<Result<(), String>, StoreError> {
         let most = ctx.shared.policy.fetch_for_others_bytes_per_day;
         if most == 0 {
-            return Ok(Err("it is configured not to fetch models for other nodes".to_owned()));
+            return Ok(Err(
+                "it is configured not to fetch models for other nodes".to_owned()
+            ));
         }
         let Some(view) = catalogue::release(&ctx.view, id)? else {
             return Ok(Err("it does not know the release yet".to_owned()));
         };
         if self.lent().count() >= RELEASES_MAX {
-            return Ok(Err(format!("it is already fetching {RELEASES_MAX} other releases")));
+            return Ok(Err(format!(
+                "it is already fetching {RELEASES_MAX} other releases"
+            )));
         }
         let under_way = self.lent().flat_map(|(_, download)| download.missing.values());
         let under_way = under_way.fold(0, |sum: u64, size| sum.saturating_add(*size));
@@ -107,7 +113,9 @@ impl Blobs {
         let sum = fetched.saturating_add(under_way);
         if sum.saturating_add(view.release.size()) > most {
             let most = most / 1_000_000;
-            return Ok(Err(format!("it fetches at most {most} MB per day for other nodes")));
+            return Ok(Err(format!(
+                "it fetches at most {most} MB per day for other nodes"
+            )));
         }
         Ok(Ok(()))
     }

@@ -228,7 +228,10 @@ fn without_anybody_to_ask_the_answer_comes_after_twenty_seconds() {
     let begin = node.now;
     node.pull();
     node.fail_for(60_000);
-    assert!(node.describe().contains("none of its author's nodes is reachable"));
+    assert!(
+        node.describe()
+            .contains("none of its author's nodes is reachable")
+    );
     assert_eq!(node.now - begin, PATIENCE_MS);
 }
 

@@ -205,8 +205,7 @@ impl Ways {
         let mut told: Vec<String> = nodes.iter().take(likely.min(TOLD_MAX)).map(told).collect();
         if told.is_empty() {
             told.push(
-                "none of its author's nodes is reachable, and no connected peer reports having it"
-                    .to_owned(),
+                "none of its author's nodes is reachable, and no connected peer reports having it".to_owned(),
             );
         }
         let others = nodes.len().saturating_sub(likely.min(TOLD_MAX));

@@ -45,7 +45,9 @@ fn strengths(fit: &Fit) -> Vec<Strength> {
 
 fn words(reason: NotEstimable) -> &'static str {
     match reason {
-        NotEstimable::TooFewComparisons { .. } => "at least one model has too few comparisons for this noise level",
+        NotEstimable::TooFewComparisons { .. } => {
+            "at least one model has too few comparisons for this noise level"
+        }
         NotEstimable::NotConnected { .. } => "some models were never compared, directly or indirectly",
         _ => "the comparisons are too noisy to estimate strengths",
     }

@@ -213,7 +213,7 @@ fn a_budget_of_the_future_says_so_and_nothing_is_spent() {
         budgets(&store).unwrap_err(),
     ] {
         let text = error.to_string();
-        assert!(text.contains("newer program") && text.contains("77"), "{text}");
+        assert!(text.contains("newer version") && text.contains("77"), "{text}");
     }
     assert_eq!(store.get(Column::Budgets, b"lab").unwrap(), Some(bytes));
 }

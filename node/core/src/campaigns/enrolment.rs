@@ -150,10 +150,7 @@ fn payable(
     let cost = match Cost::of(&view.campaign) {
         Ok(cost) => cost,
         Err(error) => {
-            return no(
-                "refused",
-                format!("invalid campaign parameters: {error}"),
-            );
+            return no("refused", format!("invalid campaign parameters: {error}"));
         }
     };
     let needed = course::epsilon(&view.campaign, cost.total());

@@ -137,7 +137,11 @@ fn steps_that_were_joined_keep_to_what_was_allowed_after_the_company_left() {
     assert_eq!(of(steps[0]).state, State::Reserved);
     let second = of(steps[1]);
     assert_eq!(second.state, State::Failed, "{}", second.detail);
-    assert!(second.detail.contains("per record, but your limit is"), "{}", second.detail);
+    assert!(
+        second.detail.contains("per record, but your limit is"),
+        "{}",
+        second.detail
+    );
     assert_eq!(crate::spending::budgets(node.store()).unwrap()[0].charges, 1);
 }
 

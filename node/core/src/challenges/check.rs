@@ -83,11 +83,7 @@ fn check_slices(slices: &[SliceSpec], checks: &mut Checks) {
     let mut seen = BTreeSet::new();
     for (at, slice) in slices.iter().enumerate() {
         checks.name("slice", Some(at), "the slice name", &slice.name);
-        let description = text::free(
-            "the slice description",
-            &slice.description,
-            DESCRIPTION_BYTES_MAX,
-        );
+        let description = text::free("the slice description", &slice.description, DESCRIPTION_BYTES_MAX);
         checks.text("slice", Some(at), description);
         if !seen.insert(slice.name.as_str()) {
             let message = format!("duplicate name '{}'; rename one of the slices", slice.name);
@@ -144,8 +140,10 @@ impl Draft<'_> {
             });
         }
         checks.need(expected == 0 || expected >= least, "reports_expected", || {
-            format!("the window would close at a report count of {expected}, but a result needs at least {least} \
-                reports{of_groups}")
+            format!(
+                "the window would close at a report count of {expected}, but a result needs at least {least} \
+                reports{of_groups}"
+            )
         });
         checks.need(
             expected <= REPORTS_MAX && least <= REPORTS_MAX,

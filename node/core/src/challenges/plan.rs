@@ -606,7 +606,10 @@ name = "all"
 
         let problem = |lines: &str| with(lines).replicate_groups.unwrap().problem.unwrap();
         let few = problem("replicate_groups = 4\nreports_expected = 19");
-        assert!(few.contains("need 20 in total, but only 19 reports are expected"), "{few}");
+        assert!(
+            few.contains("need 20 in total, but only 19 reports are expected"),
+            "{few}"
+        );
         let listed = problem("replicate_groups = 2\neligible = [\"a\", \"b\"]");
         assert!(listed.contains("only 2 contributors are eligible"), "{listed}");
         assert!(problem("replicate_groups = 17").contains("1 to 16 groups"));

@@ -112,7 +112,9 @@ fn allowed(ctx: &Context<'_>, task: &Task) -> Verdict<()> {
     if most > 0 && records > most {
         return no(
             "refused",
-            format!("a report for this task covers up to {records} records, but your policy allows at most {most}"),
+            format!(
+                "a report for this task covers up to {records} records, but your policy allows at most {most}"
+            ),
         );
     }
     Ok(())
@@ -195,7 +197,9 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
             };
             no(
                 "refused",
-                format!("the task only accepts reports from identities that its endorsers have endorsed; {why}"),
+                format!(
+                    "the task only accepts reports from identities that its endorsers have endorsed; {why}"
+                ),
             )
         }
         _ => no(
@@ -382,10 +386,7 @@ pub(crate) fn affordable(
     let cost = match params::check(&view.task) {
         Ok(cost) => cost,
         Err(error) => {
-            return Ok(no(
-                "refused",
-                format!("invalid task parameters: {error}"),
-            ));
+            return Ok(no("refused", format!("invalid task parameters: {error}")));
         }
     };
     let (id, relation) = (charge_id(view.batch()), params::relation(&view.task));
@@ -464,7 +465,10 @@ mod tests {
         };
         assert!(changed(&|t| t.privacy.epsilon_micro *= 2).starts_with("epsilon 2 at delta 1e-6 before, 4"));
         assert_eq!(changed(&|t| t.committee.reverse()), "different committee");
-        assert_eq!(changed(&|t| t.statistics.records_max += 1), "different statistics");
+        assert_eq!(
+            changed(&|t| t.statistics.records_max += 1),
+            "different statistics"
+        );
         assert!(changed(&|t| t.min_batch += 1).starts_with("different rules"));
         assert_eq!(changed(&|t| t.window = 0), "the same window was created twice");
     }

@@ -139,7 +139,10 @@ impl Contributor {
                     Some(round) => usize::try_from(round.length).unwrap_or(0),
                     None => Schema::new(&params::schema_params(&view.task)).map_or(0, |schema| schema.len()),
                 };
-                (vec![0; entries], format!("the report contains no records: {cause}"))
+                (
+                    vec![0; entries],
+                    format!("the report contains no records: {cause}"),
+                )
             }
         };
         let charged = Contribution {

@@ -211,7 +211,10 @@ impl Contributor {
     ) -> CommandResult {
         let no = |code, message: String| Ok(Err(CommandError::new(code, message)));
         let Some(view) = tasks::task(&ctx.view, &task)? else {
-            return no("not-found", format!("task {} not found on this node", task.short()));
+            return no(
+                "not-found",
+                format!("task {} not found on this node", task.short()),
+            );
         };
         let name = &view.task.name;
         let Some(contribution) = kept(&ctx.view, view.batch())? else {
@@ -249,7 +252,9 @@ impl Contributor {
             );
             return no("refused", message);
         }
-        let detail = format!("refunded because you confirmed that at least one aggregator that aborted is honest: {aborted}");
+        let detail = format!(
+            "refunded because you confirmed that at least one aggregator that aborted is honest: {aborted}"
+        );
         self.give_back(ctx, &contribution, detail)?;
         Ok(Ok(Reply::Refunded))
     }

@@ -169,8 +169,7 @@ fn whoever_is_too_late_by_a_wrong_clock_is_told_so() {
         dataset: "july".into(),
     };
     let refused = node.command(join).unwrap_err().message;
-    let cause =
-        "the window is closed; the clock of this machine is 61 minutes ahead of its only peer";
+    let cause = "the window is closed; the clock of this machine is 61 minutes ahead of its only peer";
     assert_eq!(refused, cause);
 }
 

@@ -47,7 +47,12 @@ pub(super) fn key_share(
     let (tag, value) = match (message.commitment.len(), message.commitments.len()) {
         (32, 0) => (seat::LEADER_COMMITMENT, message.commitment.clone()),
         (0, listed) if listed == seats => (seat::COMMITMENTS, message.commitments.concat()),
-        _ => return refused(RefusalCode::Rejected, "expected either one commitment or the commitments of all seats"),
+        _ => {
+            return refused(
+                RefusalCode::Rejected,
+                "expected either one commitment or the commitments of all seats",
+            );
+        }
     };
     if tag == seat::COMMITMENTS {
         let leaders = seat::get(&ctx.view, batch, seat::LEADER_COMMITMENT, &[])?;
@@ -85,7 +90,9 @@ pub(super) fn wrong_key(
     shares: &[Vec<u8>],
 ) -> Result<Option<&'static str>, StoreError> {
     if seat::get_key(&ctx.view, batch, seat::VERIFY_KEY)?.is_some_and(|held| held != *key) {
-        return Ok(Some("a different verification key was already used for this batch"));
+        return Ok(Some(
+            "a different verification key was already used for this batch",
+        ));
     }
     let read = |share: &Vec<u8>| <[u8; 32]>::try_from(share.as_slice()).ok();
     let Some(shares) = shares.iter().map(read).collect::<Option<Vec<_>>>() else {

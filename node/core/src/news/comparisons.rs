@@ -73,7 +73,10 @@ fn on_one_board(release: &ReleaseView, before: &ReleaseView, board: &Measured) -
     let found = mean
         .into_iter()
         .chain(slices.iter().map(|found| told(board, found)));
-    Some((found.collect(), "simultaneous confidence intervals on one leaderboard".to_owned()))
+    Some((
+        found.collect(),
+        "simultaneous confidence intervals on one leaderboard".to_owned(),
+    ))
 }
 
 /// The comparison of field scores that the board's rank sets rest on, if it is significant.
@@ -103,7 +106,8 @@ fn across_boards(
         || "whose contributors may differ".to_owned(),
         |change| format!("a larger difference than the change in contributors explains: {change}"),
     );
-    let how = format!("non-overlapping confidence intervals on same-named slices of different leaderboards, {who}");
+    let how =
+        format!("non-overlapping confidence intervals on same-named slices of different leaderboards, {who}");
     Some((differences.iter().map(|found| told(ours, found)).collect(), how))
 }
 

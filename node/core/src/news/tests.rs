@@ -148,7 +148,7 @@ fn a_result_names_score_and_worst_slice_and_who_is_missing_since_the_window_befo
     );
     assert_eq!(
         results[1].detail,
-        "12 → 11 contributors, some 2,000 records fewer"
+        "12 → 11 contributors, about 2,000 fewer records"
     );
 }
 
@@ -211,7 +211,11 @@ fn releases_on_different_boards_are_compared_on_slices_of_equal_name_and_it_is_s
     let [item] = regressions.as_slice() else {
         panic!("{news:#?}")
     };
-    assert!(item.title.ends_with("in wards, compared with tills"), "{}", item.title);
+    assert!(
+        item.title.ends_with("in wards, compared with tills"),
+        "{}",
+        item.title
+    );
     assert!(item.detail.starts_with("blur -0.300"), "{}", item.detail);
     assert!(
         item.detail.contains("whose contributors may differ"),
@@ -365,7 +369,10 @@ fn answers_that_moved_away_from_the_declared_reference_are_drift_and_others_are_
     let [item] = drifts.as_slice() else {
         panic!("{news:#?}")
     };
-    assert_eq!(item.title, "the predictions of digits@2.0.0 have drifted in tills");
+    assert_eq!(
+        item.title,
+        "the predictions of digits@2.0.0 have drifted in tills"
+    );
     assert!(
         item.detail.contains("population stability index all slices +0."),
         "{}",

@@ -106,10 +106,7 @@ impl Checks {
     /// A list with a bounded number of items, none of them twice.
     pub(crate) fn list(&mut self, key: &str, items: &[String], (least, most): (usize, usize), what: &str) {
         self.need((least..=most).contains(&items.len()), key, || {
-            format!(
-                "expected {least} to {most} {what}, found {}",
-                items.len()
-            )
+            format!("expected {least} to {most} {what}, found {}", items.len())
         });
         let mut seen = BTreeSet::new();
         for (at, item) in items.iter().enumerate() {
@@ -171,7 +168,8 @@ impl Checks {
                     seen.extend(means);
                     // What is written twice is told without a node.
                     if !is_new && names.iter().take(at).all(|other| other != name) {
-                        let message = format!("'{name}' is already listed under another name; remove one of them");
+                        let message =
+                            format!("'{name}' is already listed under another name; remove one of them");
                         self.say(key, Some(at), message);
                     }
                 }

@@ -135,13 +135,7 @@ impl Columns {
             ));
         }
         if text.len() > TEXT_BYTES_MAX {
-            return Err(self.value(
-                location,
-                column,
-                &text,
-                "at most 1 MiB of text",
-                "split the text",
-            ));
+            return Err(self.value(location, column, &text, "at most 1 MiB of text", "split the text"));
         }
         Ok(text)
     }
@@ -291,8 +285,7 @@ impl Columns {
                         .and_then(|number| self.classes.get(number));
                     let fix = "label the record or remove it; in this format, -1 means unlabelled";
                     text.clone_from(
-                        class
-                            .ok_or_else(|| wrong(&text, "a class index defined in the file", fix))?,
+                        class.ok_or_else(|| wrong(&text, "a class index defined in the file", fix))?,
                     );
                 }
                 if !known.is_empty() && !known.contains(&text) {

@@ -125,11 +125,21 @@ impl Studied {
             [first, again].concat()
         };
         let [mistake, high, low] = match self.answers.first() {
-            Some(Answer::Value(_)) => ["among the largest errors", "a typical error", "among the smallest errors"],
-            Some(answer) if answer.certainty().is_some() => {
-                ["wrong with high confidence", "correct with high confidence", "correct with low confidence"]
-            }
-            _ => ["a wrong prediction", "a correct prediction", "a correct prediction"],
+            Some(Answer::Value(_)) => [
+                "among the largest errors",
+                "a typical error",
+                "among the smallest errors",
+            ],
+            Some(answer) if answer.certainty().is_some() => [
+                "wrong with high confidence",
+                "correct with high confidence",
+                "correct with low confidence",
+            ],
+            _ => [
+                "a wrong prediction",
+                "a correct prediction",
+                "a correct prediction",
+            ],
         };
         let mistakes = count.div_ceil(2).max(count.saturating_sub(right.len()));
         let mut chosen: Vec<_> = varied(&wrong)

@@ -68,7 +68,11 @@ impl Explanation {
             "Contribution of each {} to {}{}: from {} for {} to {}.",
             self.kind.noun(),
             self.quantity,
-            if self.is_share { ", in percentage points" } else { "" },
+            if self.is_share {
+                ", in percentage points"
+            } else {
+                ""
+            },
             told(self.baseline),
             self.baseline_of,
             told(self.value)

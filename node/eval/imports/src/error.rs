@@ -54,9 +54,7 @@ pub enum ScoresError {
         path: PathBuf,
         source: zip::result::ZipError,
     },
-    #[error(
-        "{place} of {path} exceeds the size limit of {limit} MiB for score files"
-    )]
+    #[error("{place} of {path} exceeds the size limit of {limit} MiB for score files")]
     Large {
         path: PathBuf,
         place: String,

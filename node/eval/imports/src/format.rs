@@ -58,7 +58,8 @@ enum Told {
     Totals(&'static str),
 }
 
-const LM_EVAL_TOTALS: &str = "pass the samples_*.jsonl file next to it, which lm-eval writes with `--log_samples`";
+const LM_EVAL_TOTALS: &str =
+    "pass the samples_*.jsonl file next to it, which lm-eval writes with `--log_samples`";
 const EVERY_EVAL_TOTALS: &str = "pass the .jsonl file that contains its samples";
 
 /// Finds out whose file it is.

@@ -96,7 +96,8 @@ impl Reading<'_> {
             return Err(if self.other_filters.is_empty() {
                 ScoresError::NoScores {
                     path: self.path.to_owned(),
-                    reason: ": its metrics, such as perplexity, are computed over the whole dataset".to_owned(),
+                    reason: ": its metrics, such as perplexity, are computed over the whole dataset"
+                        .to_owned(),
                 }
             } else {
                 ScoresError::UnknownMetric {

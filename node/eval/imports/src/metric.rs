@@ -195,7 +195,10 @@ mod tests {
     #[test]
     fn metrics_that_cannot_be_compared_are_refused_with_those_that_can() {
         let unknown = choose(Some("bleu"), &["acc", "f1"]).unwrap_err();
-        assert_eq!(unknown, "a.jsonl has no metric `bleu`. Available metrics: `acc`, `f1`");
+        assert_eq!(
+            unknown,
+            "a.jsonl has no metric `bleu`. Available metrics: `acc`, `f1`"
+        );
         let lower = choose(Some("wer"), &["wer", "f1"]).unwrap_err();
         assert!(
             lower.contains("lower-is-better") && lower.ends_with("Choose another: `f1`"),

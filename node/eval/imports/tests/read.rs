@@ -90,10 +90,16 @@ fn files_that_cannot_be_compared_are_named_with_the_reason() {
         "{mixed}"
     );
     let missing = refused(&[folder.path().join("none.jsonl")]);
-    assert!(missing.starts_with("cannot read ") && missing.contains("none.jsonl"), "{missing}");
+    assert!(
+        missing.starts_with("cannot read ") && missing.contains("none.jsonl"),
+        "{missing}"
+    );
     let truncated = folder.path().join("a.eval");
     let log = fs::read(&fixtures(&["inspect/careful.eval"])[0]).unwrap();
     fs::write(&truncated, &log[..log.len() / 2]).unwrap();
     let broken = refused(&[truncated]);
-    assert!(broken.starts_with("cannot extract ") && broken.contains("a.eval"), "{broken}");
+    assert!(
+        broken.starts_with("cannot extract ") && broken.contains("a.eval"),
+        "{broken}"
+    );
 }

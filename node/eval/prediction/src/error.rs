@@ -22,7 +22,9 @@ pub enum Unfit {
         columns: String,
     },
     /// A column that the model names is not in the data.
-    #[error("input '{input}' requires the column '{column}', which is not in the data; available columns: {found}")]
+    #[error(
+        "input '{input}' requires the column '{column}', which is not in the data; available columns: {found}"
+    )]
     NoColumn {
         input: String,
         column: String,

@@ -49,10 +49,7 @@ impl Share {
         };
         Err(broken(
             &output.name,
-            format!(
-                "it has the shape {:?}, expected {each} per record",
-                output.shape
-            ),
+            format!("it has the shape {:?}, expected {each} per record", output.shape),
         ))
     }
 }

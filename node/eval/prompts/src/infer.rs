@@ -88,7 +88,9 @@ impl Task {
             None => data
                 .named(&[&TEXTS], &taken)
                 .or_else(|| data.longest(&taken))
-                .ok_or_else(|| data.unclear("cannot detect the input column; select it with --text".to_owned()))?,
+                .ok_or_else(|| {
+                    data.unclear("cannot detect the input column; select it with --text".to_owned())
+                })?,
         };
         data.task(
             data.asked(text, stated.text_pair.as_deref(), &taken),
@@ -144,8 +146,9 @@ impl<'a> Data<'a> {
             )));
         }
         if let Some((column, names)) = self.names_of(&labels, answer, &asked) {
-            let told =
-                format!("labels come from '{column}', which has the names of the class indices in '{answer}', {about}");
+            let told = format!(
+                "labels come from '{column}', which has the names of the class indices in '{answer}', {about}"
+            );
             return Ok((Task::labels_of(asked, column, names), vec![told]));
         }
         // The title of the task says the rest.
@@ -224,7 +227,8 @@ impl<'a> Data<'a> {
             records: &records,
         };
         let (labels, merged) = labels_in(&records, column);
-        let note = format!("the last message in '{column}' is the reference response to the preceding messages");
+        let note =
+            format!("the last message in '{column}' is the reference response to the preceding messages");
         let labels = if labels.len() > 1 && answers.are_labels(column, &labels) {
             labels
         } else {

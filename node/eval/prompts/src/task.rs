@@ -114,8 +114,11 @@ impl Task {
             });
         }
         if let Some(column) = self.conversation_column() {
-            let conversation = conversation::of(record, column)
-                .ok_or_else(|| wrong(format!("'{column}' is not a conversation that ends with an assistant message")))?;
+            let conversation = conversation::of(record, column).ok_or_else(|| {
+                wrong(format!(
+                    "'{column}' is not a conversation that ends with an assistant message"
+                ))
+            })?;
             messages.extend(conversation.asked);
         }
         let mut parameters = self.definition.parameters.clone();

@@ -184,7 +184,10 @@ mod tests {
             reason(r#"{"error":"no such model"}"#),
             "the server returned 500: no such model"
         );
-        assert_eq!(reason("<!DOCTYPE html><p>Oh"), "the server returned 500: a web page");
+        assert_eq!(
+            reason("<!DOCTYPE html><p>Oh"),
+            "the server returned 500: a web page"
+        );
         assert_eq!(reason(""), "the server returned 500: ");
     }
 }

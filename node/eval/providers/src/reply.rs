@@ -152,7 +152,10 @@ mod tests {
             "the response has no text"
         );
         assert_eq!(reason(r#"{"error":"no model is loaded"}"#), "no model is loaded");
-        assert_eq!(reason(r#"{"model":"tiny"}"#), "the response came from 'tiny' instead of 'smol'");
+        assert_eq!(
+            reason(r#"{"model":"tiny"}"#),
+            "the response came from 'tiny' instead of 'smol'"
+        );
     }
 
     #[test]

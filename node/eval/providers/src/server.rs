@@ -98,7 +98,9 @@ pub enum ServerError {
     )]
     Unseen { host: String, port: u16 },
     /// It does not answer.
-    #[error("{url} is not responding ({reason}); check that the server is running and listening on that address")]
+    #[error(
+        "{url} is not responding ({reason}); check that the server is running and listening on that address"
+    )]
     Silent { url: String, reason: String },
     /// It wants a key, or another one.
     #[error(

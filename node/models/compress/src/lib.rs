@@ -138,9 +138,7 @@ fn llama_quantize() -> Result<PathBuf, ConvertError> {
     let beside = server.program.with_file_name(QUANTIZE).canonicalize();
     beside.map_err(|_| {
         let server = server.program.display();
-        missing(format!(
-            "it is part of llama.cpp and must be next to {server}"
-        ))
+        missing(format!("it is part of llama.cpp and must be next to {server}"))
     })
 }
 

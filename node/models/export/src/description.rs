@@ -144,8 +144,12 @@ impl Form {
             .map(|rows| (*rows).max(1));
         let mut sizes = sample.shape.get(first..).unwrap_or_default().to_vec();
         let count = element_count(&sizes).ok().filter(|count| *count > 0);
-        let count =
-            count.ok_or_else(|| unfit(input, "is empty in the sample input, so the shape of a record is unknown"))?;
+        let count = count.ok_or_else(|| {
+            unfit(
+                input,
+                "is empty in the sample input, so the shape of a record is unknown",
+            )
+        })?;
         let is_text = sample.datatype == Datatype::Bytes;
         let free = input.shape.iter().skip(first).position(|size| *size < 0);
         let names = match count {

@@ -86,7 +86,10 @@ impl Draft {
         }
         let mut new = made.difference(&self.earlier);
         if let Some(own) = new.find(|entry| target.join(entry).exists()) {
-            return Err(taken(target, format!("the directory contains {own}, which is not from an export")));
+            return Err(taken(
+                target,
+                format!("the directory contains {own}, which is not from an export"),
+            ));
         }
         list(target, made.union(&self.earlier))?;
         let (last, first): (Vec<_>, Vec<_>) = made.iter().partition(|entry| *entry == LAST);

@@ -29,7 +29,9 @@ pub enum ExportError {
     #[error("input '{name}' {problem}")]
     Input { name: String, problem: &'static str },
     /// A datatype that ONNX Runtime for browsers does not take.
-    #[error("'{0}' is BF16, which browsers do not support; export the model with FP32 or FP16 for that tensor")]
+    #[error(
+        "'{0}' is BF16, which browsers do not support; export the model with FP32 or FP16 for that tensor"
+    )]
     Datatype(String),
     /// A part of a tokenizer that the page lacks.
     #[error(

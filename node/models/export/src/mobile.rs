@@ -109,7 +109,11 @@ fn input(package: &Package, description: &Description, at: usize, spec: &TensorS
         .zip(1..)
         .map(|(step, number)| format!("\n  {number}. {step}"));
     let steps: Vec<String> = steps.collect();
-    let plain = if steps.is_empty() { ", no preprocessing" } else { "" };
+    let plain = if steps.is_empty() {
+        ", no preprocessing"
+    } else {
+        ""
+    };
     format!("- {}{plain}{}", named(spec), steps.concat())
 }
 
@@ -148,7 +152,10 @@ fn picture(recipe: &Value) -> Vec<String> {
     if size != "[,]" && size != of("/crop") && !(of("/crop").is_empty() && size == of("/resize")) {
         steps.push(format!("Resize it to height and width {size}, {filter}."));
     }
-    steps.push(format!("Transform each pixel value (0 to 255) as {}.", of("/scaling")));
+    steps.push(format!(
+        "Transform each pixel value (0 to 255) as {}.",
+        of("/scaling")
+    ));
     let order = match of("/channels_last").as_str() {
         "true" => "Write the values in channels-last order (HWC).",
         _ => "Write the values in channels-first order (CHW).",

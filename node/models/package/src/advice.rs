@@ -98,9 +98,6 @@ mod tests {
         assert!(embedding.contains("but not scored"), "{embedding}");
         let second = "[[input]]\nname = \"more\"\ndatatype = \"FP32\"\nshape = [-1, 3]\n[[output]]";
         let several = advice(|manifest| manifest.replace("[[output]]", second));
-        assert!(
-            several.contains("'image' declares no columns"),
-            "{several}"
-        );
+        assert!(several.contains("'image' declares no columns"), "{several}");
     }
 }

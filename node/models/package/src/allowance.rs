@@ -239,7 +239,10 @@ mod tests {
             threads: Some(0),
             ..Allowance::default()
         };
-        assert_eq!(wrong.check().unwrap_err(), "threads = 0 is out of range; expected 1 to 256");
+        assert_eq!(
+            wrong.check().unwrap_err(),
+            "threads = 0 is out of range; expected 1 to 256"
+        );
         assert_eq!(Allowance::default().check(), Ok(()));
         for text in [r#"{"memory": "1MB"}"#, r#"{"device": "gpu"}"#, r#"{"disk": 1}"#] {
             assert!(serde_json::from_str::<Allowance>(text).is_err(), "{text}");

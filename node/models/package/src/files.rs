@@ -150,7 +150,10 @@ fn walk(folder: &Path, prefix: &str, links: Links, files: &mut Vec<String>) -> R
             return fail(&path, detail);
         }
         if !kind.is_file() && !is_followed {
-            return fail(&path, "packages cannot contain pipes or devices; remove it".to_owned());
+            return fail(
+                &path,
+                "packages cannot contain pipes or devices; remove it".to_owned(),
+            );
         }
         if let Err(error) = check_path(&inside) {
             return fail(&path, format!("{error}; rename the file"));

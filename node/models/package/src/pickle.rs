@@ -24,7 +24,8 @@ pub(crate) fn refuse(path: &Path) -> Result<(), PackageError> {
         .extension()
         .and_then(|e| e.to_str())
         .map(str::to_ascii_lowercase);
-    let save_otherwise = "save weights as safetensors, arrays with a numeric dtype, or the model with torch.jit.trace";
+    let save_otherwise =
+        "save weights as safetensors, arrays with a numeric dtype, or the model with torch.jit.trace";
     if ending.is_some_and(|ending| ENDINGS.contains(&ending.as_str())) {
         return refused(path, "a pickle (detected by file name)", save_otherwise);
     }
@@ -65,9 +66,7 @@ fn refuse_archive<R: Read + Seek>(path: &Path, mut archive: ZipArchive<R>) -> Re
     }
     let unread = |at: usize, error: &dyn std::fmt::Display| PackageError::File {
         path: path.to_owned(),
-        detail: format!(
-            "cannot inspect member {at} of the archive ({error}); create the archive again"
-        ),
+        detail: format!("cannot inspect member {at} of the archive ({error}); create the archive again"),
     };
     let (mut pickled, mut code, mut constants) = (false, false, false);
     for at in 0..archive.len() {

@@ -79,13 +79,19 @@ fn check(release: &Release, records: Option<i64>, outputs: &[Tensor]) -> Result<
         if found.datatype.name() != spec.datatype {
             return fail(
                 &spec.name,
-                format!("is {}, but the manifest declares {}", found.datatype, spec.datatype),
+                format!(
+                    "is {}, but the manifest declares {}",
+                    found.datatype, spec.datatype
+                ),
             );
         }
         if !fits(&spec.shape, &found.shape) {
             return fail(
                 &spec.name,
-                format!("has shape {:?}, but the manifest declares {:?}", found.shape, spec.shape),
+                format!(
+                    "has shape {:?}, but the manifest declares {:?}",
+                    found.shape, spec.shape
+                ),
             );
         }
         if let (Some(asked), Some(answered)) = (records, found.shape.first())
@@ -103,7 +109,10 @@ fn check(release: &Release, records: Option<i64>, outputs: &[Tensor]) -> Result<
         .iter()
         .find(|o| !release.outputs.iter().any(|s| s.name == o.name))
     {
-        return fail(&extra.name, "is returned but not declared in the manifest".to_owned());
+        return fail(
+            &extra.name,
+            "is returned but not declared in the manifest".to_owned(),
+        );
     }
     Ok(())
 }
@@ -122,7 +131,10 @@ mod tests {
         };
         assert!(tried(&release, 1).is_ok());
         let refused = tried(&release, 48).unwrap_err();
-        assert!(refused.to_string().contains("48 records, expected 1"), "{refused}");
+        assert!(
+            refused.to_string().contains("48 records, expected 1"),
+            "{refused}"
+        );
         release.inputs[0].shape[0] = 1;
         assert!(tried(&release, 48).is_ok());
     }

@@ -34,10 +34,9 @@ fn provider(addr: SocketAddr) -> Provider {
     }
 }
 
-/// Not a test: what the other test runs in a process of its own. It prints one line per group.
-#[tokio::test(flavor = "multi_thread")]
-async fn download_in_a_child_process() {
-    let Ok(order) = std::env::var(CHILD) else { return };
+/// What the test runs in a process of its own. It prints one line per group.
+#[expect(clippy::print_stdout, reason = "the parent process reads it")]
+async fn download_in_a_child_process(order: &str) {
     let [dir, addr, hash] = order.split('\n').collect::<Vec<_>>().try_into().unwrap();
     let (_store, endpoint, _) = endpoint(Path::new(dir), CLIENT_KEY);
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1000);
@@ -51,6 +50,9 @@ async fn download_in_a_child_process() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_download_killed_at_any_group_keeps_all_it_had_announced() {
+    if let Ok(order) = std::env::var(CHILD) {
+        return download_in_a_child_process(&order).await;
+    }
     let (server_dir, client_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (store, _server, addr) = endpoint(server_dir.path(), SERVER_KEY);
     let data: Vec<u8> = (0..u32::try_from(SIZE / 4).unwrap())
@@ -84,7 +86,11 @@ async fn a_download_killed_at_any_group_keeps_all_it_had_announced() {
 fn download_and_kill(dir: &Path, addr: SocketAddr, hash: &BlobHash, kill_after: u32) -> u32 {
     let order = format!("{}\n{addr}\n{hash}", dir.display());
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "download_in_a_child_process", "--nocapture"])
+        .args([
+            "--exact",
+            "a_download_killed_at_any_group_keeps_all_it_had_announced",
+            "--nocapture",
+        ])
         .env(CHILD, order)
         .stdout(Stdio::piped())
         .spawn()

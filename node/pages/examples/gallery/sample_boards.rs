@@ -131,7 +131,7 @@ pub(crate) fn pairs_board() -> Board {
         row.worst_score = score.map(|score| lowest(score.to_f64()));
     }
     for seat in board.committee.iter_mut().skip(1).take(1) {
-        seat.faults = vec!["published two aggregates that differ".into()];
+        seat.faults = vec!["published two conflicting aggregates".into()];
     }
     board.previous = Some(id("window 0"));
     board

@@ -105,7 +105,11 @@ fn few_records_are_drawn_and_a_bounded_number_is_held() {
     found.disagreements_file = Some("a.disagree.csv".into());
     let page = comparison(&found, &samples(20_100, "a"));
     assert_eq!(page.matches("<article").count(), 50);
-    assert!(page.contains("This page includes the first 20,000; the full list is in <code>a.disagree.csv</code>."));
+    assert!(
+        page.contains(
+            "This page includes the first 20,000; the full list is in <code>a.disagree.csv</code>."
+        )
+    );
     let long = comparison(&found, &samples(2_000, &"long ".repeat(1_000)));
     assert!(
         long.len() < 34 << 20 && long.contains("This page includes the first"),
@@ -120,7 +124,5 @@ fn a_single_model_is_told_without_records() {
     alone.models.truncate(1);
     alone.comparisons.clear();
     let page = comparison(&alone, &Samples::default());
-    assert!(
-        page.contains("scores <span class=\"score\">50.0%</span>") && !page.contains("Disagreements")
-    );
+    assert!(page.contains("scores <span class=\"score\">50.0%</span>") && !page.contains("Disagreements"));
 }

@@ -63,7 +63,11 @@ fn rivals(board: &Board, first: &ModelRow) -> String {
     match close.saturating_sub(named.len()) {
         0 => format!("No significant difference from {}.", text::list(&named)),
         more if named.is_empty() => format!("No significant difference from {}.", others_of(more)),
-        more => format!("No significant difference from {} and {} more.", named.join(", "), more),
+        more => format!(
+            "No significant difference from {} and {} more.",
+            named.join(", "),
+            more
+        ),
     }
 }
 

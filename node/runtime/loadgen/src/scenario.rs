@@ -299,7 +299,8 @@ async fn server<S: System>(system: &Arc<S>, options: &Options) -> Report {
     }
     let usual = alone.latency.percentile_ms(50.0);
     if usual > bound_ms {
-        let note = format!("a single query takes {usual:.3} ms without load, so no rate can meet the latency bound");
+        let note =
+            format!("a single query takes {usual:.3} ms without load, so no rate can meet the latency bound");
         return done(Some(0.0), Some(note), &alone);
     }
     let (mut low, mut high) = (0.0, None);
@@ -464,7 +465,12 @@ mod tests {
         };
         let found = run(Scenario::Server, &Slow::new(20, false), &bounded).await;
         assert_eq!(found.figure.value, Some(0.0));
-        assert!(found.figure.note.is_some_and(|note| note.contains("without load")));
+        assert!(
+            found
+                .figure
+                .note
+                .is_some_and(|note| note.contains("without load"))
+        );
     }
 
     /// Answers any number at a time.

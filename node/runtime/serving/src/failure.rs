@@ -154,7 +154,9 @@ impl Failure {
     pub(crate) fn queue_full(model: &str, waiting: usize) -> Self {
         Self {
             kind: Kind::QueueFull,
-            message: format!("model '{model}': the queue is full ({waiting} requests waiting); try again later"),
+            message: format!(
+                "model '{model}': the queue is full ({waiting} requests waiting); try again later"
+            ),
             retry_after: Some(QUEUE_PAUSE),
         }
     }

@@ -35,9 +35,11 @@ fn micros(counts: u64) -> u64 {
 }
 
 const FAMILIES: &[Family] = &[
-    counter("nv_inference_request_success", "Successful inference requests", |v| {
-        v.counts.success.count
-    }),
+    counter(
+        "nv_inference_request_success",
+        "Successful inference requests",
+        |v| v.counts.success.count,
+    ),
     counter("nv_inference_count", "Records processed", |v| v.counts.inferences),
     counter("nv_inference_exec_count", "Model executions", |v| {
         v.counts.executions
@@ -89,16 +91,12 @@ const FAMILIES: &[Family] = &[
         "Memory usage of all runners at the last measurement",
         |v| v.replicas.iter().map(|replica| replica.memory_bytes).sum(),
     ),
-    gauge(
-        "fieldmark_memory_bytes_limit",
-        "Memory limit per runner",
-        |v| v.memory_bytes_max,
-    ),
-    counter(
-        "fieldmark_restarts",
-        "Runner process restarts",
-        |v| v.replicas.iter().map(|replica| replica.restarts).sum(),
-    ),
+    gauge("fieldmark_memory_bytes_limit", "Memory limit per runner", |v| {
+        v.memory_bytes_max
+    }),
+    counter("fieldmark_restarts", "Runner process restarts", |v| {
+        v.replicas.iter().map(|replica| replica.restarts).sum()
+    }),
     counter(
         "fieldmark_prompt_tokens",
         "Input tokens processed by a language model",
@@ -120,9 +118,11 @@ const FAMILIES: &[Family] = &[
     gauge("fieldmark_model_ready", "Whether the model is ready", |v| {
         u64::from(v.state == "READY")
     }),
-    gauge("fieldmark_isolated", "Whether the model's runners are sandboxed", |v| {
-        u64::from(v.isolated)
-    }),
+    gauge(
+        "fieldmark_isolated",
+        "Whether the model's runners are sandboxed",
+        |v| u64::from(v.isolated),
+    ),
 ];
 
 fn queued(version: &VersionSnapshot) -> u64 {

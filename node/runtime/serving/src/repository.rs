@@ -118,7 +118,10 @@ impl Repository {
     /// [`Failure`] of kind not found, or unavailable while it is loaded or the server stops.
     pub fn lease(&self, name: &str, version: Option<&str>) -> Result<Lease, Failure> {
         if self.is_stopping() {
-            return Err(Failure::unavailable("the server is shutting down", STOPPING_PAUSE));
+            return Err(Failure::unavailable(
+                "the server is shutting down",
+                STOPPING_PAUSE,
+            ));
         }
         let models = self.read();
         let loaded = find(&models, name, version.filter(|version| !version.is_empty()))?;
@@ -225,10 +228,7 @@ fn find(
             .collect::<String>()
     };
     let Some(versions) = models.get(name) else {
-        return Err(Failure::not_found(format!(
-            "model '{}' not found",
-            shown(name)
-        )));
+        return Err(Failure::not_found(format!("model '{}' not found", shown(name))));
     };
     let entry = match version {
         Some(version) => versions.get(version).ok_or_else(|| {

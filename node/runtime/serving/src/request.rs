@@ -57,10 +57,7 @@ pub(crate) fn arrange(servable: &Servable, given: Vec<Tensor>) -> Result<Vec<Ten
     for tensor in given {
         let shown = shown(&tensor.name);
         let Some(place) = specs.iter().position(|spec| spec.name == tensor.name) else {
-            return Err(wrong(format!(
-                "unknown input '{shown}'; inputs are {}",
-                names()
-            )));
+            return Err(wrong(format!("unknown input '{shown}'; inputs are {}", names())));
         };
         let (Some(spec), Some(slot)) = (specs.get(place), slots.get_mut(place)) else {
             continue;

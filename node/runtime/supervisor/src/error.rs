@@ -109,7 +109,9 @@ pub enum InferError {
         message: String,
     },
     /// The request is longer than a frame may be.
-    #[error("release {name}: the request is {bytes} bytes, but the limit is {limit}; send fewer records per request")]
+    #[error(
+        "release {name}: the request is {bytes} bytes, but the limit is {limit}; send fewer records per request"
+    )]
     TooLarge {
         name: String,
         bytes: usize,

@@ -137,7 +137,9 @@ impl Worker {
                         code: FailureCode::Output,
                         message: error.to_string(),
                     }),
-                    Err(Unfit::Place) => Err(self.nonsense("it wrote an output outside the output region").await),
+                    Err(Unfit::Place) => Err(self
+                        .nonsense("it wrote an output outside the output region")
+                        .await),
                 }
             }
             Response::Failed(failed) if failed.id == id => {

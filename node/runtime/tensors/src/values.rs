@@ -99,7 +99,12 @@ fn of_protocol(value: &Value, inputs: &[TensorSpec]) -> Result<Tensor, ValueErro
     {
         return Err(ValueError::Datatype {
             name: spec.name.clone(),
-            found: datatype.as_str().unwrap_or("not a string").chars().take(40).collect(),
+            found: datatype
+                .as_str()
+                .unwrap_or("not a string")
+                .chars()
+                .take(40)
+                .collect(),
             expected: spec.datatype.clone(),
         });
     }

@@ -35,7 +35,7 @@ fn the_report_shows_groups_windows_ranks_and_strengths() {
     let page = report.html();
     assert!(
         page.contains("small &lt;field&gt;")
-            && page.contains("Without one group")
+            && page.contains("Leave-one-group-out analysis")
             && page.contains("window-2")
     );
     // The hare drifts down, by more than the intervals are wide.
@@ -103,5 +103,5 @@ fn bad_scenarios_are_named() {
 fn a_scenario_that_nobody_could_pose_has_a_page_all_the_same() {
     let many = SCENARIO.replace("groups = 3", "groups = 20");
     let page = FieldScenario::parse(&many).unwrap().run(1, 0).unwrap().html();
-    assert!(page.contains("There is no board to show") && page.contains("Field score of hare"));
+    assert!(page.contains("No leaderboard is available") && page.contains("Field score of hare"));
 }

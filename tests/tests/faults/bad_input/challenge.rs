@@ -94,7 +94,7 @@ fn challenges_that_would_protect_nobody_are_refused() -> Result<()> {
     let market = Market::open()?;
     let create = |spec: &Spec| market.create(spec);
     let again = market.create_as_it_is(&market.sound)?;
-    refused(&again, FAILED, &["sound", "another name"]);
+    refused(&again, FAILED, &["sound", "a different name"]);
     refused(
         &create(&market.with_committee(&["north"])?)?,
         FAILED,
@@ -103,10 +103,10 @@ fn challenges_that_would_protect_nobody_are_refused() -> Result<()> {
     refused(
         &create(&market.with_committee(&["north", "oak", "oak"])?)?,
         FAILED,
-        &["twice"],
+        &["duplicate entry"],
     );
     let company = market.with_committee(&["north", "oak", "acme"])?;
-    refused(&create(&company)?, FAILED, &["aggregate", "`roles`"]);
+    refused(&create(&company)?, FAILED, &["has no aggregator node", "`roles`"]);
     for epsilon in [1000.0, 0.0, -1.0, f64::NAN, f64::INFINITY] {
         refused(
             &create(&Spec {

@@ -8,7 +8,7 @@ use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Participant, Programs, Server, descendants, smol_package, until};
+use fieldmark_tests::{Participant, Programs, Server, TINY, descendants, gguf_package, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -18,7 +18,7 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 
 fn package() -> Result<Option<(TempDir, PathBuf, Programs)>> {
     let (folder, programs) = (tempfile::tempdir()?, Programs::beside_this_test()?);
-    let package = smol_package(&programs, &folder.path().join("smol"), &[])?;
+    let package = gguf_package(&programs, TINY, &folder.path().join("tiny"))?;
     Ok(package.map(|package| (folder, package, programs)))
 }
 
@@ -63,7 +63,7 @@ fn leftovers(folder: &Path) -> Vec<PathBuf> {
     found.collect()
 }
 
-/// A streamed answer that would go on for minutes, after its first event.
+/// A streamed answer that would go on for many seconds, after its first event.
 fn endless(server: &Server) -> Result<BufReader<TcpStream>> {
     let body =
         json!({ "prompt": "Once", "stream": true, "ignore_eos": true, "max_tokens": 8000 }).to_string();
@@ -163,6 +163,12 @@ fn a_node_that_is_killed_in_an_answer_leaves_nothing_and_answers_after_its_next_
     let Some((folder, package, programs)) = package()? else {
         return Ok(());
     };
+    // The response must still be under way when the node is killed.
+    let manifest = package.join("fieldmark.toml");
+    let lines =
+        fs::read_to_string(&manifest)?.replace("[language]\n", "[language]\nanswer_tokens_max = 2000\n");
+    ensure!(lines.contains("\nanswer_tokens_max = 2000"), "{lines}");
+    fs::write(manifest, lines)?;
     let ada = Participant::init(&programs, folder.path(), "ada", &["provider"])?;
     let start = || -> Result<Child> {
         let mut run = ada.command(&[
@@ -181,7 +187,7 @@ fn a_node_that_is_killed_in_an_answer_leaves_nothing_and_answers_after_its_next_
         .success()?;
     let mut infer = programs.fieldmark();
     infer
-        .args(["infer", "smol", "Tell a very long story.", "--data"])
+        .args(["infer", "tiny", "Tell a very long story.", "--data"])
         .arg(&ada.data);
     let mut client = infer.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     client
@@ -197,7 +203,7 @@ fn a_node_that_is_killed_in_an_answer_leaves_nothing_and_answers_after_its_next_
     );
     ensure!(leftovers(folder.path()).is_empty());
     let node = start()?;
-    ada.run_within(&["infer", "smol", "What is the capital of France?"], WAIT_MAX)?
+    ada.run_within(&["infer", "tiny", "What is the capital of France?"], WAIT_MAX)?
         .success()?;
     kill_and_outlast(node)
 }

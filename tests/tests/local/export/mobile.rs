@@ -32,7 +32,7 @@ fn the_mobile_format_answers_as_the_original() -> Result<()> {
     for expected in [
         "onnxruntime-android:1.",
         "onnxruntime-objc",
-        "Resize its shorter side",
+        "Resize the shorter side",
         "− [0.485, 0.456, 0.406]",
     ] {
         ensure!(readme.contains(expected), "no '{expected}' in {readme}");

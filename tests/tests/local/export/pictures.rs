@@ -56,7 +56,7 @@ fn photos_are_prepared_and_answered_as_in_fieldmark() -> Result<()> {
     let said = answered(&mut page, |page| {
         page.choose("[name=file]", &fixture("web/make.py"))
     })?;
-    ensure!(said.contains("no picture"), "{said}");
+    ensure!(said.contains("not an image"), "{said}");
 
     let scripts = named(&author.path(SITE), "page-", "")?;
     let scripts = scripts.file_name().context("a name")?.to_string_lossy();

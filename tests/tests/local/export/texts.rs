@@ -33,7 +33,7 @@ fn a_text_is_answered_as_in_fieldmark() -> Result<()> {
             &author.expected(Some(&author.path("text.txt")))?,
             press,
         )?;
-        ensure!(page.text(".took")?.contains("was cut") == is_cut);
+        ensure!(page.text(".took")?.contains("was truncated") == is_cut);
     }
     Ok(())
 }

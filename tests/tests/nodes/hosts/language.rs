@@ -1,11 +1,10 @@
 //! A language model from its author's file to the clients and data of two companies.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Hosts, Programs, Running, Server, or_skip, smol_weights};
+use fieldmark_tests::{Hosts, Programs, Running, SMOL_Q4, Server, TINY, gguf, or_skip, prepared};
 use serde_json::Value;
 
 use super::{FOUND_MAX, invite, newcomer};
@@ -18,18 +17,18 @@ const QUESTIONS: &str = "question,answer\nWhat is the capital of France?,Paris\n
 
 #[test]
 fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_another() -> Result<()> {
-    let (Some(weights), Some(clients)) = (smol_weights(), std::env::var_os("FIELDMARK_CLIENTS")) else {
+    let (Some(weights), Some(other), Some(clients)) =
+        (gguf(SMOL_Q4), gguf(TINY), prepared("FIELDMARK_CLIENTS"))
+    else {
         return Ok(());
     };
-    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3))? else {
+    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
         return Ok(());
     };
     let [first, second, third] = hosts.first()?;
     let ada = first.init("ada", &["provider"])?;
     let _ada_node = Running::start(&ada)?;
-    let other = first.folder().join("other.gguf");
-    requantise(&weights, &other)?;
-    for (name, file) in [("smol-q4", &weights), ("smol-q8", &other)] {
+    for (name, file) in [("smol-q4", &weights), ("tiny", &other)] {
         let (file, package) = (file.to_string_lossy(), first.folder().join(name));
         let package = package.to_string_lossy();
         ada.ask(&["import", "--from", &file, "--license", "apache-2.0", &package])?;
@@ -57,7 +56,7 @@ fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_
     server.stop()?;
 
     let (globex, _globex_node) = newcomer(third, "globex", &["contributor"], &line)?;
-    for name in ["smol-q4", "smol-q8"] {
+    for name in ["smol-q4", "tiny"] {
         globex.ask_until_found(&["show", name], FOUND_MAX, || Ok(()))?;
         globex.run_within(&["pull", name], WORK_MAX)?.success()?;
     }
@@ -66,7 +65,7 @@ fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_
     let words = [
         "evaluate",
         "smol-q4",
-        "smol-q8",
+        "tiny",
         "--dataset",
         &questions.to_string_lossy(),
     ];
@@ -82,17 +81,5 @@ fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_
     let compared: Value = serde_json::from_slice(&compared.stdout)?;
     let models = compared["models"].as_array().context("no models")?;
     ensure!(models.len() == 2 && compared["records"] == 4, "{compared}");
-    Ok(())
-}
-
-/// Other weights of the same model, by the tool that comes with `llama-server`.
-fn requantise(from: &Path, to: &Path) -> Result<()> {
-    let tool = from.with_file_name("llama/bin/llama-quantize");
-    let done = Command::new(tool)
-        .arg("--allow-requantize")
-        .args([from, to])
-        .arg("Q8_0")
-        .output()?;
-    ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     Ok(())
 }

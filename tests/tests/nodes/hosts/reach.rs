@@ -10,7 +10,7 @@ use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 #[test]
 fn others_go_on_without_the_host_through_which_they_met() -> Result<()> {
-    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3))? else {
+    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
         return Ok(());
     };
     let [first, second, third] = hosts.first()?;
@@ -33,7 +33,7 @@ fn others_go_on_without_the_host_through_which_they_met() -> Result<()> {
 
 #[test]
 fn a_model_is_pulled_from_a_host_that_nobody_can_dial() -> Result<()> {
-    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3))? else {
+    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
         return Ok(());
     };
     let [office, home, company] = hosts.first()?;
@@ -54,7 +54,7 @@ fn a_model_is_pulled_from_a_host_that_nobody_can_dial() -> Result<()> {
 
 #[test]
 fn a_name_that_means_nothing_at_the_start_is_looked_up_again() -> Result<()> {
-    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2))? else {
+    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2)) else {
         return Ok(());
     };
     let [office, home] = hosts.first()?;
@@ -78,7 +78,7 @@ fn a_name_that_means_nothing_at_the_start_is_looked_up_again() -> Result<()> {
 
 #[test]
 fn hosts_with_ipv6_alone_work_together() -> Result<()> {
-    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2))? else {
+    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2)) else {
         return Ok(());
     };
     let [first, second] = hosts.first()?;
@@ -93,7 +93,7 @@ fn hosts_with_ipv6_alone_work_together() -> Result<()> {
 
 #[test]
 fn hosts_on_a_lan_need_no_invite() -> Result<()> {
-    let Some(hosts) = or_skip(Hosts::on_a_lan(&Programs::beside_this_test()?, 2))? else {
+    let Some(hosts) = or_skip(Hosts::on_a_lan(&Programs::beside_this_test()?, 2)) else {
         return Ok(());
     };
     let [first, second] = hosts.first()?;

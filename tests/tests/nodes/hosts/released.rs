@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Hosts, Participant, Programs, Running, or_skip, smol_weights, until, user_cache};
+use fieldmark_tests::{Hosts, Participant, Programs, Running, TINY, gguf, or_skip, until, user_cache};
 use serde_json::Value;
 
 use super::challenge::released;
@@ -21,6 +21,7 @@ const PUBLISH_MAX: Duration = Duration::from_secs(600);
 /// The wheel of the last release; `None` where it is not there.
 fn wheel() -> Result<Option<PathBuf>> {
     let Ok(files) = fs::read_dir(RELEASE) else {
+        fieldmark_tests::skip(&format!("{RELEASE} not found"));
         return Ok(None);
     };
     let files: Vec<_> = files
@@ -55,7 +56,7 @@ fn unpacked(wheel: &Path, folder: &Path) -> Result<Programs> {
 /// Two aggregators and two companies, of which every second one has the last release, finish a challenge.
 fn finished_together(leader_is_new: bool) -> Result<()> {
     let Some(wheel) = wheel()? else { return Ok(()) };
-    let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 4))? else {
+    let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 4)) else {
         return Ok(());
     };
     let folder = tempfile::tempdir().context("cannot make a folder")?;
@@ -99,10 +100,10 @@ fn listed(one: &Participant) -> Result<Vec<String>> {
 
 #[test]
 fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()> {
-    let (Some(wheel), Some(weights)) = (wheel()?, smol_weights()) else {
+    let (Some(wheel), Some(weights)) = (wheel()?, gguf(TINY)) else {
         return Ok(());
     };
-    let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3))? else {
+    let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
         return Ok(());
     };
     let folder = tempfile::tempdir().context("cannot make a folder")?;
@@ -111,7 +112,7 @@ fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()>
     let ada = a.init("ada", &["provider"])?;
     let ada_node = Running::start(&ada)?;
     let (old, old_node) = newcomer(b, "old", &["provider"], &invite(&ada, &[])?)?;
-    let package = a.folder().join("smol").to_string_lossy().into_owned();
+    let package = a.folder().join("tiny").to_string_lossy().into_owned();
     ada.ask(&["import", "--from", &weights.to_string_lossy(), &package])?;
     let published = ada
         .run_within(&["publish", &package], PUBLISH_MAX)?
@@ -130,7 +131,7 @@ fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()>
     old_node.kill();
     let _old_node = Running::start(&old)?;
     ensure!(listed(&old)? == ["sides"]);
-    for words in [["show", "smol"], ["show", id], ["pull", id]] {
+    for words in [["show", "tiny"], ["show", id], ["pull", id]] {
         let refused = old.run(&words)?;
         ensure!(refused.code == Some(3), "{refused:?}");
     }

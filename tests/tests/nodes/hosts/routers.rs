@@ -8,7 +8,7 @@ use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 /// Somebody in the first home publishes a model, and whoever is in the others pulls it.
 fn pulled_between(homes: &[Home]) -> Result<()> {
-    let Some(hosts) = or_skip(Hosts::at_home(&Programs::beside_this_test()?, homes))? else {
+    let Some(hosts) = or_skip(Hosts::at_home(&Programs::beside_this_test()?, homes)) else {
         return Ok(());
     };
     let [office, home, companies @ ..] = hosts.all() else {
@@ -62,7 +62,7 @@ fn a_model_passes_routers_that_give_every_connection_another_port() -> Result<()
 #[test]
 fn an_invite_from_behind_a_router_leads_others_in() -> Result<()> {
     let homes = [Home::of(1), Home::of(1)];
-    let Some(hosts) = or_skip(Hosts::at_home(&Programs::beside_this_test()?, &homes))? else {
+    let Some(hosts) = or_skip(Hosts::at_home(&Programs::beside_this_test()?, &homes)) else {
         return Ok(());
     };
     let [office, first, second] = hosts.first()?;

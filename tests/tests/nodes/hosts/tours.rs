@@ -142,7 +142,7 @@ fn last_invite(said: &str) -> Option<String> {
 #[test]
 fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     let programs = Programs::beside_this_test()?;
-    let Some(hosts) = or_skip(Hosts::new(&programs, 3))? else {
+    let Some(hosts) = or_skip(Hosts::new(&programs, 3)) else {
         return Ok(());
     };
     let [researcher, company, operator] = hosts.first()?;

@@ -58,7 +58,7 @@ fn large_model(host: &Host) -> Result<PathBuf> {
 
 /// Pulls a large model from `ada` to another host, while `disturb` is done to her in the middle.
 fn disturbed(disturb: impl FnOnce(&Host, &Participant, Running) -> Result<Running>) -> Result<()> {
-    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2))? else {
+    let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2)) else {
         return Ok(());
     };
     let [from, to] = hosts.first()?;
@@ -114,7 +114,7 @@ fn a_long_line_that_loses_packets_is_used() -> Result<()> {
         milliseconds: 30,
         lost_per_mille: 10,
     };
-    let Some(hosts) = or_skip(Hosts::on_a_line(&Programs::beside_this_test()?, line))? else {
+    let Some(hosts) = or_skip(Hosts::on_a_line(&Programs::beside_this_test()?, line)) else {
         return Ok(());
     };
     let [from, to] = hosts.first()?;

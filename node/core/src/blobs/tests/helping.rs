@@ -115,7 +115,8 @@ fn a_pull_in_vain_says_why_no_other_node_helps_and_asks_two() {
     node.helped_for(60_000, &refusal);
     let told = node.describe();
     assert_eq!(
-        told.matches("asked to fetch it for this node: it hasno room").count(),
+        told.matches("asked to fetch it for this node: it hasno room")
+            .count(),
         2,
         "{told}"
     );

@@ -213,7 +213,8 @@ fn columns_of_other_names_are_found_or_named() {
     assert_eq!(report.summary.columns, ["y", "a"]);
     let notes = report.profile.notes.join("\n");
     assert!(
-        notes.contains("'record_id' as the id and 'id'") && notes.contains("'label' as the label and passing 'y'"),
+        notes.contains("'record_id' as the id and 'id'")
+            && notes.contains("'label' as the label and passing 'y'"),
         "{notes}"
     );
     let stated = options(|o| (o.id, o.label) = (Some("ID".into()), Some("y".into())));

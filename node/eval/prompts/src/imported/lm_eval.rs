@@ -32,7 +32,9 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
         if let Some(node) = root.get(key) {
             return Err(source.wrong(
                 node.line,
-                format!("{key} is not supported; replace it with an equivalent template or text in this file"),
+                format!(
+                    "{key} is not supported; replace it with an equivalent template or text in this file"
+                ),
             ));
         }
     }
@@ -126,7 +128,10 @@ fn multiple_choice(
         }
         (None, Some(column)) => (Vec::new(), vec![column], CHOICES.to_owned()),
         (None, None) => {
-            return Err(source.wrong(choices.line, "doc_to_choice must be a list, a column name or a template"));
+            return Err(source.wrong(
+                choices.line,
+                "doc_to_choice must be a list, a column name or a template",
+            ));
         }
     };
     Ok(Definition {
@@ -274,7 +279,9 @@ fn pattern(source: &Source, notes: &mut Vec<String>) -> Result<Option<String>, T
             _ => {
                 return Err(source.wrong(
                     filter.line,
-                    format!("the filter {name} is not supported; only a single regex and take_first are supported"),
+                    format!(
+                        "the filter {name} is not supported; only a single regex and take_first are supported"
+                    ),
                 ));
             }
         }

@@ -46,8 +46,7 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
     let records = tests_of::records(source, &mut notes)?;
     if source.root.get("providers").is_some() || source.root.get("targets").is_some() {
         notes.push(
-            "providers are ignored: models come from the command line and use default parameters"
-                .to_owned(),
+            "providers are ignored: models come from the command line and use default parameters".to_owned(),
         );
     }
     let definition = Definition {
@@ -105,7 +104,9 @@ fn prompt(source: &Source, prompts: &Node, notes: &mut Vec<String>) -> Result<(P
         }
         other => Err(source.wrong(
             first.line,
-            format!("prompts from .{other} files are not supported; use a string or a .txt, .json or .yaml file"),
+            format!(
+                "prompts from .{other} files are not supported; use a string or a .txt, .json or .yaml file"
+            ),
         )),
     }
 }

@@ -47,8 +47,8 @@ impl Source {
                 kind: Kind::Scalar(Value::Null),
             },
         };
-        let documents =
-            documents(text).map_err(|(line, detail)| source.wrong(line, format!("invalid YAML: {detail}")))?;
+        let documents = documents(text)
+            .map_err(|(line, detail)| source.wrong(line, format!("invalid YAML: {detail}")))?;
         if let Some(document) = documents.first() {
             source.root = Node::new(document).map_err(|(line, detail)| source.wrong(line, detail))?;
         }

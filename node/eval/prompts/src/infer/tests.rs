@@ -124,7 +124,9 @@ fn what_cannot_be_told_is_asked() {
         unclear(&[json!({"a1": "x"})], &stated("c")),
         "column 'c' not found; the columns are a1"
     );
-    assert!(unclear(&[json!({"label": "x", "text": "y"})], &Stated::default()).contains("at least two labels"));
+    assert!(
+        unclear(&[json!({"label": "x", "text": "y"})], &Stated::default()).contains("at least two labels")
+    );
 }
 
 /// What is asked about the first record, and the notes.

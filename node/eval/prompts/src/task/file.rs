@@ -36,7 +36,10 @@ const COMMENTS: [(&str, &str); 15] = [
         "The last match of this regular expression is the prediction. exact_match and f1 also apply it to the ground truth.",
     ),
     ("schema", "The JSON schema of a response."),
-    ("hold_to_schema", "Whether the server constrains responses to the schema."),
+    (
+        "hold_to_schema",
+        "Whether the server constrains responses to the schema.",
+    ),
     ("judge", "The LLM judge that scores responses."),
     ("rubric", "The criteria that the judge applies."),
     (
@@ -44,7 +47,10 @@ const COMMENTS: [(&str, &str); 15] = [
         "The prompt template. {{ column }} inserts a column of the data. { messages = \"column\" } sends all but the last \
          message.",
     ),
-    ("ignore", "What the equal metric removes from both texts before comparing them."),
+    (
+        "ignore",
+        "What the equal metric removes from both texts before comparing them.",
+    ),
     ("parameters", "Generation parameters."),
     (
         "examples",

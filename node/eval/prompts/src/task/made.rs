@@ -448,7 +448,10 @@ pub(crate) fn labels_in(records: &[Record], column: &str) -> (Vec<String>, Vec<S
         let Some(name) = written.next() else { continue };
         let others: Vec<String> = written.map(|other| format!("'{other}'")).collect();
         if !others.is_empty() {
-            notes.push(format!("{} in '{column}' is treated as '{name}'", others.join(", ")));
+            notes.push(format!(
+                "{} in '{column}' is treated as '{name}'",
+                others.join(", ")
+            ));
         }
         names.push(name);
     }

@@ -144,7 +144,10 @@ fn a_server_that_refuses_everything_is_given_up() {
     let (replies, ended) = ask(&[&server], 100, 1);
     let stopped = ended.unwrap_err();
     assert_eq!((stopped.model.as_str(), server.asked().len()), ("smol", 10));
-    assert_eq!(stopped.reason, "the server returned 400: logprobs are not supported");
+    assert_eq!(
+        stopped.reason,
+        "the server returned 400: logprobs are not supported"
+    );
     assert_eq!(replies.iter().flatten().count(), 10);
 }
 
@@ -154,7 +157,10 @@ fn another_model_than_asked_for_ends_the_run() {
     let answer = json!({ "model": "tiny", "choices": [{ "message": message }] });
     let server = Faulty::start(move |_, _| full(200, &answer));
     let (replies, ended) = ask(&[&server], 10, 1);
-    assert_eq!(ended.unwrap_err().reason, "the response came from 'tiny' instead of 'smol'");
+    assert_eq!(
+        ended.unwrap_err().reason,
+        "the response came from 'tiny' instead of 'smol'"
+    );
     assert!(replies.iter().all(Option::is_none));
 }
 
@@ -283,7 +289,10 @@ fn a_key_is_in_no_message() {
     let refused = served[0]
         .ask(&questions(1)[0], Duration::from_secs(60))
         .unwrap_err();
-    assert_eq!(refused.to_string(), "the server returned 401: wrong key: (API key)");
+    assert_eq!(
+        refused.to_string(),
+        "the server returned 401: wrong key: (API key)"
+    );
     assert!(!format!("{served:?} {refused:?}").contains("secret-key"));
 }
 

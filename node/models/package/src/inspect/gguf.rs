@@ -189,7 +189,8 @@ impl Header {
 fn check_version(version: u32) -> Result<(), InspectError> {
     let problem = match version {
         2 | 3 => return Ok(()),
-        1 => "the file uses GGUF version 1, which llama.cpp no longer reads; convert the model again".to_owned(),
+        1 => "the file uses GGUF version 1, which llama.cpp no longer reads; convert the model again"
+            .to_owned(),
         _ if matches!(version.swap_bytes(), 1..=3) => {
             "the file is big-endian; use the standard little-endian file".to_owned()
         }

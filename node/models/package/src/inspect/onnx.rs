@@ -95,8 +95,8 @@ impl Mend {
         let ir = self
             .ir_version
             .map(|found| format!("IR version {found} was rewritten as {IR_VERSION_MAX}"));
-        let maps =
-            (!self.maps.is_empty()).then(|| "probability maps (ZipMap) were converted to a tensor".to_owned());
+        let maps = (!self.maps.is_empty())
+            .then(|| "probability maps (ZipMap) were converted to a tensor".to_owned());
         let pooled = self.pooled.as_ref().map(|pooled| match pooled.is_one() {
             true => "token embeddings are pooled into one embedding per text".to_owned(),
             false => "the output has one embedding per token, padded with zeros".to_owned(),
@@ -311,10 +311,7 @@ fn facts(model: &Model, graph: &Graph) -> Vec<String> {
     let foreign: BTreeSet<String> = graph.nodes.iter().filter(standard).map(named).collect();
     if !foreign.is_empty() {
         let listed: Vec<String> = foreign.into_iter().take(8).collect();
-        facts.push(format!(
-            "non-standard operators: {}",
-            listed.join(", ")
-        ));
+        facts.push(format!("non-standard operators: {}", listed.join(", ")));
     }
     let datatypes: BTreeSet<&str> = graph
         .initializers
@@ -342,8 +339,8 @@ fn slot(value: &Value) -> Result<Slot, InspectError> {
         return Err(refused("is a sequence or a map"));
     }
     let tensor = kind.tensor.as_ref().ok_or_else(|| refused("is not a tensor"))?;
-    let datatype =
-        datatype(tensor.datatype).ok_or_else(|| refused("has a datatype that the inference protocol does not support"))?;
+    let datatype = datatype(tensor.datatype)
+        .ok_or_else(|| refused("has a datatype that the inference protocol does not support"))?;
     let sizes = tensor
         .shape
         .as_ref()

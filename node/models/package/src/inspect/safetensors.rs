@@ -62,7 +62,9 @@ pub(super) fn describe(mut source: impl Read, bytes: u64) -> Result<String, Insp
             .iter()
             .try_fold(1_u64, |product, size| product.checked_mul(*size));
         let Some(count) = count.filter(|_| from <= to && to <= values) else {
-            return Err(format(format!("tensor '{name}' extends past the end of the file")));
+            return Err(format(format!(
+                "tensor '{name}' extends past the end of the file"
+            )));
         };
         numbers = numbers.saturating_add(count);
         datatypes.insert(entry.dtype);

@@ -36,7 +36,10 @@ pub(super) fn inspect(source: impl Read + Seek) -> Result<Finding, InspectError>
     let root = root(&archive)?;
     let pickle = member(&mut archive, &format!("{root}/data.pkl"))?;
     let (module, class) = class_of(&pickle).ok_or_else(|| {
-        format("data.pkl contains no TorchScript module; save the model with torch.jit.trace(…).save(…)".to_owned())
+        format(
+            "data.pkl contains no TorchScript module; save the model with torch.jit.trace(…).save(…)"
+                .to_owned(),
+        )
     })?;
     let path = format!("{root}/code/{}.py", module.replace('.', "/"));
     let code = member(&mut archive, &path)?;

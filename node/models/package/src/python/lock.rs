@@ -193,7 +193,9 @@ fn requirement(line: &str) -> Result<Requirement, String> {
 fn refuse_other_sources(line: &str) -> Result<(), String> {
     let first = line.split([' ', '=']).next().unwrap_or_default();
     let problem = match first {
-        "-e" | "--editable" => "editable installs are not allowed, because they run code from their directory",
+        "-e" | "--editable" => {
+            "editable installs are not allowed, because they run code from their directory"
+        }
         "-r" | "--requirement" | "-c" | "--constraint" => "references to other files are not allowed",
         _ if first.starts_with('-') => {
             "options are not allowed: whoever runs the model chooses the package index"
@@ -306,11 +308,7 @@ mod tests {
             ("--index-url https://example.org\n".to_owned(), 1, "options"),
             ("--extra-index-url=https://example.org\n".to_owned(), 1, "options"),
             ("-r other.txt\n".to_owned(), 1, "other files"),
-            (
-                format!("numpy @ https://example.org/n.whl --hash={a}"),
-                1,
-                "URLs",
-            ),
+            (format!("numpy @ https://example.org/n.whl --hash={a}"), 1, "URLs"),
             (format!("git+https://example.org/n --hash={a}"), 1, "URLs"),
             (format!("./numpy.whl --hash={a}"), 1, "files"),
             (
@@ -323,7 +321,11 @@ mod tests {
                 1,
                 "the only option",
             ),
-            (format!("numpy==1 --hash={a}\nnumpy==2 --hash={a}"), 2, "duplicate"),
+            (
+                format!("numpy==1 --hash={a}\nnumpy==2 --hash={a}"),
+                2,
+                "duplicate",
+            ),
             (format!("numpy==1;`x` --hash={a}"), 1, "marker"),
         ] {
             let error = Lock::parse(&text).unwrap_err();

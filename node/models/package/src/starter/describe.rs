@@ -173,8 +173,7 @@ impl Draft {
             .map(|name| input(name.to_owned(), "BYTES".to_owned(), vec![texts]))
             .collect();
         self.sampled = true;
-        self.notes
-            .push(format!("text: tokenized with {TOKENIZER_FILE}"));
+        self.notes.push(format!("text: tokenized with {TOKENIZER_FILE}"));
         if beside.compares_two {
             let note = "the model takes a text pair: 'text', such as a question or premise, and 'text_pair'";
             self.notes.push(note.to_owned());

@@ -97,7 +97,9 @@ pub(super) fn from_timm(config: &Value) -> Result<Picture, String> {
     let part = number(config, "crop_pct").unwrap_or(1.0);
     let resize = match config.get("crop_mode").and_then(Value::as_str) {
         Some("squash") => Resize::Exactly([shrunk(height, part), shrunk(width, part)]),
-        Some("border") => return Err("it adds a border (crop_mode), which manifests do not support".to_owned()),
+        Some("border") => {
+            return Err("it adds a border (crop_mode), which manifests do not support".to_owned());
+        }
         _ if height == width => Resize::ShorterSide(shrunk(height, part)),
         _ => return Err("it crops to a non-square input, which manifests do not support".to_owned()),
     };
@@ -157,7 +159,9 @@ fn sizes(config: &Value, kind: &str) -> Result<(Option<Resize>, Option<[u32; 2]>
         .and_then(Value::as_u64)
         .is_some_and(|divisor| divisor > 1)
     {
-        return Err("it rounds sizes to a multiple (size_divisor), which manifests do not support".to_owned());
+        return Err(
+            "it rounds sizes to a multiple (size_divisor), which manifests do not support".to_owned(),
+        );
     }
     let crop = config
         .get("crop_size")

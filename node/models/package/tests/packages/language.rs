@@ -1,40 +1,34 @@
-//! A real language model behind the layers: what its server can see, files that lie, and private records.
+//! A language model behind the layers: what its server can see, files that lie, and private records.
 //!
-//! `cargo xtask test` prepares the model and `llama-server`; without them these tests say so and pass.
+//! `cargo xtask test` prepares the model and `llama-server`; without them these tests are skipped.
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fieldmark_package::{Package, RunnerBuilder, Source};
 use fieldmark_supervisor::{InferError, Isolation, Runner, RunnerSpec, StartError, SupervisorConfig};
 use fieldmark_tensors::Tensor;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 const LABELS: &str = "labels = ['Paris', 'the \"old\" Rome']";
 
 /// A package of the model with more lines in `[model]`, whose weights `change` has gone over.
 fn package(more: &str, change: impl FnOnce(&mut [u8])) -> Option<TempDir> {
-    let Some(models) = std::env::var_os("FIELDMARK_LANGUAGE_MODELS") else {
-        let _ = writeln!(
-            std::io::stderr(),
-            "SKIPPED: `cargo xtask test` prepares a language model"
-        );
-        return None;
-    };
+    let models = fieldmark_skip::prepared("FIELDMARK_LANGUAGE_MODELS")?;
     let folder = tempfile::tempdir().expect("a folder");
-    let mut weights = fs::read(Path::new(&models).join("smol-q4.gguf")).expect("the weights");
+    let mut weights = fs::read(models.join("tiny.gguf")).expect("the weights");
     change(&mut weights);
     let texts = "datatype = 'BYTES'\nshape = [-1]";
     let manifest = format!(
-        "[model]\nname = 'smol'\nversion = '1.0.0'\nruntime = 'gguf'\nartifact = 'smol.gguf'\n{more}\n\
+        "[model]\nname = 'tiny'\nversion = '1.0.0'\nruntime = 'gguf'\nartifact = 'tiny.gguf'\n{more}\n\
          [language]\nanswer_tokens_max = 12\n[[input]]\nname = 'text'\n{texts}\n[[output]]\nname = 'answer'\n{texts}\n"
     );
-    let card = "---\nlicense: apache-2.0\n---\n# Smol\n";
+    let card = "---\nlicense: apache-2.0\n---\n# Tiny\n";
     for (name, bytes) in [
-        ("smol.gguf", &weights[..]),
+        ("tiny.gguf", &weights[..]),
         ("fieldmark.toml", manifest.as_bytes()),
         ("README.md", card.as_bytes()),
     ] {
@@ -164,14 +158,21 @@ async fn each_private_record_meets_a_server_of_its_own_within_the_time_that_the_
     let mut servers = BTreeSet::new();
     let watch = async {
         loop {
-            servers.extend(runner.status().pid);
+            // The second server is stopped, as if its record took too long.
+            if let Some(pid) = runner.status().pid
+                && servers.insert(pid)
+                && servers.len() == 2
+            {
+                let pid = Pid::from_raw(pid.try_into().unwrap()).unwrap();
+                kill_process(pid, Signal::STOP).unwrap();
+            }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     let records = async {
         let before = answer(&runner, capital).await.unwrap();
         let long = answer(&runner, &"word ".repeat(1900)).await.unwrap_err();
-        assert!(long.to_string().contains("no answer in the time"), "{long}");
+        assert!(long.to_string().contains("exceeded the time limit"), "{long}");
         assert!(before.contains("Paris") && answer(&runner, capital).await.unwrap() == before);
     };
     tokio::select! {
@@ -198,7 +199,7 @@ async fn a_model_that_is_too_slow_for_a_server_a_record_is_refused_with_the_reas
         .unwrap_err()
         .to_string();
     assert!(
-        error.contains("cannot answer private records") && error.contains("request_seconds"),
+        error.contains("cannot evaluate private records") && error.contains("request_seconds"),
         "{error}"
     );
 }

@@ -231,7 +231,7 @@ fn a_disk_that_is_nearly_full_is_told_before_anything_is_fetched() {
     let error = make_room(&store, 600 << 10, &BTreeSet::new()).unwrap_err();
     let text = error.to_string();
     assert!(matches!(error, BlobError::DiskLow { .. }), "{text}");
-    for part in ["614.4 kB are needed", "only 1.0 MB are free", "free space there"] {
+    for part in ["614.4 kB are needed", "only 1.0 MB are free", "free some space"] {
         assert!(text.contains(part), "{text}");
     }
     assert!(text.contains(dir.path().to_str().unwrap()), "{text}");
@@ -609,9 +609,7 @@ fn leftovers_of_a_crash_are_removed_at_the_next_start() {
 fn a_full_disk_is_named_with_the_file_and_the_fix() {
     use std::io::Write as _;
     let path = Path::new("/dev/full");
-    let Ok(mut full) = File::options().write(true).open(path) else {
-        return;
-    };
+    let mut full = File::options().write(true).open(path).unwrap();
     let error = full
         .write_all(&[0; 10])
         .map_err(BlobError::io("write", path))

@@ -78,7 +78,11 @@ impl<'a> Carried<'a> {
             // The provider cannot read on; what it could is taken.
             (0, [0, 0, 0, 0]) => return Err(self.order.unavailable()),
             (1.., [] | [0, 0, 0, 0]) if asked.start.saturating_add(groups) <= asked.end => {}
-            _ => return Err(self.order.protocol("the response does not contain the requested groups")),
+            _ => {
+                return Err(self
+                    .order
+                    .protocol("the response does not contain the requested groups"));
+            }
         }
         let place = self.inlet.reserve().await;
         let place = place.map_err(|Closed| self.order.lost(&"the groups could not be written"))?;

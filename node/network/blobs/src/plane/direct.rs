@@ -124,7 +124,10 @@ impl<'a> GroupReader<'a> {
         }
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         if length > FRAME_BYTES_MAX {
-            return Err(self.direct.order.protocol("a group's frame exceeds the size limit"));
+            return Err(self
+                .direct
+                .order
+                .protocol("a group's frame exceeds the size limit"));
         }
         self.fill(length).await?;
         self.whole = self.filled;

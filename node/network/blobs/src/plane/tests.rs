@@ -495,7 +495,7 @@ async fn answers_in_one_message_obey_the_rule_and_the_bounds() {
     assert!(answer.len() <= 2 << 20, "{}", answer.len());
     let frames = crate::wire::Frames(&answer[1..]);
     assert!((30..=32).contains(&frames.clone().count()));
-    assert!(crate::decoders::group(
+    assert!(fieldmark_store::decoders::group(
         &hash,
         6 << 20,
         3,

@@ -9,7 +9,7 @@ use crate::behaviour::PartsEvent;
 use crate::identity::node_key_of;
 use crate::message::Event;
 use crate::pending::Kind;
-use crate::topic::{self, GossipId, Topic};
+use crate::topic::{self, GossipId};
 
 impl Shell {
     pub(super) fn translate_part(&mut self, event: PartsEvent) {

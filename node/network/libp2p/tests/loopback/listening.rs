@@ -1,6 +1,5 @@
 //! Listening: IPv4 and IPv6 side by side, and ports that are taken.
 
-use std::io::{self, Write as _};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use fieldmark_libp2p::{Event, Multiaddr, NetError};
@@ -10,8 +9,7 @@ use crate::node::{Node, QUIC, TCP, bare, config};
 /// A port that is free on all addresses of both families; `None` on a machine without IPv6.
 fn free_port() -> Option<u16> {
     if UdpSocket::bind("[::1]:0").is_err() {
-        // Not captured by the test runner, as the printing macros would be.
-        let _ = writeln!(io::stderr(), "SKIPPED: this machine has no IPv6");
+        fieldmark_skip::skip("this machine has no IPv6");
         return None;
     }
     let is_free = |port: u16| {

@@ -166,8 +166,9 @@ fn readable_by_all(file: &Grant) -> Result<(), Failure> {
     let found = std::fs::metadata(&file.outside);
     if found.is_ok_and(|found| found.permissions().mode() & 0o004 == 0) {
         let path = file.outside.display();
-        let message =
-            format!("{path} is readable only by its owner, and models do not run as root; run `chmod a+r {path}`");
+        let message = format!(
+            "{path} is readable only by its owner, and models do not run as root; run `chmod a+r {path}`"
+        );
         return Err(Failure::new(FailureCode::Artifact, message));
     }
     Ok(())

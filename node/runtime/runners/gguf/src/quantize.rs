@@ -82,8 +82,5 @@ fn execute(arguments: &Arguments) -> Result<Infallible, String> {
         .args([weights.join(&arguments.entry), work.join("model.gguf")])
         .args([arguments.quantize.clone(), arguments.options.threads.to_string()])
         .exec();
-    Err(format!(
-        "cannot execute {}: {cause}",
-        arguments.program.display()
-    ))
+    Err(format!("cannot execute {}: {cause}", arguments.program.display()))
 }

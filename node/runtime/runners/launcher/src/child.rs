@@ -76,11 +76,17 @@ fn prepare(isolation: Isolation, memory: Option<OwnedFd>) -> Result<(), LayerFai
     if isolation == Isolation::Required {
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
             .map_err(|error| LayerFailure::new("mount-namespace", "making mounts private", error))?;
-        keep_mount_capability()
-            .map_err(|error| LayerFailure::new("mount-namespace", "keeping the capability to mount", error))?;
+        keep_mount_capability().map_err(|error| {
+            LayerFailure::new("mount-namespace", "keeping the capability to mount", error)
+        })?;
     }
-    hand_over(memory)
-        .map_err(|error| LayerFailure::new("descriptors", "closing all descriptors except the socket and shared memory", error))
+    hand_over(memory).map_err(|error| {
+        LayerFailure::new(
+            "descriptors",
+            "closing all descriptors except the socket and shared memory",
+            error,
+        )
+    })
 }
 
 /// Lets an ordinary user's runner keep one capability, in its own namespaces only, over the exec: the runner

@@ -59,7 +59,11 @@ pub(crate) fn run(run: &Run) -> Result<ExitCode, LayerFailure> {
 /// Takes the memory file off the socket, which the supervisor has sent ahead of everything else.
 fn take_memory() -> Result<OwnedFd, LayerFailure> {
     let fail = |error: &dyn std::fmt::Display| {
-        LayerFailure::new("shared-memory", "receiving the shared memory file from the socket", error)
+        LayerFailure::new(
+            "shared-memory",
+            "receiving the shared memory file from the socket",
+            error,
+        )
     };
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut message = RecvAncillaryBuffer::new(&mut space);

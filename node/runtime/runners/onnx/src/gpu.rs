@@ -79,8 +79,9 @@ pub(crate) fn failed(device: Device, cause: &str) -> Failure {
         _ => "NVIDIA driver 580 or later, and `pip install --upgrade 'onnxruntime-gpu[cuda,cudnn]'`",
     };
     let cause = cause.split_whitespace().collect::<Vec<_>>().join(" ");
-    let message =
-        format!("{device} is unavailable: {cause}; ONNX models need {fix} in the environment where fieldmark is installed");
+    let message = format!(
+        "{device} is unavailable: {cause}; ONNX models need {fix} in the environment where fieldmark is installed"
+    );
     Failure::new(FailureCode::Device, message)
 }
 

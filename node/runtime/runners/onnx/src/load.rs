@@ -80,7 +80,9 @@ fn no_model(bytes: &[u8]) -> Option<String> {
     let found = match bytes {
         [] => "it is empty",
         [0x80, ..] => "it looks like a Python pickle, which can run code and is never loaded",
-        [b'P', b'K', 3, 4, ..] => "it is a zip archive; for a TorchScript module, set the runtime to torchscript",
+        [b'P', b'K', 3, 4, ..] => {
+            "it is a zip archive; for a TorchScript module, set the runtime to torchscript"
+        }
         _ => return None,
     };
     Some(format!("the artifact is not an ONNX model: {found}"))

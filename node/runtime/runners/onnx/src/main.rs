@@ -72,10 +72,12 @@ impl Runtime for Onnx {
     }
 
     fn load(&mut self, artifact: &mut dyn Read, request: &RunnerLoad) -> Result<Box<dyn Model>, Failure> {
-        let environment = self
-            .environment
-            .as_ref()
-            .ok_or_else(|| Failure::new(FailureCode::Protocol, "received a model before ONNX Runtime was loaded"))?;
+        let environment = self.environment.as_ref().ok_or_else(|| {
+            Failure::new(
+                FailureCode::Protocol,
+                "received a model before ONNX Runtime was loaded",
+            )
+        })?;
         let model = load::load(environment, &self.settings, artifact, request)?;
         Ok(Box::new(model))
     }

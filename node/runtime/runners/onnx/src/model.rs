@@ -54,7 +54,10 @@ impl OnnxModel {
         if outputs.len() > OUTPUTS_MAX {
             return Err(Failure::new(
                 FailureCode::Artifact,
-                format!("the model has {} outputs; the limit is {OUTPUTS_MAX}", outputs.len()),
+                format!(
+                    "the model has {} outputs; the limit is {OUTPUTS_MAX}",
+                    outputs.len()
+                ),
             ));
         }
         Ok(Self {

@@ -43,9 +43,10 @@ fn element(datatype: Datatype) -> TensorElementType {
 /// The protocol's name of an element type.
 pub(crate) fn name(element: TensorElementType) -> &'static str {
     let found = ELEMENTS.iter().find(|(_, known)| *known == element);
-    found.map_or("a datatype that the protocol does not support", |(datatype, _)| {
-        datatype.name()
-    })
+    found.map_or(
+        "a datatype that the protocol does not support",
+        |(datatype, _)| datatype.name(),
+    )
 }
 
 /// Hands an input to ONNX Runtime; `expected` is what the graph says of it.

@@ -175,7 +175,11 @@ impl Tokens {
                 }
                 first.into_iter().zip(second).map(EncodeInput::from).collect()
             }
-            _ => return Err(Failure::input("the model expects one text or one text pair per record")),
+            _ => {
+                return Err(Failure::input(
+                    "the model expects one text or one text pair per record",
+                ));
+            }
         };
         let encode = |(at, input)| {
             let encoding = self.tokenizer.encode_fast(input, true);

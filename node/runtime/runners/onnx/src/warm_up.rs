@@ -56,7 +56,9 @@ pub(crate) fn open(library: &Path) -> Result<Environment, String> {
 /// Why the library does not open: the loader names what is missing, which ONNX Runtime's crate leaves out.
 fn unopened(library: &Path, error: &str) -> String {
     match Library::open(&library.display().to_string()) {
-        Err(cause) if cause.contains("libstdc++") => format!("{cause}; install it with `apt install libstdc++6`"),
+        Err(cause) if cause.contains("libstdc++") => {
+            format!("{cause}; install it with `apt install libstdc++6`")
+        }
         Err(cause) => cause,
         Ok(_) => error.to_owned(),
     }

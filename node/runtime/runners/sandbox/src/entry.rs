@@ -18,7 +18,9 @@ const EXIT_PROTOCOL: u8 = 4;
 /// error, and leaves with status 3, unless the isolation is off.
 pub fn run(runtime: &mut dyn Runtime, options: &Options) -> ExitCode {
     let Some(mut channel) = Channel::inherited(options.frame_bytes_max) else {
-        complain("descriptor 3 is not a socket; this binary must be started by fieldmark-launcher, not run directly");
+        complain(
+            "descriptor 3 is not a socket; this binary must be started by fieldmark-launcher, not run directly",
+        );
         return ExitCode::from(EXIT_ISOLATION);
     };
     let (layers, arena) = match prepare(runtime, options) {

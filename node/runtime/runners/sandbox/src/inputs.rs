@@ -80,7 +80,9 @@ fn read_one<'a>(tensor: &'a Tensor, arena: Option<&'a Arena>) -> Result<Input<'a
     let datatype = Datatype::parse(&tensor.datatype).ok_or_else(|| {
         let (name, found) = (&tensor.name, &tensor.datatype);
         let known = Datatype::ALL.map(Datatype::name).join(", ");
-        Failure::input(format!("input {name:?}: datatype {found:?} is not one of {known}"))
+        Failure::input(format!(
+            "input {name:?}: datatype {found:?} is not one of {known}"
+        ))
     })?;
     let content = match datatype.width() {
         None => texts(tensor)?,
@@ -139,8 +141,11 @@ fn dense<'a>(
 
 fn ranges<'a>(tensor: &'a Tensor, arena: Option<&'a Arena>) -> Result<Vec<&'a [u8]>, Failure> {
     let name = &tensor.name;
-    let arena = arena
-        .ok_or_else(|| Failure::input(format!("input {name:?} refers to shared memory, but none is configured")))?;
+    let arena = arena.ok_or_else(|| {
+        Failure::input(format!(
+            "input {name:?} refers to shared memory, but none is configured"
+        ))
+    })?;
     let range = |range: &'a fieldmark_proto::v1::SharedRange| {
         arena.read(range.offset, range.bytes).ok_or_else(|| {
             Failure::input(format!(

@@ -60,9 +60,7 @@ impl<'a> Outputs<'a> {
         self.count(&name)?;
         let bytes = byte_count(datatype, &shape)
             .map_err(|error| Failure::output(format!("output {name:?} {error}")))?
-            .ok_or_else(|| {
-                Failure::output(format!("output {name:?} contains strings, expected numbers"))
-            })?;
+            .ok_or_else(|| Failure::output(format!("output {name:?} contains strings, expected numbers")))?;
         let mut tensor = Tensor {
             name,
             datatype: datatype.name().to_owned(),

@@ -56,7 +56,9 @@ pub(crate) fn settle(number: usize, memory_bytes_max: Option<u64>) -> Result<(),
         .map_err(|error| thrown(FailureCode::Device, &error))?;
     match ones.double_value(&[]) {
         4096.0 => Ok(()),
-        wrong => Err(broken(format!("the warm-up computation 16 · 16 · 16 returned {wrong}"))),
+        wrong => Err(broken(format!(
+            "the warm-up computation 16 · 16 · 16 returned {wrong}"
+        ))),
     }
 }
 

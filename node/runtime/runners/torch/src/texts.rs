@@ -19,7 +19,9 @@ pub(crate) fn to_list(input: &Input<'_>, texts: &[Bytes]) -> Result<Vec<String>,
         Ok(_) => Err(Failure::input(format!(
             "input {name:?}: string {at} contains a NUL character"
         ))),
-        Err(_) => Err(Failure::input(format!("input {name:?}: string {at} is not valid UTF-8"))),
+        Err(_) => Err(Failure::input(format!(
+            "input {name:?}: string {at} is not valid UTF-8"
+        ))),
     };
     texts.iter().enumerate().map(text).collect()
 }

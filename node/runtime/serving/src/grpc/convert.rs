@@ -79,9 +79,9 @@ fn wanted(output: proto::model_infer_request::InferRequestedOutputTensor) -> Res
     refuse_shared_memory(&output.name, &parameters)?;
     let classification = match parameters.get("classification") {
         None => 0,
-        Some(count) => count
-            .as_u64()
-            .ok_or_else(|| Failure::invalid("the classification parameter of a requested output is not a number"))?,
+        Some(count) => count.as_u64().ok_or_else(|| {
+            Failure::invalid("the classification parameter of a requested output is not a number")
+        })?,
     };
     Ok(Wanted {
         name: output.name,
@@ -94,8 +94,9 @@ fn refuse_shared_memory(name: &str, parameters: &Parameters) -> Result<(), Failu
         return Ok(());
     }
     let shown: String = name.chars().filter(|c| !c.is_control()).take(80).collect();
-    let message =
-        format_args!("'{shown}' uses client shared memory, which is not supported; send the data in the request");
+    let message = format_args!(
+        "'{shown}' uses client shared memory, which is not supported; send the data in the request"
+    );
     Err(Failure::invalid(message))
 }
 
@@ -132,8 +133,7 @@ fn tensor(
 ) -> Result<Tensor, Failure> {
     let shown: String = input.name.chars().filter(|c| !c.is_control()).take(80).collect();
     let wrong = |problem: &dyn std::fmt::Display| Failure::invalid(format_args!("input '{shown}' {problem}"));
-    let datatype = Datatype::parse(&input.datatype)
-        .ok_or_else(|| wrong(&"has an unknown datatype"))?;
+    let datatype = Datatype::parse(&input.datatype).ok_or_else(|| wrong(&"has an unknown datatype"))?;
     refuse_shared_memory(&input.name, &parameters(input.parameters)?)?;
     let elements = match (raw, input.contents) {
         (Some(_), Some(contents)) if contents != proto::InferTensorContents::default() => {
@@ -208,9 +208,7 @@ fn listed(datatype: Datatype, mut contents: proto::InferTensorContents) -> Resul
     };
     let elements = elements.ok_or_else(|| format!("has an element that is not a valid {datatype}"))?;
     if contents != proto::InferTensorContents::default() {
-        return Err(format!(
-            "has contents that do not match its datatype {datatype}"
-        ));
+        return Err(format!("has contents that do not match its datatype {datatype}"));
     }
     Ok(elements)
 }

@@ -60,7 +60,8 @@ impl Repository {
     /// served before is served on.
     pub async fn reload(&self, name: &str) -> Result<(), Failure> {
         let Some(catalog) = self.inner.catalog.clone() else {
-            let message = "this server only serves the models it was started with, and cannot load models by name";
+            let message =
+                "this server only serves the models it was started with, and cannot load models by name";
             return Err(Failure::invalid(message));
         };
         let (repository, name) = (self.clone(), name.to_owned());
@@ -123,8 +124,7 @@ impl Repository {
         let change = changes.entry(name.to_owned()).or_default();
         let draining = self.inner.draining.load(Ordering::Acquire);
         if Arc::strong_count(change) > WAITING_MAX || draining >= DRAINING_MAX {
-            let message =
-                "another update of this model is in progress, or old versions are still serving requests; try again later";
+            let message = "another update of this model is in progress, or old versions are still serving requests; try again later";
             return Err(Failure::unavailable(message, CHANGES_PAUSE));
         }
         Ok(Arc::clone(change))

@@ -101,8 +101,9 @@ impl Reader {
                     Failure::new(Kind::Slow, format!("the body did not arrive within {limit} s"))
                 })?;
             let Some(frame) = frame else { return Ok(None) };
-            let frame =
-                frame.map_err(|error| Failure::invalid(format_args!("the request body was interrupted: {error}")))?;
+            let frame = frame.map_err(|error| {
+                Failure::invalid(format_args!("the request body was interrupted: {error}"))
+            })?;
             let Ok(data) = frame.into_data() else { continue };
             self.read = self.read.saturating_add(data.len());
             if self.read > self.limit {
@@ -168,7 +169,9 @@ impl Reader {
         while left > 0 {
             if self.buffered.is_empty() {
                 self.buffered = self.piece().await?.ok_or_else(|| {
-                    Failure::invalid(format_args!("is missing the last {left} bytes of its binary data"))
+                    Failure::invalid(format_args!(
+                        "is missing the last {left} bytes of its binary data"
+                    ))
                 })?;
                 continue;
             }

@@ -204,9 +204,10 @@ pub(super) async fn load(
     let asked: ChangeRequest = small(&shared, request).await?.unwrap_or_default();
     if let Some(name) = asked.parameters.keys().next() {
         let shown: String = name.chars().filter(|c| !c.is_control()).take(40).collect();
-        let message =
-            format_args!("unexpected parameter '{shown}': load requests take no parameters, because the package contains all \
-                configuration");
+        let message = format_args!(
+            "unexpected parameter '{shown}': load requests take no parameters, because the package contains all \
+                configuration"
+        );
         return Err(Failure::invalid(message));
     }
     shared.repository.reload(&target.model).await?;

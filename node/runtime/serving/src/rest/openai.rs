@@ -94,8 +94,7 @@ async fn answer(shared: Shared, endpoint: Endpoint, request: Request) -> Result<
     let body = reader.rest().await?;
     let json = body.clone();
     let asked = off_thread(json.len(), move || serde_json::from_slice::<Asked>(&json)).await?;
-    let asked =
-        asked.map_err(|error| Failure::invalid(format_args!("invalid request: {error}")))?;
+    let asked = asked.map_err(|error| Failure::invalid(format_args!("invalid request: {error}")))?;
     let lease = lease(&shared.repository, asked.model.as_deref())?;
     let servable = lease.model().servable();
     let question = servable.observer.as_ref().map(|_| question(&body));

@@ -231,7 +231,10 @@ async fn a_request_that_does_not_fit_is_refused_with_the_reason() {
             "expected [-1, 2]",
         ),
         (input("x", "FP32", json!([1, 2]), json!([1])), "has 1 elements"),
-        (input("x", "FP32", json!([1, 2]), json!([1, 1e99])), "is not a valid FP32"),
+        (
+            input("x", "FP32", json!([1, 2]), json!([1, 1e99])),
+            "is not a valid FP32",
+        ),
         (json!([]), "input 'x' is missing"),
         (twice, "'x' is given twice"),
     ] {
@@ -251,7 +254,10 @@ async fn a_model_that_is_not_what_it_declares_is_not_served() {
     servable.outputs[0].datatype = "INT64".into();
     servable.options.warm_up = fieldmark_tensors::zeros(&servable.inputs).unwrap();
     let failure = repository.load(servable).await.unwrap_err();
-    assert!(failure.message.contains("the manifest declares INT64"), "{failure}");
+    assert!(
+        failure.message.contains("the manifest declares INT64"),
+        "{failure}"
+    );
     assert!(!repository.is_ready());
     assert_eq!(repository.index()[0].state, "UNAVAILABLE");
 }

@@ -174,7 +174,9 @@ pub(super) fn refusal(status: u16, said: &serde_json::Value) -> Trouble {
     let message = said
         .pointer("/error/message")
         .and_then(|message| message.as_str());
-    let message = message.unwrap_or("it rejected the request without an error message").chars();
+    let message = message
+        .unwrap_or("it rejected the request without an error message")
+        .chars();
     let message = message.map(|c| if c.is_control() { ' ' } else { c });
     // 501: something that this model cannot do.
     let code = match status {

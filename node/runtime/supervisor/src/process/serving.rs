@@ -129,8 +129,6 @@ pub(super) fn arguments(
 fn failure(said: Response) -> Result<Response, Broken> {
     match said {
         Response::Failed(failed) if failed.code() != FailureCode::Isolation => Ok(Response::Failed(failed)),
-        _ => Err(Broken::Nonsense(
-            "it sent an unexpected message".to_owned(),
-        )),
+        _ => Err(Broken::Nonsense("it sent an unexpected message".to_owned())),
     }
 }

@@ -383,6 +383,7 @@ async fn a_missing_layer_is_named_and_nothing_runs() {
 const CHILD: &str = "FIELDMARK_TEST_CHILD";
 
 #[tokio::main(flavor = "current_thread")]
+#[expect(clippy::print_stdout, reason = "the parent process reads it")]
 async fn a_supervisor_to_be_killed() {
     let (_folder, runner) = start(&config(), archive::SPIN).await;
     println!("\nhanging {}", runner.status().pid.unwrap());
@@ -395,7 +396,8 @@ fn a_killed_supervisor_leaves_no_runner() {
         return a_supervisor_to_be_killed();
     }
     let mut supervisor = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "a_killed_supervisor_leaves_no_runner", "--nocapture"]).env(CHILD, "1")
+        .args(["--exact", "a_killed_supervisor_leaves_no_runner", "--nocapture"])
+        .env(CHILD, "1")
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -428,7 +430,8 @@ fn the_folder_it_was_started_in_may_be_removed() {
     let supervisor = Command::new("sh")
         .args(["-c", "rmdir \"$PWD\" && exec \"$0\" \"$@\""])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "the_folder_it_was_started_in_may_be_removed"]).env(CHILD, "1")
+        .args(["--exact", "the_folder_it_was_started_in_may_be_removed"])
+        .env(CHILD, "1")
         .current_dir(folder.path())
         .output()
         .unwrap();

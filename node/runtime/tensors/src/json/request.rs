@@ -257,7 +257,9 @@ impl<'de> DeserializeSeed<'de> for Named {
         Datatype::parse(&name).ok_or_else(|| {
             let known = Datatype::ALL.map(Datatype::name).join(", ");
             let shown: String = name.chars().take(40).collect();
-            D::Error::custom(format_args!("invalid datatype '{shown}'; expected one of {known}"))
+            D::Error::custom(format_args!(
+                "invalid datatype '{shown}'; expected one of {known}"
+            ))
         })
     }
 }
@@ -322,8 +324,8 @@ impl<'a> Input<'a> {
                 let [at]: [usize; 1] = map.next_value()?;
                 let array = arrays.get(at).filter(|_| at == read.get());
                 read.set(at + 1);
-                let array =
-                    array.ok_or_else(|| A::Error::custom("an array was not found at its expected position"))?;
+                let array = array
+                    .ok_or_else(|| A::Error::custom("an array was not found at its expected position"))?;
                 Ok(Some(Given::Array(array)))
             }
             Data::Within {
@@ -376,7 +378,9 @@ impl<'a> Input<'a> {
             }
             (Some(Given::Array(array)), None) => {
                 let elements = apart::elements(array, datatype, shape);
-                elements.map(Source::Json).ok_or_else(|| wrong(&"has invalid data"))
+                elements
+                    .map(Source::Json)
+                    .ok_or_else(|| wrong(&"has invalid data"))
             }
             (None, Some(bytes)) => {
                 let bytes = bytes.as_u64().and_then(|bytes| usize::try_from(bytes).ok());

@@ -9,9 +9,7 @@ use crate::{Datatype, Elements};
 #[non_exhaustive]
 pub enum WriteError {
     /// BYTES that are no text have no JSON form.
-    #[error(
-        "output '{name}' is not valid UTF-8; request it as binary data ('binary_data': true)"
-    )]
+    #[error("output '{name}' is not valid UTF-8; request it as binary data ('binary_data': true)")]
     Text { name: String },
 }
 

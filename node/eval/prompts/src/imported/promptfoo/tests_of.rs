@@ -82,9 +82,7 @@ pub(super) fn records(source: &Source, notes: &mut Vec<String>) -> Result<Vec<Re
         ));
     }
     if unchecked > 0 {
-        notes.push(format!(
-            "{unchecked} tests without a supported check are skipped"
-        ));
+        notes.push(format!("{unchecked} tests without a supported check are skipped"));
     }
     Ok(records)
 }

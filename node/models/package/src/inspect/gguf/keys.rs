@@ -214,9 +214,7 @@ fn numbers(
         4..=6 => 4,
         10..=12 => 8,
         _ => {
-            return Err(malformed(format!(
-                "key {key:?} has unknown value type {of}"
-            )));
+            return Err(malformed(format!("key {key:?} has unknown value type {of}")));
         }
     };
     if !is_kept || matches!(of, 6 | 12) {

@@ -77,8 +77,9 @@ fn refuse_missing(named: &Path, parts: &[PathBuf]) -> Result<(), PackageError> {
     let names = names.collect::<Vec<_>>().join(", ");
     let more = if missing.len() > NAMED_MAX { ", …" } else { "" };
     let count = parts.len();
-    let problem =
-        format!("the model is split into {count} parts, which must be in one directory; missing: {names}{more}");
+    let problem = format!(
+        "the model is split into {count} parts, which must be in one directory; missing: {names}{more}"
+    );
     Err(refused(named, problem))
 }
 
@@ -94,7 +95,8 @@ fn part(path: &Path, number: u64, count: usize) -> Result<Header, PackageError> 
         1 => "NAME.gguf".to_owned(),
         _ => format!("NAME-{said:05}-of-{of:05}.gguf"),
     };
-    let problem = format!("this is part {said} of {of}, and parts are located by file name; rename it to {name}");
+    let problem =
+        format!("this is part {said} of {of}, and parts are located by file name; rename it to {name}");
     Err(refused(path, problem))
 }
 
@@ -115,9 +117,7 @@ fn no_model(header: &Header) -> Option<&'static str> {
         Kind::Other => {
             "this file contains a vocabulary, an importance matrix or a control vector, not a model; pass the main model file"
         }
-        _ if header.architecture.is_empty() => {
-            "key general.architecture is missing; convert the model again"
-        }
+        _ if header.architecture.is_empty() => "key general.architecture is missing; convert the model again",
         Kind::Writer | Kind::Embedder(_) => return None,
     })
 }

@@ -82,12 +82,13 @@ impl Tensor {
         }
         let sizes = (0..count).map(|_| reader.u64()).collect::<Result<Vec<_>, _>>()?;
         let values = sizes.iter().try_fold(1_u64, |all, size| all.checked_mul(*size));
-        let values =
-            values.ok_or_else(|| wrong(format!("has shape {sizes:?}, which no file can hold")))?;
+        let values = values.ok_or_else(|| wrong(format!("has shape {sizes:?}, which no file can hold")))?;
         let row = sizes.first().copied().unwrap_or(1);
         let bytes = match block(reader.u32()?) {
             Some((length, _)) if !row.is_multiple_of(length) => {
-                return Err(wrong(format!("has rows of {row} values, which is not a multiple of the block size {length}")));
+                return Err(wrong(format!(
+                    "has rows of {row} values, which is not a multiple of the block size {length}"
+                )));
             }
             block => block.map(|(length, bytes)| (values / length).saturating_mul(bytes)),
         };

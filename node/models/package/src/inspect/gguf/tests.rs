@@ -111,7 +111,11 @@ fn sizes_that_lie_are_named() {
         (24, &huge, "needs 1152921504606846976 bytes at offset 32"),
         (last, &[5], "5 dimensions"),
         (last + 4, &huge, "the tensors need"),
-        (last + 12, &[12], "8 values, which is not a multiple of the block size 256"),
+        (
+            last + 12,
+            &[12],
+            "8 values, which is not a multiple of the block size 256",
+        ),
         (last + 16, &[0, 0], "starts at offset 0"),
     ];
     for (at, value, expected) in cases {

@@ -69,9 +69,9 @@ fn license(draft: &mut Draft, header: &Header) -> String {
         (Some(id), _) => format!("license: {}\n", text::yaml(id)),
         (None, Some(name)) => format!("license: other\nlicense_name: {}\n", text::yaml(name)),
         (None, None) => {
-            draft
-                .open
-                .push(format!("{CARD_FILE}: the licence, which the model file does not declare"));
+            draft.open.push(format!(
+                "{CARD_FILE}: the licence, which the model file does not declare"
+            ));
             format!("license: other\nlicense_name: {UNSTATED}\n")
         }
     };

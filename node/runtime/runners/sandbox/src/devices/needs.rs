@@ -90,9 +90,7 @@ fn drm(device: Device, root: &Path) -> Result<Needs, String> {
     let card = fieldmark_gpus::cards(root)
         .into_iter()
         .find(|card| card.device == Some(device));
-    let card = card.ok_or(
-        "no such GPU found in /dev/dri; `fieldmark doctor` lists the available GPUs",
-    )?;
+    let card = card.ok_or("no such GPU found in /dev/dri; `fieldmark doctor` lists the available GPUs")?;
     let mut nodes = Vec::from_iter(card.node);
     let mut files: Vec<PathBuf> = DRM
         .iter()

@@ -30,7 +30,8 @@ pub(super) fn change_user(id: Option<u32>, devices: &[PathBuf]) -> Result<String
         return Err(LayerError::new(USER, "checking the user ID", "still root"));
     }
     // Changing the user clears this.
-    set_parent_process_death_signal(Some(Signal::KILL)).map_err(fail("requesting the parent-death signal"))?;
+    set_parent_process_death_signal(Some(Signal::KILL))
+        .map_err(fail("requesting the parent-death signal"))?;
     Ok(USER.to_owned())
 }
 

@@ -265,7 +265,11 @@ fn when(arguments: &[(u8, u64)]) -> Result<SeccompRule, seccompiler::BackendErro
 fn verify() -> Result<(), LayerError> {
     match rustix::process::getpgid(None) {
         Err(Errno::PERM) => Ok(()),
-        Err(error) => Err(LayerError::new(LAYER, "trying a system call outside the allowlist", error)),
+        Err(error) => Err(LayerError::new(
+            LAYER,
+            "trying a system call outside the allowlist",
+            error,
+        )),
         Ok(_) => Err(LayerError::new(
             LAYER,
             "trying a system call outside the allowlist",

@@ -3,7 +3,7 @@
 //! What this guards: a package that needs editing before it is published; parts that are left behind; gigabytes that lie twice on a
 //! disk, or stay there after `rm`; blobs that a runner cannot read where the umask is strict.
 //!
-//! Where the model is not prepared these say so and end: see `fieldmark_tests::smol_weights`.
+//! This is a binary of its own because it sets the umask.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,14 +13,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Node, NodeOptions, Participant, Programs, answer, smol_weights};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, TINY, answer, gguf};
 use rustix::fs::Mode;
 use serde_json::Value;
 
 /// On a machine that runs other tests as well.
 const WORK_MAX: Duration = Duration::from_secs(600);
 /// Files above this are weights.
-const LARGE_BYTES: u64 = 20 << 20;
+const LARGE_BYTES: u64 = 1 << 20;
 
 /// Runs a command in a folder.
 fn typed(one: &Participant, folder: &Path, words: &[&str]) -> Result<Value> {
@@ -48,13 +48,13 @@ fn weights_bytes(folder: &Path) -> Result<u64> {
     Ok(found.values().sum())
 }
 
-/// Writes `smol-00001-of-00002.gguf` and its second part.
+/// Writes `tiny-00001-of-00002.gguf` and its second part.
 fn split(weights: &Path, folder: &Path) -> Result<()> {
     let mut split = Command::new(weights.with_file_name("llama/bin/llama-gguf-split"));
     split
-        .args(["--split-max-tensors", "150"])
+        .args(["--split-max-tensors", "20"])
         .arg(weights)
-        .arg(folder.join("smol"));
+        .arg(folder.join("tiny"));
     let done = split.output().context("cannot start llama-gguf-split")?;
     ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     Ok(())
@@ -62,7 +62,7 @@ fn split(weights: &Path, folder: &Path) -> Result<()> {
 
 #[test]
 fn a_split_model_is_published_as_imported_lies_once_on_a_disk_and_leaves_it() -> Result<()> {
-    let Some(weights) = smol_weights() else {
+    let Some(weights) = gguf(TINY) else {
         return Ok(());
     };
     let (desk, data, programs) = (
@@ -72,6 +72,7 @@ fn a_split_model_is_published_as_imported_lies_once_on_a_disk_and_leaves_it() ->
     );
     split(&weights, desk.path())?;
     let bytes = weights_bytes(desk.path())?;
+    ensure!(bytes >= fs::metadata(&weights)?.len(), "a part is not counted");
     // For all processes of this test, which is the only one of its program.
     rustix::process::umask(Mode::from_raw_mode(0o077));
     let ada = Participant::init(&programs, data.path(), "ada", &["provider"])?;
@@ -84,19 +85,19 @@ fn a_split_model_is_published_as_imported_lies_once_on_a_disk_and_leaves_it() ->
     typed(
         &ada,
         desk.path(),
-        &["import", "--from", "smol-00002-of-00002.gguf"],
+        &["import", "--from", "tiny-00002-of-00002.gguf"],
     )?;
-    typed(&ada, desk.path(), &["publish", "./smol"])?;
+    typed(&ada, desk.path(), &["publish", "./tiny"])?;
     ensure!(weights_bytes(&ada.data)? == bytes);
 
-    acme.ask_until_found(&["show", "smol"], WORK_MAX, || Ok(()))?;
-    typed(&acme, data.path(), &["pull", "smol"])?;
-    let answered = typed(&acme, data.path(), &["run", "smol"])?.to_string();
+    acme.ask_until_found(&["show", "tiny"], WORK_MAX, || Ok(()))?;
+    typed(&acme, data.path(), &["pull", "tiny"])?;
+    let answered = typed(&acme, data.path(), &["run", "tiny"])?.to_string();
     ensure!(answered.contains("Paris"), "{answered}");
     ensure!(weights_bytes(&acme.data.join("serving"))? == bytes);
     ensure!(weights_bytes(&acme.data)? == bytes);
 
-    typed(&acme, data.path(), &["rm", "smol"])?;
+    typed(&acme, data.path(), &["rm", "tiny"])?;
     ensure!(weights_bytes(&acme.data)? == 0);
     Ok(())
 }
