@@ -50,7 +50,7 @@ pub struct Options {
     /// Exit when the leaderboard is ready, instead of serving its page until Ctrl-C
     #[arg(long)]
     pub exit: bool,
-    /// Print commands to try on the nodes while they are running
+    /// Also print example commands to try on the running nodes
     #[arg(long, conflicts_with = "exit")]
     pub stay: bool,
     /// After the leaderboard, run federated training of the CNN on the companies' private images
@@ -59,7 +59,7 @@ pub struct Options {
     /// Random seed for assigning images to companies
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// Keep the output in this new directory, instead of one that each run replaces
+    /// Write the output to this new directory [default: a cache directory that each run overwrites]
     #[arg(long, value_name = "DIR")]
     pub keep: Option<PathBuf>,
     /// Print every command that the demo runs
@@ -96,7 +96,7 @@ fn run_in_folder(programs: &Programs, usual: &Path, options: &Options, interrupt
     let mut run = Run::begin(programs, &folder, interrupt);
     let network = steps::run(&mut run, options.seed, options.training)?;
     say(format_args!(
-        "\nboard   {}\npage    {}\nrun     {}\nlogs    {}\nall in  {}",
+        "\nboard   {}\npage    {}\nrun     {}\nlogs    {}\ntotal   {}",
         folder.board_json().display(),
         folder.board_html().display(),
         folder.run_json().display(),

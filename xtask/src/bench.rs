@@ -64,6 +64,7 @@ enum Suite {
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let stages = Stages::start();
     stages.stage("setup", || setup::ensure(workspace))?;
+    let workspace = &workspace.optimised();
     match &options.suite {
         Suite::Smoke { json } => smoke::run(workspace, &stages, *json),
         Suite::Privacy(options) => programs::run(workspace, &programs::PRIVACY, options),

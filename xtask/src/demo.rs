@@ -9,8 +9,8 @@ use crate::process::Stages;
 use crate::setup;
 use crate::workspace::Workspace;
 
-/// The command line that runs it to its end, after this program's own name.
-pub(crate) const COMMAND: &[&str] = &["demo", "--exit"];
+/// The arguments of `fieldmark` that run it to its end; a new directory follows.
+pub(crate) const COMMAND: &[&str] = &["demo", "--exit", "--keep"];
 
 /// What it may take once everything is built, in seconds.
 pub(crate) const SECONDS_MAX: f64 = 90.0;

@@ -4,8 +4,10 @@
 //! skip fails the run.
 
 use std::collections::BTreeSet;
+use std::panic::resume_unwind;
+use std::path::PathBuf;
 use std::process::{ExitCode, ExitStatus};
-use std::{env, fs};
+use std::{env, fs, thread};
 
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -18,6 +20,9 @@ use crate::setup;
 use crate::setup::language_models;
 use crate::setup::packages::{CLIENTS, MODULE};
 use crate::workspace::{FEATURES, PROGRAMS, Workspace};
+
+/// How many tests nextest runs at a time.
+const THREADS: &str = "NEXTEST_TEST_THREADS";
 
 /// What `cargo xtask test` is asked for.
 #[derive(Debug, Args)]
@@ -46,13 +51,18 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         &["test"]
     });
     if everything || layers::starts_programs(workspace, &options.packages)? {
-        for packages in [CLIENTS, MODULE] {
-            let folder = stages.stage(packages.prefix, || packages.ensure(workspace))?;
-            tests.env(packages.variable, folder);
-        }
-        tests.envs(stages.stage("language models", language_models::variables)?);
-        let tests: &[&str] = if everything { &["--tests"] } else { &[] };
-        stages.stage("build", || workspace.build(&[PROGRAMS, tests].concat()))?;
+        let targets = [PROGRAMS, if everything { &["--tests"] } else { &[] }].concat();
+        // Downloads leave the CPU to the compiler.
+        let (variables, built) = thread::scope(|scope| {
+            let prepared = scope.spawn(|| stages.stage("downloads", || prepare(workspace)));
+            let built = stages.stage("build", || workspace.build(&targets));
+            (
+                prepared.join().unwrap_or_else(|panic| resume_unwind(panic)),
+                built,
+            )
+        });
+        built?;
+        tests.envs(variables?);
     }
     if everything && options.arguments.is_empty() {
         let mut documentation = workspace.cargo();
@@ -65,6 +75,11 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         let packages = options.packages.iter().map(String::as_str).chain([FEATURES]);
         tests.args(packages.flat_map(|name| ["--package", name]));
     }
+    if env::var_os(THREADS).is_none() {
+        // End-to-end tests spend about a third of their time waiting for timers.
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        tests.env(THREADS, (cores + cores / 2).to_string());
+    }
     let skips = NamedTempFile::new().context("cannot create a temporary file")?;
     tests.args(["--no-fail-fast", "--tests"]).args(&options.arguments);
     let ended = stages.stage("tests", || process::status(tests.env(SKIPS, skips.path())))?;
@@ -72,6 +87,15 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     let (report, code) = outcome(ended, &fs::read_to_string(skips.path())?, is_ci);
     eprintln!("{report}, in {}", seconds(stages.elapsed()));
     Ok(code)
+}
+
+/// Downloads what tests run besides the workspace's binaries, and returns the variables by which they find it.
+fn prepare(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
+    let mut variables = language_models::variables()?;
+    for packages in [CLIENTS, MODULE] {
+        variables.push((packages.variable, packages.ensure(workspace)?));
+    }
+    Ok(variables)
 }
 
 /// The closing lines and the exit code, given the recorded skips.

@@ -33,6 +33,8 @@ pub(crate) const ENVIRONMENT: [&str; 7] = [
 #[derive(Debug)]
 pub(crate) struct Workspace {
     root: PathBuf,
+    /// Whether builds add the optimisations of `xtask/bench.toml`.
+    optimised: bool,
 }
 
 impl Workspace {
@@ -49,6 +51,7 @@ impl Workspace {
         let root = root.with_context(|| format!("no Fieldmark workspace at or above {}", start.display()))?;
         Ok(Self {
             root: root.to_path_buf(),
+            optimised: false,
         })
     }
 
@@ -57,6 +60,15 @@ impl Workspace {
     pub(crate) fn at(root: &Path) -> Self {
         Self {
             root: root.to_path_buf(),
+            optimised: false,
+        }
+    }
+
+    /// The same workspace, built for benchmarks.
+    pub(crate) fn optimised(&self) -> Self {
+        Self {
+            root: self.root.clone(),
+            optimised: true,
         }
     }
 
@@ -74,6 +86,9 @@ impl Workspace {
         let program = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
         let mut command = Command::new(program);
         command.current_dir(&self.root);
+        if self.optimised {
+            command.args(["--config", "xtask/bench.toml"]);
+        }
         for (name, _) in env::vars_os() {
             let shown = name.to_string_lossy();
             let of_package = shown.starts_with("CARGO_PKG_") || shown.starts_with("CARGO_MANIFEST_");

@@ -41,7 +41,7 @@ pub(crate) struct Explain {
         hide_short_help = true
     )]
     pub(crate) examples: Option<u32>,
-    /// Maximum model calls per record, and for permutation importance
+    /// Maximum model calls for each explained record, and in total for permutation importance
     ///
     /// Four times as many calls halve the estimation error. The default depends on model size, for example 600 per image for
     /// ResNet-18.
@@ -64,7 +64,7 @@ pub(crate) struct Explain {
     pub(crate) seed: u64,
     /// Treat each row as an image of this size, such as 8x8, or as tabular features with `no` [default: an image if the data or
     /// the model's input indicates one]
-    #[arg(long, value_name = "WxH|no", value_parser = picture, hide_short_help = true)]
+    #[arg(long = "image", alias = "picture", value_name = "WxH|no", value_parser = picture, hide_short_help = true)]
     pub(crate) picture: Option<Picture>,
     /// Number of regions along each side of an image [default: as many as --max-evals allows, up to 14]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64), hide_short_help = true)]

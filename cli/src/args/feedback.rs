@@ -39,7 +39,7 @@ pub(crate) enum FeedbackAction {
     /// Report a model's production results to a recurring challenge, within a privacy budget
     #[command(after_help = "Example:\n  fieldmark feedback join tills-in-use --epsilon 8")]
     Join(JoinWindows),
-    /// List the series this node reports to, and the predictions in each window
+    /// List the recurring challenges this node reports to, and the predictions in each window
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
     /// Delete stored predictions older than a given age

@@ -31,7 +31,7 @@ pub(crate) struct Serve {
         value_name = "TOKEN"
     )]
     pub(crate) token: Option<String>,
-    /// Serve other machines without a token; this disables loading and unloading models through the API
+    /// Accept requests from other machines without a token; this disables loading and unloading models through the API
     #[arg(long, hide_short_help = true)]
     pub(crate) allow_anyone: bool,
     /// Allow browser requests to language models from this origin (CORS), such as https://chat.example.org

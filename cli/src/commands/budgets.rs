@@ -70,8 +70,8 @@ fn give_back(global: &Global, refund: &BudgetRefund, out: &Output) -> anyhow::Re
 }
 
 /// What adds up and what does not.
-const PARTS: &str = "ε stated: the sum of the ε values that the tasks declared. ε spent: their composed privacy loss, \
-     valid at any point in time; it is slightly higher than the sum at first and much lower after many tasks. Used, \
+const PARTS: &str = "ε declared: the sum of the ε values of all challenges and campaigns joined. ε spent: their composed privacy loss, \
+     valid at any point in time; it is higher than the sum at first and much lower after many charges. Used, \
      reserved, committed, refunded and remaining are additive fractions of the total budget. --json reports them in ρ.";
 
 /// Why a budget can be above its limit.
@@ -85,7 +85,7 @@ fn table(found: &Budgets) -> String {
         &[
             "source",
             "datasets",
-            "ε stated",
+            "ε declared",
             "ε spent",
             "ε limit",
             "δ",

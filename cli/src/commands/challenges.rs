@@ -162,7 +162,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ),
         ("opens", text::when(row.opens_at_ms)),
         ("closes", text::when(row.closes_at_ms)),
-        ("committee due", text::when(challenge.due_at_ms)),
+        ("committee deadline", text::when(challenge.due_at_ms)),
         ("models", entries.join(", ")),
         ("clean slice", challenge.clean_slice.clone()),
         (
@@ -260,7 +260,7 @@ fn receipt_text(found: &ShownReceipt) -> String {
             let path = inclusion.path.len();
             fields.push((
                 "proof",
-                format!("Merkle path of {path} hashes to the root signed by all aggregators"),
+                format!("Merkle path of length {path} to the root signed by all aggregators"),
             ));
         }
         None => fields.push(("counted", "not proven".to_owned())),

@@ -76,7 +76,7 @@ impl Work {
         } = self;
         if setting.regions.is_some() && !matches!(setting.form, Form::Pixels(_) | Form::Picture) {
             return Err(Failure::usage(
-                "--regions applies only to images; use --picture 8x8 to treat numeric rows as images",
+                "--regions applies only to images; use --image 8x8 to treat numeric rows as images",
             )
             .into());
         }

@@ -293,7 +293,7 @@ impl Exported {
             }
         };
         format!(
-            "{first}\n  the page takes {} and uploads nothing\n  {tried}\n\
+            "{first}\n  the page takes {}; it uploads nothing\n  {tried}\n\
              Copy the directory to a web server, or preview it locally:\n  python3 -m http.server --bind 127.0.0.1 \
              --directory {folder}\nIt works offline after one visit over HTTPS or localhost. It does not run when \
              opened as a file.",

@@ -361,8 +361,11 @@ fn facts_text(board: &Board) -> String {
             "committee",
             format!("{} aggregators, {trusted}", board.committee.len()),
         ),
-        ("separable", board.separable.to_string()),
-        ("influence", number(board.influence)),
+        (
+            "any significant difference",
+            if board.separable { "yes" } else { "no" }.to_owned(),
+        ),
+        ("contributor influence", number(board.influence)),
         ("checkpoint", board.checkpoint.to_string()),
     ])
 }

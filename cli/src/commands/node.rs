@@ -135,7 +135,7 @@ fn status_text(status: &Status) -> String {
         ("blobs", ready.blobs.to_string()),
         ("reachable at", reach::best(status).to_owned()),
         ("reachable from", status.reachable_from.clone()),
-        ("reached", Way::of(status).name().to_owned()),
+        ("inbound connections", Way::of(status).name().to_owned()),
         ("peers", status.peers.len().to_string()),
         ("unreachable", silent.unwrap_or_default()),
         ("clock", clock.unwrap_or_default()),

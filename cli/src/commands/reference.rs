@@ -86,9 +86,9 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
             text::plain(&names.join(", ")),
             told(epsilon),
             if named {
-                "added it to fieldmark.toml under [drift]"
+                "added the reference to fieldmark.toml under [drift]"
             } else {
-                "fieldmark.toml already lists it"
+                "fieldmark.toml already lists the reference"
             }
         )
     })
@@ -156,7 +156,7 @@ fn told(epsilon: Option<Epsilon>) -> String {
     match epsilon {
         Some(epsilon) => format!(
             "bin edges and counts are noisy: ε = {}, δ = {:e} per record. No privacy budget is charged; if this data is \
-             one of your datasets, add this cost to its spending for every run",
+             one of your datasets, account for this privacy loss yourself, once per run",
             epsilon.value(),
             NoisyBins::DELTA
         ),

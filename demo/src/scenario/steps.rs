@@ -308,7 +308,7 @@ fn boards(run: &Run<'_>, people: &People) -> Result<Scoreboard> {
         .named(company.name)?
         .ask(&["leaderboard", CHALLENGE, "--speed", "--html", &page])?;
     run.tell(&format!(
-        "{} nodes print the same {} bytes",
+        "{} nodes computed an identical leaderboard ({} bytes)",
         people.all().len(),
         board.len()
     ));
@@ -374,7 +374,9 @@ impl Network {
             .pages
             .clone()
             .context("the operator's node does not serve web pages")?;
-        say(format_args!("\nserving http://{pages}/ until Ctrl-C"));
+        say(format_args!(
+            "\nserving http://{pages}/ until Ctrl-C; the leaderboard is under Challenges"
+        ));
         open_in_browser(&format!("http://{pages}/challenges"));
         if stay {
             say(format_args!("\n{}", next_steps(folder)));

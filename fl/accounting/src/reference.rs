@@ -227,7 +227,7 @@ mod tests {
     fn a_bad_row_is_named_by_its_line() {
         let header = "id,mechanism,params,delta,accept_lo,accept_hi\n";
         assert_eq!(fails(header), "the file has no rows");
-        assert!(fails("id,mechanism\na,b\n").contains("no column \"params\""));
+        assert!(fails("id,mechanism\na,b\n").contains("column \"params\" not found"));
         let bad = format!("{header}a,gaussian,{{}},1e-5,,1\nb,gaussian,{{,1e-5,,1\n");
         assert!(fails(&bad).contains("line 3: params is \"{\", must be a JSON object"));
         let bad = format!("{header}a,gaussian,{{}},x,,1\n");

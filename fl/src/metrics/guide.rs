@@ -82,7 +82,11 @@ impl Metric {
         use Statistic as S;
         match self {
             Self::Accuracy => ("accuracy", "Accuracy", Some(S::Confusion)),
-            Self::NoInformationRate => ("no-information-rate", "Majority-class baseline", Some(S::Confusion)),
+            Self::NoInformationRate => (
+                "no-information-rate",
+                "Majority-class baseline",
+                Some(S::Confusion),
+            ),
             Self::Precision => ("precision", "Precision", Some(S::Confusion)),
             Self::Recall => ("recall", "Recall", Some(S::Confusion)),
             Self::F1 => ("f1", "F1", Some(S::Confusion)),

@@ -390,11 +390,7 @@ name = "blur"
         let confusion = "metric = \"preference\"\nstatistics = [\"confusion\"]\nclasses = [\"x\", \"y\"]";
         assert!(refused(confusion).contains("cannot be used with statistic 'confusion'"));
         let range = "metric = \"accuracy\"\ntarget_range = [0.0, 1.0]";
-        assert!(
-            refused(range).contains("measures accuracy"),
-            "{}",
-            refused(range)
-        );
+        assert!(refused(range).contains("measures accuracy"), "{}", refused(range));
         assert!(refused("metric = \"closeness\"").contains("target range"));
         assert!(refused("metric = \"speed\"").contains("unknown value 'speed'"));
         let alone = SPEC.replace("[\"a\", \"b\", \"c\"]", "[\"a\"]\nmetric = \"win-rate\"");

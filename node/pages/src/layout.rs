@@ -163,8 +163,7 @@ fn footer(host: PageHost) -> Markup {
         footer.site {
             div.bar {
                 p {
-                    "A benchmark score says how a model did in the lab. Fieldmark shows how it does in the \
-                     field."
+                    "A benchmark shows how a model performs in the lab. Fieldmark shows how it performs in production."
                     @match host {
                         PageHost::Server => " Every number here was measured by this server since it started.",
                         PageHost::Simulation => " Every number here is simulated.",

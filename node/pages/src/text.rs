@@ -49,7 +49,7 @@ impl Digits {
         let size = format!("{:.*}", self.0, change.abs());
         let zero = size.chars().all(|c| c == '0' || c == '.');
         let sign = if zero {
-            "±"
+            ""
         } else if change < 0.0 {
             "−"
         } else {
@@ -216,7 +216,7 @@ mod tests {
         assert_eq!(bytes(1536), "1.5 KiB");
         assert_eq!(bytes(3 << 30), "3.0 GiB");
         assert_eq!(Digits(2).change(-0.094), "−0.09");
-        assert_eq!(Digits(2).change(0.001), "±0.00");
+        assert_eq!(Digits(2).change(0.001), "0.00");
         assert_eq!(power(1e-6).into_string(), "10<sup>−6</sup>");
         assert_eq!(power(2.5e-7).into_string(), "2.5 × 10<sup>−7</sup>");
         assert_eq!(ranks([1, 1]), "1");

@@ -244,8 +244,15 @@ fn real_servers_are_asked() -> Result<()> {
         desk.path().join("few.csv"),
         table.lines().take(9).collect::<Vec<_>>().join("\n"),
     )?;
+    // The tiny model never names a label, and would otherwise be given 8,192 tokens to do so.
+    desk.done("evaluate --dataset few.csv --save-task task.toml")?;
+    let task = desk.path().join("task.toml");
+    fs::write(
+        &task,
+        fs::read_to_string(&task)?.replace("max_tokens = 8192", "max_tokens = 3"),
+    )?;
     let both = desk.json(&format!(
-        "evaluate {TINY} {TINY_Q4} --dataset few.csv --endpoint {}",
+        "evaluate {TINY} {TINY_Q4} --task task.toml --dataset few.csv --endpoint {}",
         ollama.address()
     ))?;
     ensure!(
@@ -260,7 +267,7 @@ fn real_servers_are_asked() -> Result<()> {
         "{both}"
     );
     let one = desk.json(&format!(
-        "evaluate {TINY_Q4} --dataset few.csv --endpoint {}",
+        "evaluate {TINY_Q4} --task task.toml --dataset few.csv --endpoint {}",
         llama.address()
     ))?;
     ensure!(

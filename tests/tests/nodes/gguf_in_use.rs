@@ -224,7 +224,7 @@ fn label_in_a_browser(desk: &Desk) -> Result<()> {
 fn a_client_that_is_killed_ends_the_answer() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let node = desk.node()?;
-    desk.json(&["publish", &desk.package("writer", &[], 4_000)?])?;
+    desk.json(&["publish", &desk.package("writer", &[], 600)?])?;
     let long = [
         "infer",
         "writer",

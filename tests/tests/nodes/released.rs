@@ -150,8 +150,8 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
         (Value::Object(before), Value::Object(now)) => before.iter().try_for_each(|(name, value)| {
             let place = format!("{place}/{name}");
             let now = now.get(name).with_context(|| format!("{place} is gone"))?;
-            // How many nodes are connected is not kept.
-            if name == "peers" {
+            // Connections and running models do not outlast a restart.
+            if name == "peers" || *value == serde_json::json!(["its runner"]) {
                 Ok(())
             } else {
                 still_told(value, now, &place)

@@ -1,5 +1,5 @@
-//! Suites that are bench programs of the packages they measure: built and run by cargo under the one
-//! profile that everything uses, because a second profile would compile RocksDB again.
+//! Suites that are bench programs of the packages they measure: built and run by cargo under the development
+//! profile with the additions of `xtask/bench.toml`.
 
 use std::process::{Command, ExitCode};
 

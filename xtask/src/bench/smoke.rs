@@ -48,9 +48,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Errors
 /// When the build fails; a number that could not be taken is told by the exit code.
 pub(super) fn run(workspace: &Workspace, stages: &Stages, json: bool) -> Result<ExitCode> {
-    let binaries = stages.stage("build", || {
-        workspace.build_programs(&[&demo::PROGRAMS[..], &["xtask"]].concat())
-    })?;
+    let binaries = stages.stage("build", || workspace.build_programs(&demo::PROGRAMS))?;
     let program = binaries.path(PROGRAM)?;
 
     let mut complete = true;
@@ -72,9 +70,9 @@ pub(super) fn run(workspace: &Workspace, stages: &Stages, json: bool) -> Result<
         SIMULATION_SECONDS_GOAL,
         simulation,
     ))?;
-    // The build may have replaced the file this program runs from.
-    let mut demonstration = Command::new(binaries.path("xtask")?);
-    demonstration.args(demo::COMMAND).current_dir(workspace.root());
+    let played = tempfile::tempdir()?;
+    let mut demonstration = Command::new(program);
+    demonstration.args(demo::COMMAND).arg(played.path().join("demo"));
     tell(Line::new(
         "demo",
         "s",

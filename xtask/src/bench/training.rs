@@ -21,8 +21,7 @@ const ROUNDS_GOAL: f64 = 60.0;
 const ROUNDS: f64 = 30.0;
 
 pub(super) fn run(workspace: &Workspace, options: &programs::Options) -> Result<ExitCode> {
-    let binaries =
-        workspace.build_programs(&[&demo::PROGRAMS[..], &["xtask", "fieldmark-train"]].concat())?;
+    let binaries = workspace.build_programs(&[&demo::PROGRAMS[..], &["fieldmark-train"]].concat())?;
     let program = binaries.path("fieldmark")?;
     let folder = program.parent().context("the programs have no folder")?;
     let cache = Cache::locate()?;
@@ -43,7 +42,7 @@ pub(super) fn run(workspace: &Workspace, options: &programs::Options) -> Result<
     };
     let done = programs::run(workspace, &programs::TRAINING, &measured)?;
     let played = images.path().join("demo");
-    let mut command = Command::new(binaries.path("xtask")?);
+    let mut command = Command::new(program);
     command
         .args(["demo", "--exit", "--training", "--keep"])
         .arg(&played)

@@ -21,7 +21,7 @@ pub(crate) struct Packages {
     title: &'static str,
     requirements: &'static str,
     /// Of the folder's name.
-    pub(crate) prefix: &'static str,
+    prefix: &'static str,
 }
 
 /// Clients that a test drives a server with.

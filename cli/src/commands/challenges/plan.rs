@@ -122,7 +122,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
         groups,
         Some(cost_table(&plan.statistics)),
         Some(format!(
-            "± values are half-widths of 95% confidence intervals, assuming a score of {:.0} % and a correlation of {} \
+            "± values are half-widths of 95% confidence intervals, assuming a score of {:.0}% and a correlation of {} \
              between views{}. Models of adjacent rank are assumed to be {:.1} points apart.",
             plan.score * 100.0,
             plan.view_correlation,
@@ -160,7 +160,7 @@ fn sites_text(spec: &ChallengeSpec, sites: &PlannedSites) -> String {
     if sites.released < 0.9995 {
         let needed = spec.min_batch.saturating_mul(spec.replicate_groups);
         words.push_str(&format!(
-            "; {:.1} % probability that at least {needed} of them report, the minimum for releasing results",
+            "; {:.1}% probability that at least {needed} of them report, the minimum for releasing results",
             sites.released * 100.0
         ));
     }
@@ -171,7 +171,7 @@ fn sites_text(spec: &ChallengeSpec, sites: &PlannedSites) -> String {
             std::cmp::Ordering::Less => "long enough",
         };
         words.push_str(&format!(
-            "\n95 % of the reports arrive within {}; the window of {} is {advice}",
+            "\n95% of the reports arrive within {}; the window of {} is {advice}",
             text::duration(seconds),
             text::duration(spec.window_seconds)
         ));
@@ -194,7 +194,7 @@ fn series_text(spec: &ChallengeSpec, rows: &[EpsilonRow]) -> Option<String> {
 
 /// A row for each ε.
 fn epsilons_table(rows: &[EpsilonRow]) -> String {
-    let percent = |value: f64| format!("± {:.2} %", value * 100.0);
+    let percent = |value: f64| format!("± {:.2}%", value * 100.0);
     let row = |row: &EpsilonRow| {
         let chances = row
             .neighbours
@@ -217,7 +217,7 @@ fn epsilons_table(rows: &[EpsilonRow]) -> String {
             if chances.is_empty() {
                 "–".to_owned()
             } else {
-                format!("{} %", chances.join(", "))
+                format!("{}%", chances.join(", "))
             },
             needed,
             format!("ε = {:.2}", row.cost),
@@ -230,7 +230,7 @@ fn epsilons_table(rows: &[EpsilonRow]) -> String {
         "per slice",
         "difference",
         "power (adjacent ranks)",
-        "needed for 80 % power",
+        "needed for 80% power",
         "privacy cost",
     ];
     text::table(&header, &rows)
@@ -238,7 +238,7 @@ fn epsilons_table(rows: &[EpsilonRow]) -> String {
 
 /// What replicate groups cost, beside what would be without them.
 fn groups_text(cost: &GroupsCost) -> String {
-    let percent = |value: f64| format!("± {:.2} %", value * 100.0);
+    let percent = |value: f64| format!("± {:.2}%", value * 100.0);
     let row = |name: String, row: &PlanRow| {
         vec![
             name,
@@ -275,7 +275,7 @@ fn groups_text(cost: &GroupsCost) -> String {
 }
 
 fn expected_table(rows: &[PlanRow]) -> String {
-    let percent = |value: f64| format!("± {:.2} %", value * 100.0);
+    let percent = |value: f64| format!("± {:.2}%", value * 100.0);
     let row = |row: &PlanRow| {
         vec![
             row.reports.to_string(),
@@ -309,7 +309,7 @@ fn cost_table(rows: &[StatisticRow]) -> String {
         vec![
             row.name.clone(),
             row.entries.to_string(),
-            format!("{:.1} %", row.share * 100.0),
+            format!("{:.1}%", row.share * 100.0),
             format!("× {:.3}", row.noise_factor),
         ]
     };

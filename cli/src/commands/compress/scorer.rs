@@ -71,7 +71,7 @@ impl<'a> Scorer<'a> {
             if chosen.left_out > 0 {
                 let records = text::plural(chosen.left_out, "record");
                 notes.push(format!(
-                    "excluded from evaluation because they were used for calibration: {records}"
+                    "excluded from evaluation (used for calibration): {records}"
                 ));
             }
             let why = match (data.has_labels, agreement::is_scored_by_labels(&model)) {

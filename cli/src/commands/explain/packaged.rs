@@ -134,7 +134,7 @@ fn pixels(
     if summary.kind != DataKind::Table {
         return match args.picture {
             Some(_) => Err(Failure::usage(format!(
-                "--picture applies only to numeric rows, but the data contains {}",
+                "--image applies only to numeric rows, but the data contains {}",
                 if summary.kind == DataKind::Pictures {
                     "images"
                 } else {
@@ -154,7 +154,7 @@ fn pixels(
         }
         (None, None) => {
             notes.extend(told.map(|Shape { width, height, .. }| {
-                format!("treating rows as images of {width} × {height} pixels; use --picture no to explain them as columns")
+                format!("treating rows as images of {width} × {height} pixels; use --image no to explain them as columns")
             }));
             return Ok(told);
         }
@@ -172,7 +172,7 @@ fn pixels(
     fitting.map(Some).ok_or_else(|| {
         Failure::usage(format!(
             "rows of {numbers} values are not greyscale or colour images of {width} × {height} pixels; set the size with \
-             --picture"
+             --image"
         ))
     })
 }

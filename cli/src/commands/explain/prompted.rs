@@ -25,9 +25,7 @@ pub(super) fn explained(
     out: &Output,
 ) -> anyhow::Result<Report> {
     if args.picture.is_some() || args.view.is_some() {
-        return Err(
-            Failure::usage("--picture and --view do not apply to language models; remove them").into(),
-        );
+        return Err(Failure::usage("--image and --view do not apply to language models; remove them").into());
     }
     let single = Single::find(global, found_as, out)?;
     let (task, all) = (single.task(), single.records());

@@ -277,7 +277,7 @@ impl Pen {
         };
         let lines: String = rows.enumerate().map(line).collect();
         format!(
-            "\n{lines}  ▲ strongly for  + for  · negligible or within error  - against  ▼ strongly against\n"
+            "\n{lines}  ▲ strongly positive  + positive  · negligible or within error  - negative  ▼ strongly negative\n"
         )
     }
 

@@ -24,7 +24,9 @@ pub(super) fn trend_text(trend: &Trend) -> String {
         .collect();
     let mut lines = vec![text::table(&header, &rows), String::new()];
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
-    if changes().all(|change| change.direction == Direction::Unclear) {
+    if windows.len() < 2 {
+        lines.push("a trend needs at least two windows".to_owned());
+    } else if changes().all(|change| change.direction == Direction::Unclear) {
         lines.push("no significant change between consecutive windows".to_owned());
     }
     let name = |at: usize| {

@@ -315,9 +315,9 @@ fn told(study: &Study, folder: Option<&Path>, out: &Output) -> anyhow::Result<()
 
 fn report_text(report: &StudyReport) -> String {
     let percent =
-        |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("{:.1} %", value * 100.0));
+        |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("{:.1}%", value * 100.0));
     let half =
-        |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("± {:.2} %", value * 100.0));
+        |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("± {:.2}%", value * 100.0));
     let together = format!("{} windows", report.windows);
     let boards = [
         ("planned", &report.planned),
@@ -343,7 +343,7 @@ fn report_text(report: &StudyReport) -> String {
     for (at, next) in report.planned.neighbours.iter().enumerate() {
         let apart = |shown: &ShownReport| percent(shown.neighbours.get(at).map(|next| next.apart));
         rows.push(figure(
-            &format!("{} ahead of {}", next.better, next.worse),
+            &format!("power: {} > {}", next.better, next.worse),
             &apart,
         ));
     }
@@ -369,7 +369,7 @@ fn report_text(report: &StudyReport) -> String {
                 report.reports, report.late, report.missing
             ),
         ),
-        ("windows released", percent(Some(report.released))),
+        ("windows with enough reports", percent(Some(report.released))),
         ("false alarms", percent(report.false_alarms)),
     ]);
     format!("{}\n\n{}\n\n{facts}", report.verdict, text::table(&header, &rows))

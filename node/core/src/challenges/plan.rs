@@ -300,12 +300,12 @@ impl Draft<'_> {
             (Some(records), Some(epsilon)) => format!("{records} records or ε = {epsilon} needed"),
             (Some(records), None) => {
                 let most = EPSILON_MICRO.1 / 1_000_000;
-                format!("{records} records needed; no ε up to {most} is enough")
+                format!("{records} records needed (raising ε, even to {most}, is not enough)")
             }
             (None, Some(epsilon)) => format!("ε = {epsilon} needed"),
             (None, None) => "neither more records nor a larger ε is enough".to_owned(),
         };
-        format!("not separable: {apart} only {percent}% probability; for 80%, {needed}{harm}")
+        format!("not separable: {apart} only {percent}% probability; for 80% power: {needed}{harm}")
     }
 
     /// Why most windows will have too few reports.

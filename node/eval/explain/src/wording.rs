@@ -150,11 +150,11 @@ impl Overview {
         let (records, wrong) = (self.records, self.wrong);
         match self.wrong_beyond {
             None => format!(
-                "Accuracy is {:.1}% on {records} records, {wrong} wrong",
+                "Accuracy is {:.1}% on {records} records, {wrong} misclassified",
                 100.0 * self.score
             ),
             Some(error) => format!(
-                "R² is {:.3} on {records} records; the {wrong} with an absolute error above {} count as wrong",
+                "R² is {:.3} on {records} records; the {wrong} with an absolute error above {} count as errors",
                 self.score,
                 number(error)
             ),
@@ -263,7 +263,7 @@ impl Suspects {
     pub fn nearest_told(&self) -> Option<String> {
         let nearest = self.nearest.as_ref().filter(|_| self.found.is_empty())?;
         Some(format!(
-            "Strongest association (not significant): {}, with {} of {} wrong.",
+            "Strongest association (not significant): {}, with {} of {} incorrect.",
             nearest.what, nearest.with.wrong, nearest.with.records
         ))
     }

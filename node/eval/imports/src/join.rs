@@ -27,7 +27,7 @@ pub(crate) fn join(mut runs: Vec<Run>) -> Result<Samples, ScoresError> {
     for run in runs {
         if run.failed > 0 {
             notes.push(format!(
-                "{} of {} responses from {} are missing because of errors and count as wrong.",
+                "{} of {} responses from {} are missing because of errors and count as incorrect.",
                 run.failed,
                 run.answers.len(),
                 run.model

@@ -1,5 +1,7 @@
 //! From the columns of a table to an input.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use fieldmark_node_data::{DataKind, View};
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
@@ -63,9 +65,10 @@ impl Columns {
             found: names.len(),
             columns: given.describe(&names),
         })?;
+        let index = Index::new(given);
         let column = |name: &String| {
-            let own = given.spelled(name);
-            let source = given.source(own).ok_or_else(|| Unfit::NoColumn {
+            let own = index.spelled(name);
+            let source = index.source(own).ok_or_else(|| Unfit::NoColumn {
                 input: input.name.clone(),
                 column: name.clone(),
                 found: listed(&given.names()),
@@ -205,6 +208,44 @@ impl Column {
     }
 }
 
+/// Looks up the columns of a dataset, of which there may be tens of thousands.
+struct Index<'s> {
+    sources: BTreeMap<&'s str, ValueSource>,
+    /// By normalised name: the only column that has it, or `None` if several do.
+    spellings: BTreeMap<String, Option<&'s str>>,
+}
+
+impl<'s> Index<'s> {
+    fn new(schema: &'s DatasetSchema) -> Self {
+        let (mut sources, mut spellings) = (BTreeMap::new(), BTreeMap::new());
+        if schema.kind == DataKind::Texts {
+            sources.insert(TEXT, ValueSource::Text);
+        }
+        let numbers = schema.columns.iter().zip((0..).map(ValueSource::Number));
+        let words = schema.words.iter().map(|name| (name, ValueSource::Word));
+        for (name, source) in numbers.chain(words) {
+            sources.entry(name.as_str()).or_insert(source);
+            let spelling = spellings.entry(plain(name));
+            spelling
+                .and_modify(|only| *only = None)
+                .or_insert(Some(name.as_str()));
+        }
+        Self { sources, spellings }
+    }
+
+    /// The dataset's name for a column: the same, or else the only one that differs in case, spaces, `-` and `_` alone.
+    fn spelled<'n>(&'n self, name: &'n str) -> &'n str {
+        match self.spellings.get(&plain(name)) {
+            Some(Some(only)) if name != TEXT => only,
+            _ => name,
+        }
+    }
+
+    fn source(&self, name: &str) -> Option<ValueSource> {
+        self.sources.get(name).cloned()
+    }
+}
+
 impl DatasetSchema {
     /// Columns that fill an input, with those that hold something else than numbers.
     fn describe(&self, names: &[String]) -> String {
@@ -214,31 +255,6 @@ impl DatasetSchema {
             [] => listed(names),
             others => format!("{} (non-numeric: {})", listed(names), listed(others)),
         }
-    }
-
-    /// The data's name for a column: the same, or else the only one that differs in case, spaces, `-` and `_` alone.
-    fn spelled<'n>(&'n self, name: &'n str) -> &'n str {
-        let all = || self.columns.iter().chain(&self.words).map(String::as_str);
-        let wanted = plain(name);
-        let mut alike = all().filter(|column| plain(column) == wanted);
-        match (alike.next(), alike.next()) {
-            (Some(only), None) if name != TEXT => only,
-            _ => name,
-        }
-    }
-
-    fn source(&self, name: &str) -> Option<ValueSource> {
-        if self.kind == DataKind::Texts && name == TEXT {
-            return Some(ValueSource::Text);
-        }
-        let at = self.columns.iter().position(|column| column == name);
-        let word = || {
-            self.words
-                .iter()
-                .any(|word| word == name)
-                .then_some(ValueSource::Word)
-        };
-        at.map(ValueSource::Number).or_else(word)
     }
 
     /// The names of all its columns.

@@ -262,7 +262,7 @@ mod tests {
         let name = || "m".to_owned();
         let after = ANSWER_MAX;
         let slow = refusal(InferError::TimedOut { name: name(), after });
-        assert!(matches!(slow, Refusal::End(words) if words.contains("no answer after 5 s")));
+        assert!(matches!(slow, Refusal::End(words) if words.contains("timed out after 5 s")));
         let cause = "signal 11".to_owned();
         let crash = refusal(InferError::Crashed { name: name(), cause });
         assert!(matches!(crash, Refusal::Guess(words) if words.contains("signal 11")));

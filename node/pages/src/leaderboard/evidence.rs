@@ -89,7 +89,7 @@ fn precision(board: &Board) -> Markup {
             }
             @if let Some(influence) = board.influence {
                 p {
-                    "The validity proofs limit the effect of one dishonest contributor on a field score to at most "
+                    "The validity proofs limit the effect of one dishonest contributor on a field score to "
                     strong { (format!("{:.3}", text::float(influence))) } "."
                 }
             }

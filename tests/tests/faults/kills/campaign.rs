@@ -166,7 +166,7 @@ fn check_a_changed_bit(one: &Participant, logs: &Path, hash: &Value) -> Result<(
         Err(error) => {
             let told = format!("{error:#}");
             ensure!(
-                told.contains("cannot be read"),
+                told.contains("unreadable value"),
                 "refused for another reason: {told}"
             );
         }

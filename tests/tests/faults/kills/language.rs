@@ -166,8 +166,8 @@ fn a_node_that_is_killed_in_an_answer_leaves_nothing_and_answers_after_its_next_
     // The response must still be under way when the node is killed.
     let manifest = package.join("fieldmark.toml");
     let lines =
-        fs::read_to_string(&manifest)?.replace("[language]\n", "[language]\nanswer_tokens_max = 2000\n");
-    ensure!(lines.contains("\nanswer_tokens_max = 2000"), "{lines}");
+        fs::read_to_string(&manifest)?.replace("[language]\n", "[language]\nanswer_tokens_max = 500\n");
+    ensure!(lines.contains("\nanswer_tokens_max = 500"), "{lines}");
     fs::write(manifest, lines)?;
     let ada = Participant::init(&programs, folder.path(), "ada", &["provider"])?;
     let start = || -> Result<Child> {

@@ -283,7 +283,12 @@ mod tests {
                 "XGBoost",
                 "n_features_in_",
             ),
-            ("training_args.bin", b"PK\x03\x04", "settings", "optimum-cli"),
+            (
+                "training_args.bin",
+                b"PK\x03\x04",
+                "training arguments",
+                "optimum-cli",
+            ),
             ("step.ckpt", b"\x80\x02}q\0X", "weights", "torch.jit.trace"),
         ];
         for (name, start, what, fix) in cases {

@@ -331,7 +331,7 @@ mod tests {
     #[test]
     fn arguments_that_no_request_can_carry_are_named() {
         let error = inspect(archive("def forward(self,\n    k: int) -> Tensor:\n    return x")).unwrap_err();
-        assert!(error.to_string().contains("'k' is int"), "{error}");
+        assert!(error.to_string().contains("'k' of forward is int"), "{error}");
         assert!(inspect(Cursor::new(b"PK\x03\x04".to_vec())).is_err());
     }
 }

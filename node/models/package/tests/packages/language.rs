@@ -10,7 +10,6 @@ use std::time::Duration;
 use fieldmark_package::{Package, RunnerBuilder, Source};
 use fieldmark_supervisor::{InferError, Isolation, Runner, RunnerSpec, StartError, SupervisorConfig};
 use fieldmark_tensors::Tensor;
-use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 const LABELS: &str = "labels = ['Paris', 'the \"old\" Rome']";
@@ -24,7 +23,7 @@ fn package(more: &str, change: impl FnOnce(&mut [u8])) -> Option<TempDir> {
     let texts = "datatype = 'BYTES'\nshape = [-1]";
     let manifest = format!(
         "[model]\nname = 'tiny'\nversion = '1.0.0'\nruntime = 'gguf'\nartifact = 'tiny.gguf'\n{more}\n\
-         [language]\nanswer_tokens_max = 12\n[[input]]\nname = 'text'\n{texts}\n[[output]]\nname = 'answer'\n{texts}\n"
+         [language]\ncontext = 8192\nanswer_tokens_max = 20\n[[input]]\nname = 'text'\n{texts}\n[[output]]\nname = 'answer'\n{texts}\n"
     );
     let card = "---\nlicense: apache-2.0\n---\n# Tiny\n";
     for (name, bytes) in [
@@ -158,20 +157,13 @@ async fn each_private_record_meets_a_server_of_its_own_within_the_time_that_the_
     let mut servers = BTreeSet::new();
     let watch = async {
         loop {
-            // The second server is stopped, as if its record took too long.
-            if let Some(pid) = runner.status().pid
-                && servers.insert(pid)
-                && servers.len() == 2
-            {
-                let pid = Pid::from_raw(pid.try_into().unwrap()).unwrap();
-                kill_process(pid, Signal::STOP).unwrap();
-            }
+            servers.extend(runner.status().pid);
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     let records = async {
         let before = answer(&runner, capital).await.unwrap();
-        let long = answer(&runner, &"word ".repeat(1900)).await.unwrap_err();
+        let long = answer(&runner, &"word ".repeat(8000)).await.unwrap_err();
         assert!(long.to_string().contains("exceeded the time limit"), "{long}");
         assert!(before.contains("Paris") && answer(&runner, capital).await.unwrap() == before);
     };
