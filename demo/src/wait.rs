@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Pause between two looks.
+/// Shortest pause between two looks.
 pub const PAUSE: Duration = Duration::from_millis(25);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// Looks again and again until `look` finds something, for at most `limit`.
 ///
@@ -21,7 +22,8 @@ pub fn until<T>(what: &str, limit: Duration, mut look: impl FnMut() -> Result<Op
         if started.elapsed() > limit {
             bail!("timed out after {} s waiting for {what}", limit.as_secs());
         }
-        thread::sleep(PAUSE);
+        // Most looks start a process, which would take CPU time from what is awaited.
+        thread::sleep((started.elapsed() / 10).clamp(PAUSE, PAUSE_MAX));
     }
 }
 

@@ -4,6 +4,7 @@ mod browser;
 mod hosts;
 mod language_models;
 mod models;
+mod python;
 mod server;
 mod torchscript;
 
@@ -16,5 +17,6 @@ pub use fieldmark_skip::{prepared, skip};
 pub use hosts::{Home, Host, Hosts, Line, Running, Traffic, or_skip};
 pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL_Q4, TINY, TINY_Q4, gguf, gguf_package};
 pub use models::{MODELS, Packages, packages, user_cache};
+pub use python::python3;
 pub use server::{ProcessUsage, Server, descendants};
 pub use torchscript::torchscript;

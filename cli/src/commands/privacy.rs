@@ -190,7 +190,7 @@ fn words(meaning: Meaning, epsilon: f64, delta: Delta, bound: Option<Bound>) -> 
     lines.push(String::new());
     lines.push(format!(
         "An attacker who sees all results and knows everything except whether one record was used can update their odds \
-         about that record by a factor of at most {:.2}, except with probability about {:e}.",
+         about that record by a factor of at most {:.2}, apart from rare events (δ = {:e}).",
         meaning.odds_factor(),
         delta.value()
     ));

@@ -1,8 +1,7 @@
 //! Protects a server on loopback from web pages and from clients without the token.
 //!
 //! `Host` must name this machine, which stops a page whose DNS name was rebound to 127.0.0.1. `Origin`, which browsers add,
-//! must be the server itself, over http or behind a proxy that terminates TLS.
-//! Each server turns a [`Denial`] into its own error response.
+//! must be the server itself. Each server turns a [`Denial`] into its own error response.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -16,6 +15,7 @@ pub struct Guard {
     /// Comparing BLAKE3 hashes takes constant time.
     token: Option<blake3::Hash>,
     loopback_only: bool,
+    tls_proxy: bool,
 }
 
 /// Why a request is rejected.
@@ -36,6 +36,16 @@ impl Guard {
         Self {
             token: token.map(|token| blake3::hash(token.as_bytes())),
             loopback_only,
+            tls_proxy: false,
+        }
+    }
+
+    /// Also accepts the server's own origin with https, for a server that may stand behind a proxy that terminates TLS.
+    #[must_use]
+    pub fn allowing_tls_proxy(self) -> Self {
+        Self {
+            tls_proxy: true,
+            ..self
         }
     }
 
@@ -51,7 +61,7 @@ impl Guard {
         }
         if let Some(origin) = headers.get(ORIGIN).filter(|_| !any_origin) {
             let is_own = |scheme| host.is_some_and(|host| *origin == format!("{scheme}://{host}"));
-            if !is_own("http") && !is_own("https") {
+            if !(is_own("http") || self.tls_proxy && is_own("https")) {
                 return Err(Denial::Origin);
             }
         }

@@ -26,9 +26,8 @@ use super::private::Alone;
 /// What the task promises.
 const EPSILON: f64 = 4.0;
 const DELTA: f64 = 1e-6;
-/// Records of the smaller dataset. A model that flips all their predictions moves the report by more than ten standard
-/// deviations of its noise, so more records would not add to the power of the audit.
-const RECORDS: u32 = 41;
+/// Records of the smaller dataset.
+const RECORDS: u32 = 401;
 /// The bound that 20,000 runs give when the two datasets are always told apart.
 const EPSILON_CEILING: f64 = 6.5;
 /// The number that only the record in question has.

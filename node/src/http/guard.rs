@@ -109,7 +109,12 @@ mod tests {
             status(&[host, ("authorization", &bearer), ("origin", origin)]).await
         };
         assert_eq!(with("http://127.0.0.1:4601").await, StatusCode::OK);
-        for origin in ["https://evil.example", "http://127.0.0.1:9999", "null"] {
+        for origin in [
+            "https://evil.example",
+            "http://127.0.0.1:9999",
+            "https://127.0.0.1:4601",
+            "null",
+        ] {
             assert_eq!(with(origin).await, StatusCode::BAD_REQUEST, "{origin}");
         }
     }

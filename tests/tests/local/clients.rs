@@ -36,9 +36,8 @@ fn public_clients_get_what_the_original_frameworks_answer() -> Result<()> {
         &packages,
         &["--batch-max", "4"],
     )?;
-    let mut drive = Programs::beside_this_test()?.leashed(Path::new("/usr/bin/env"));
+    let mut drive = fieldmark_tests::python3(&Programs::beside_this_test()?)?;
     drive
-        .args(["python3", "-B"])
         .arg(here("clients/drive.py"))
         .args(["--http", &server.http, "--grpc", &server.grpc])
         .arg("--packages")

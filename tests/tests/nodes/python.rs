@@ -30,9 +30,8 @@ fn python(programs: &Programs, folder: &Path, packages: &Path) -> Result<Command
             fs::copy(file.path(), module.join(file.file_name()))?;
         }
     }
-    let mut python = programs.leashed(Path::new("/usr/bin/env"));
+    let mut python = fieldmark_tests::python3(programs)?;
     python
-        .args(["python3", "-B"])
         .current_dir(folder)
         .env(
             "PYTHONPATH",

@@ -27,8 +27,8 @@ const SOURCES: &str = "rocksdb_lib_sources.txt";
 const GENERATED: &str = "util/build_version.cc";
 /// Files that are compiled instead of the listed ones: few, and still some for every core.
 const UNITS: usize = 12;
-/// Names another optimisation level than 2, which the wheel and benchmarks need. Level 0 compiles in half the time.
-const OPT_LEVEL: &str = "FIELDMARK_ROCKSDB_OPT_LEVEL";
+/// How far it is optimised: it serves tests and what people install.
+const OPTIMISATION: u8 = 2;
 
 /// Compiles the library if the cache lacks the lockfile's version.
 ///
@@ -76,7 +76,7 @@ fn make(workspace: &Workspace, made: &Path) -> Result<()> {
             &features,
         ])
         .arg("--config")
-        .arg(format!("profile.dev.opt-level = {}", opt_level()?))
+        .arg(format!("profile.dev.opt-level = {OPTIMISATION}"))
         .args(["--config", "profile.dev.debug = false"])
         .args([Path::new("--manifest-path"), &copy.join("Cargo.toml")])
         .args([Path::new("--target-dir"), &target]);
@@ -139,15 +139,7 @@ fn place(workspace: &Workspace) -> Result<String> {
     let path = workspace.root().join("Cargo.lock");
     let text = fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
     let version = version(&text).with_context(|| format!("{} names no {PACKAGE}", path.display()))?;
-    Ok(format!("rocksdb-{version}-O{}", opt_level()?))
-}
-
-fn opt_level() -> Result<u8> {
-    let Ok(text) = std::env::var(OPT_LEVEL) else {
-        return Ok(2);
-    };
-    let level = text.parse().ok().filter(|level| *level <= 3);
-    level.with_context(|| format!("{OPT_LEVEL} is '{text}'; expected 0, 1, 2 or 3"))
+    Ok(format!("rocksdb-{version}-O{OPTIMISATION}"))
 }
 
 fn version(lockfile: &str) -> Option<&str> {

@@ -87,7 +87,7 @@ pub struct Revealed {
     pub delta: f64,
     /// Neighbouring relation between datasets.
     pub neighbouring: String,
-    /// Maximum factor by which the odds of any guess change, except with probability of about δ.
+    /// Maximum factor by which the odds of any guess change, apart from rare events (see δ).
     pub odds_factor: f64,
     /// Maximum accuracy of a membership inference attack on one record, given a 50% prior.
     pub right_guess_max: f64,

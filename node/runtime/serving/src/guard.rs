@@ -37,7 +37,8 @@ impl Guard {
             checks: guard::Guard::new(
                 options.token.as_deref(),
                 options.local_only && options.token.is_none(),
-            ),
+            )
+            .allowing_tls_proxy(),
             origins: options.origins.clone().into(),
             grpc,
         }

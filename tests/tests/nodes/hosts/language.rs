@@ -41,8 +41,8 @@ fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_
     acme.run_within(&["pull", "smol-q4"], WORK_MAX)?.success()?;
     let options = ["--data", &acme.data.to_string_lossy(), "--token", KEY];
     let server = Server::start(second.programs(), second.folder(), &["smol-q4"], &options)?;
-    let mut client = second.programs().leashed(Path::new("/usr/bin/env"));
-    client.args(["python3", "-B"]).env("PYTHONPATH", clients);
+    let mut client = fieldmark_tests::python3(second.programs())?;
+    client.env("PYTHONPATH", clients);
     client.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/chat.py"));
     let asked = client
         .args([&format!("http://{}/v1", server.http), "smol-q4", KEY])

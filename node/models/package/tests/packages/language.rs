@@ -23,7 +23,7 @@ fn package(more: &str, change: impl FnOnce(&mut [u8])) -> Option<TempDir> {
     let texts = "datatype = 'BYTES'\nshape = [-1]";
     let manifest = format!(
         "[model]\nname = 'tiny'\nversion = '1.0.0'\nruntime = 'gguf'\nartifact = 'tiny.gguf'\n{more}\n\
-         [language]\ncontext = 8192\nanswer_tokens_max = 20\n[[input]]\nname = 'text'\n{texts}\n[[output]]\nname = 'answer'\n{texts}\n"
+         [language]\nanswer_tokens_max = 20\n[[input]]\nname = 'text'\n{texts}\n[[output]]\nname = 'answer'\n{texts}\n"
     );
     let card = "---\nlicense: apache-2.0\n---\n# Tiny\n";
     for (name, bytes) in [
@@ -163,7 +163,7 @@ async fn each_private_record_meets_a_server_of_its_own_within_the_time_that_the_
     };
     let records = async {
         let before = answer(&runner, capital).await.unwrap();
-        let long = answer(&runner, &"word ".repeat(8000)).await.unwrap_err();
+        let long = answer(&runner, &"word ".repeat(1900)).await.unwrap_err();
         assert!(long.to_string().contains("exceeded the time limit"), "{long}");
         assert!(before.contains("Paris") && answer(&runner, capital).await.unwrap() == before);
     };
