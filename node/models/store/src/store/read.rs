@@ -94,6 +94,7 @@ impl BlobStore {
 }
 
 impl BlobReader {
+    /// Bytes of the blob.
     pub fn size(&self) -> u64 {
         self.files.size
     }
