@@ -54,7 +54,7 @@ pub(crate) enum CampaignAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct Reference {
-    /// Campaign name or record ID prefix
+    /// Campaign name or ID prefix
     #[arg(value_name = "CAMPAIGN")]
     pub(crate) reference: String,
 }

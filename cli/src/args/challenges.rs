@@ -107,7 +107,7 @@ impl Assumptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct ChallengeReference {
-    /// Challenge name or record ID prefix
+    /// Challenge name or ID prefix
     #[arg(value_name = "CHALLENGE")]
     pub(crate) reference: String,
 }

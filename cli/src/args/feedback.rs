@@ -65,7 +65,7 @@ pub(crate) struct Give {
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinWindows {
-    /// Name or record ID prefix of a window's challenge
+    /// Name or ID prefix of a window's challenge
     #[arg(value_name = "CHALLENGE")]
     pub(crate) reference: String,
     /// ε (epsilon) of the privacy budget for all of the model's served predictions [default: 4]

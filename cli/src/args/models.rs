@@ -125,7 +125,7 @@ pub(crate) struct Search {
 
 #[derive(Debug, Args)]
 pub(crate) struct Reference {
-    /// Release: name, name@version, author/name or record ID prefix
+    /// Release: name, name@version, author/name or ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
 }
@@ -274,7 +274,7 @@ pub(crate) struct Check {
 
 #[derive(Debug, Args)]
 pub(crate) struct Pull {
-    /// Release: name (its author's latest release), name@version, author/name or record ID prefix
+    /// Release: name (its author's latest release), name@version, author/name or ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
     /// Also copy the files to this directory, as an editable package

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 #[derive(Debug, Args)]
 pub(crate) struct Invite {
-    /// Name or record ID prefix of a challenge or campaign [default: invite to the network only]
+    /// Name or ID prefix of a challenge or campaign [default: invite to the network only]
     #[arg(value_name = "CHALLENGE")]
     pub(crate) challenge: Option<String>,
 }

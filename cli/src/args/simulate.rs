@@ -91,10 +91,20 @@ pub(crate) struct Rehearse {
     /// How to split the records among the sites [default: evenly]
     ///
     /// One of `evenly`, `column:NAME` (one site per value) or `dirichlet:0.5` (label skew; smaller values give more skew).
-    #[arg(long, value_name = "METHOD", hide_short_help = true)]
+    #[arg(
+        long = "partition",
+        alias = "divide",
+        value_name = "METHOD",
+        hide_short_help = true
+    )]
     pub(crate) divide: Option<String>,
     /// Prediction cache for --models: created if it does not exist, otherwise read instead of running the models
-    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    #[arg(
+        long = "predictions",
+        alias = "answers",
+        value_name = "FILE",
+        hide_short_help = true
+    )]
     pub(crate) answers: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) assumed: Assumptions,
@@ -108,8 +118,8 @@ impl Rehearse {
             ("--windows", self.windows.is_some()),
             ("--epsilon", self.epsilon.is_some()),
             ("--models", !self.models.is_empty()),
-            ("--divide", self.divide.is_some()),
-            ("--answers", self.answers.is_some()),
+            ("--partition", self.divide.is_some()),
+            ("--predictions", self.answers.is_some()),
         ];
         let assumed = self.assumed.all().map(|(name, value)| (name, value.is_some()));
         own.into_iter()

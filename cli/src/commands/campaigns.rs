@@ -104,7 +104,7 @@ fn show(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
         let rows: Vec<Vec<String>> = steps.map(|step| row(&found, step)).collect();
         let header = [
             "round",
-            "phase",
+            "aggregation phase",
             "reports",
             "step norm",
             "noise norm",

@@ -64,7 +64,7 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
             &[
                 "challenge",
                 "stage",
-                "phase",
+                "aggregation phase",
                 "operator",
                 "models",
                 "slices",
@@ -154,7 +154,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("operator", format!("{} {operator}", row.operator)),
         ("scenario", row.scenario.clone()),
         ("stage", row.stage.name().to_owned()),
-        ("phase", row.phase.clone()),
+        ("aggregation phase", row.phase.clone()),
         ("window", windows),
         (
             "previous window",

@@ -341,7 +341,7 @@ fn facts_text(board: &Board) -> String {
     let (epsilon, delta) = (text::decimal(board.epsilon), text::decimal(board.delta));
     let unlabelled = board.in_use.as_ref().map(|in_use| estimate(in_use.unlabelled));
     text::fields(&[
-        ("phase", board.phase.clone()),
+        ("aggregation phase", board.phase.clone()),
         ("abort", board.abort.clone().unwrap_or_default()),
         (
             "contributors",

@@ -161,7 +161,7 @@ impl fmt::Display for Figures {
         let phases: Vec<String> = self
             .phases
             .iter()
-            .map(|p| format!("{} {:.1}", p.name, p.seconds))
+            .map(|p| format!("{} {:.1}", label(p.name), p.seconds))
             .collect();
         write!(f, "seconds   {}", phases.join(", "))
     }
@@ -169,4 +169,13 @@ impl fmt::Display for Figures {
 
 fn kilobytes(bytes: u64) -> String {
     format!("{} kB", bytes.div_ceil(1000))
+}
+
+/// How a phase is printed; `run.json` has its released name.
+pub(super) fn label(phase: &str) -> &str {
+    match phase {
+        "deal" => "split",
+        "boards" => "results",
+        other => other,
+    }
 }

@@ -45,7 +45,7 @@ impl<'d> Run<'d> {
         work: impl FnOnce(&Self) -> Result<T>,
     ) -> Result<T> {
         self.interrupt.check()?;
-        say(format_args!("{name:<9} {what}"));
+        say(format_args!("{:<9} {what}", super::figures::label(name)));
         let started = Instant::now();
         let result = work(self);
         let took = started.elapsed();

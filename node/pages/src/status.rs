@@ -11,8 +11,8 @@ use crate::view::{Site, StatusPage};
 pub fn status(site: Site, page: &StatusPage) -> Markup {
     let counts = [
         ("Peers connected", page.peers),
-        ("Logs", page.logs),
-        ("Records", page.records),
+        ("Ledger logs", page.logs),
+        ("Ledger records", page.records),
         ("Forked logs", page.forks),
         ("Releases", page.releases),
         ("Challenges", page.challenges),

@@ -143,7 +143,8 @@ fn kept(
             .with_context(|| format!("{}: cannot write the file", file.display()))?;
     }
     if kept.is_none() && args.answers.is_some() {
-        let message = "the --answers file does not exist yet; also specify --models and --data to create it";
+        let message =
+            "the --predictions file does not exist yet; also specify --models and --data to create it";
         return Err(Failure::usage(message.to_owned()).into());
     }
     Ok(kept)
@@ -233,7 +234,7 @@ fn division(how: &str) -> anyhow::Result<(Division, Option<String>)> {
         return Ok((Division::Dirichlet(concentration), Some("label".to_owned())));
     }
     let message =
-        format!("invalid --divide '{how}': expected evenly, column:NAME or dirichlet:0.5 (0.01 to 1000)");
+        format!("invalid --partition '{how}': expected evenly, column:NAME or dirichlet:0.5 (0.01 to 1000)");
     Err(Failure::usage(message).into())
 }
 
