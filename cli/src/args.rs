@@ -72,6 +72,9 @@ pub(crate) fn command() -> clap::Command {
     }))
 }
 
+/// Lists the global options after a command's own in its help.
+const GLOBAL_ORDER: usize = 900;
+
 /// Options of every command.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Global {
@@ -80,19 +83,20 @@ pub(crate) struct Global {
         long,
         alias = "data",
         global = true,
+        display_order = GLOBAL_ORDER,
         env = "FIELDMARK_DATA",
         value_name = "DIR",
         hide_env_values = true
     )]
     pub(crate) home: Option<PathBuf>,
     /// Print results as JSON, and errors as JSON on stderr
-    #[arg(long, global = true)]
+    #[arg(long, global = true, display_order = GLOBAL_ORDER)]
     pub(crate) json: bool,
     /// With --json, also print progress as JSON lines on stderr
-    #[arg(long, global = true, requires = "json", hide_short_help = true)]
+    #[arg(long, global = true, display_order = GLOBAL_ORDER, requires = "json", hide_short_help = true)]
     pub(crate) progress: bool,
     /// Print only results
-    #[arg(short, long, global = true)]
+    #[arg(short, long, global = true, display_order = GLOBAL_ORDER)]
     pub(crate) quiet: bool,
 }
 
@@ -333,7 +337,7 @@ pub(crate) enum BudgetAction {
     Limit(BudgetLimit),
     /// Refund the charge of an aborted challenge when a trusted aggregator is unresponsive
     #[command(
-        after_help = "Example:\n  fieldmark budget refund digits-in-the-field --one-that-aborted-is-honest\n\n\
+        after_help = "Example:\n  fieldmark budget refund digits-in-the-field --trust-abort\n\n\
                       A charge is refunded automatically once all your trusted aggregators have aborted. \
                       `fieldmark challenge receipt` lists those that have not."
     )]
@@ -361,7 +365,7 @@ pub(crate) struct BudgetRefund {
     /// Confirm that at least one trusted aggregator that aborted is honest
     ///
     /// If none is, the actual privacy loss of your records may exceed what the budget shows.
-    #[arg(long)]
+    #[arg(long = "trust-abort", alias = "one-that-aborted-is-honest")]
     pub(crate) one_that_aborted_is_honest: bool,
 }
 

@@ -9,7 +9,7 @@
 //! trust.toml    aggregators = ["…"]
 //! api-token     bearer token of the private API, mode 0600
 //! api-address   where the running node's API listens; removed when it ends
-//! users.lock    locked by programs that a node runs for (`node run --while-used`)
+//! users.lock    locked by programs that a node runs for (`node run --exit-when-unused`)
 //! ledger/       RocksDB       blobs/   blob store
 //! network.toml, peers.toml, ports.toml   how it is reached (see `home/network.rs`)
 //! ```

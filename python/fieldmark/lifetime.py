@@ -1,7 +1,7 @@
 """Keeps a node that Python started running for as long as any Python process uses it.
 
 Each process holds a shared lock on a file in the data directory, and the node exits once it acquires that lock exclusively
-(`fieldmark node run --while-used`). The kernel releases locks however a process exits, so a killed process does not leave a
+(`fieldmark node run --exit-when-unused`). The kernel releases locks however a process exits, so a killed process does not leave a
 node behind.
 """
 
@@ -38,7 +38,7 @@ def start(home: list[str]) -> None:
     """Starts a node, or waits for one that another interpreter is starting."""
     with TemporaryFile() as said:
         node = subprocess.Popen(
-            [program(), *home, "node", "run", "--while-used"],
+            [program(), *home, "node", "run", "--exit-when-unused"],
             stdin=subprocess.DEVNULL,
             stdout=said,
             stderr=subprocess.STDOUT,

@@ -153,7 +153,7 @@ class Node:
             *_option("task", task),
             *(word for url in several(endpoint) for word in _option("endpoint", url)),
             *(word for host in several(send_data_to) for word in _option("send-data-to", host)),
-            *_option("key-from", key_from),
+            *_option("api-key-env", key_from),
             *_option("repeat", None if repeat == 1 else repeat),
         ]
         with exporting.scratch() as folder:

@@ -1,7 +1,7 @@
 //! How fast a node runs models on datasets, beside a Python script that does the same with ONNX Runtime: reads the data,
 //! makes the same batches, runs the model, compares its answers. Both have all processors, in turn.
 //!
-//! `cargo xtask bench evaluate [--rows N] [--pictures N] [--texts N]` prints two lines of {name, value, unit, baseline,
+//! `cargo xtask bench evaluate [--rows N] [--images N] [--texts N]` prints two lines of {name, value, unit, baseline,
 //! baseline_name, ratio} for each: beside the whole script, and beside what of its time went into the model. Models and
 //! data are made by `evaluate/make.py`, the script is `evaluate/baseline.py`. Both must come to the same score.
 

@@ -29,7 +29,7 @@ pub(crate) struct Export {
     #[arg(long, value_name = "DIR", env = "FIELDMARK_NPM_PACKAGES")]
     pub(crate) npm_packages: Option<PathBuf>,
     /// Skip the test run in Node.js; the page still tests itself when opened
-    #[arg(long)]
+    #[arg(long = "no-test", alias = "no-trial")]
     pub(crate) no_trial: bool,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,

@@ -30,7 +30,9 @@ pub(crate) struct Feedback {
 pub(crate) enum FeedbackAction {
     /// Record the ground truth for one prediction
     #[command(
-        after_help = "Examples:\n  fieldmark feedback give 5f0c2e… cat\n  fieldmark feedback give 9b41d7… --right"
+        name = "label",
+        alias = "give",
+        after_help = "Examples:\n  fieldmark feedback label 5f0c2e… cat\n  fieldmark feedback label 9b41d7… --correct"
     )]
     Give(Give),
     /// Show how many predictions were served, counted and labelled
@@ -43,7 +45,7 @@ pub(crate) enum FeedbackAction {
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
     /// Delete stored predictions older than a given age
-    #[command(after_help = "Example:\n  fieldmark feedback forget --days 30")]
+    #[command(name = "prune", alias = "forget", after_help = "Example:\n  fieldmark feedback prune --days 30")]
     Forget(Forget),
 }
 
@@ -56,10 +58,10 @@ pub(crate) struct Give {
     #[arg(value_name = "LABEL", required_unless_present_any = ["right", "wrong"])]
     pub(crate) truth: Option<String>,
     /// Mark the served prediction as correct
-    #[arg(long, conflicts_with_all = ["truth", "wrong"])]
+    #[arg(long = "correct", alias = "right", conflicts_with_all = ["truth", "wrong"])]
     pub(crate) right: bool,
     /// Mark the served free-text response as incorrect
-    #[arg(long, conflicts_with = "truth")]
+    #[arg(long = "incorrect", alias = "wrong", conflicts_with = "truth")]
     pub(crate) wrong: bool,
 }
 

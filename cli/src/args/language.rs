@@ -23,7 +23,8 @@ pub(crate) struct Language {
     pub(crate) send_data_to: Vec<String>,
     /// Environment variable that holds the API key for --endpoint
     #[arg(
-        long,
+        long = "api-key-env",
+        alias = "key-from",
         value_name = "VARIABLE",
         default_value = "FIELDMARK_ENDPOINT_KEY",
         hide_short_help = true

@@ -71,7 +71,7 @@ pub(crate) struct Run {
     /// Exit when no client uses the node any more
     ///
     /// Clients, such as the Python module, hold a shared lock (flock) on `users.lock` in the data directory.
-    #[arg(long, hide_short_help = true)]
+    #[arg(long = "exit-when-unused", alias = "while-used", hide_short_help = true)]
     pub(crate) while_used: bool,
     /// Sandbox mode; with `off`, models run with all your permissions
     #[arg(long, value_enum, default_value = "required")]

@@ -128,7 +128,7 @@ fn row(budget: &BudgetView) -> Vec<String> {
         part(budget.rho_refunded),
         part(budget.rho_remaining),
         budget.charges.to_string(),
-        budget.accounting.clone(),
+        budget.accounting.trim_start_matches("filter in ").to_owned(),
     ]
 }
 

@@ -386,7 +386,7 @@ fn ranks([best, worst]: [u16; 2]) -> String {
 
 fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
     let interval = match (model.field.lo, model.field.hi) {
-        (Some(lo), Some(hi)) => format!("{:.4}–{:.4}", lo.to_f64(), hi.to_f64()),
+        (Some(lo), Some(hi)) => format!("[{:.4}, {:.4}]", lo.to_f64(), hi.to_f64()),
         _ => "–".to_owned(),
     };
     let withdrawn = if model.withdrawn { " (withdrawn)" } else { "" };
@@ -411,7 +411,7 @@ fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
 fn worst(model: &ModelRow) -> String {
     let slice = model.worst_slice.clone().unwrap_or_default();
     match model.worst_score {
-        Some(score) => format!("{slice} {:.4}–{:.4}", score.lo.to_f64(), score.hi.to_f64()),
+        Some(score) => format!("{slice} [{:.4}, {:.4}]", score.lo.to_f64(), score.hi.to_f64()),
         None => slice,
     }
 }

@@ -226,7 +226,7 @@ fn drifted(title: &str, features: &[FeatureDrift]) -> Vec<String> {
         }
         format!(
             "{title}: drift in {}: {}, {} rows with finite values",
-            text::plain(&feature.name),
+            text::plain(fieldmark_api::node::feature_title(&feature.name)),
             told.join(", "),
             feature.records,
         )

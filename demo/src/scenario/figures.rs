@@ -137,7 +137,7 @@ impl fmt::Display for Figures {
             {
                 writeln!(
                     f,
-                    "budget    {name}/{source}: epsilon {epsilon_spent:.2} of {epsilon_limit:.2} spent (delta {delta:e}); the challenge declared {epsilon_stated:.2}"
+                    "budget    {name}/{source}: ε {epsilon_spent:.2} of {epsilon_limit:.2} spent (δ {delta:e}); the challenge declared {epsilon_stated:.2}"
                 )?;
             }
         }

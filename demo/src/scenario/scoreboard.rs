@@ -193,7 +193,7 @@ impl fmt::Display for Score {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.score, self.lo, self.hi) {
             (Some(score), Some(lo), Some(hi)) => {
-                let text = format!("{:.1} [{:.1}, {:.1}]", score * 100.0, lo * 100.0, hi * 100.0);
+                let text = format!("{:.1}% [{:.1}, {:.1}]", score * 100.0, lo * 100.0, hi * 100.0);
                 f.pad(&text)
             }
             _ => f.pad("not estimable"),
@@ -221,12 +221,12 @@ impl fmt::Display for Scoreboard {
         writeln!(f, "{name}: {contributors} companies{records}")?;
         writeln!(
             f,
-            "epsilon {epsilon}, delta {delta:e} per {unit}\ncheckpoint {checkpoint}\n"
+            "ε {epsilon}, δ {delta:e} per {unit}\ncheckpoint {checkpoint}\n"
         )?;
         writeln!(
             f,
             "{:<6} {:<22} {:<20} {:<20} worst slice",
-            "rank", "model", "field", "clean"
+            "rank", "model", "field score", "clean images"
         )?;
         for row in &self.models {
             let rank = match row.rank {

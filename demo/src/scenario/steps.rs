@@ -233,7 +233,7 @@ fn open(run: &Run<'_>, people: &People) -> Result<()> {
         &["challenge", "create", &path.to_string_lossy()],
     )?;
     run.tell(&format!(
-        "{CHALLENGE}: {} slices, epsilon {EPSILON}, five reports or 60 s",
+        "{CHALLENGE}: {} slices, ε {EPSILON}, five reports or 60 s",
         SLICES.len()
     ));
     Ok(())

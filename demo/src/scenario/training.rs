@@ -125,7 +125,7 @@ fn follow(run: &Run<'_>, author: &Participant) -> Result<()> {
         let epsilon = shown.get("epsilon_released").and_then(Value::as_f64);
         let epsilon = epsilon.unwrap_or(f64::NAN);
         run.tell(&format!(
-            "{released} of {ROUNDS} rounds, epsilon {epsilon:.2} so far"
+            "{released} of {ROUNDS} rounds, ε {epsilon:.2} so far"
         ));
     }
     Ok(())

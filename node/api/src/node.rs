@@ -153,6 +153,12 @@ pub struct FeatureDrift {
     pub drifted: bool,
 }
 
+/// The name of a drift feature for display. Drift references store the prediction under the name `answer`.
+#[must_use]
+pub fn feature_title(name: &str) -> &str {
+    if name == "answer" { "prediction" } else { name }
+}
+
 /// A stored value that could not be read. This format is stored in data directories, so fields are only ever added, with a
 /// default.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

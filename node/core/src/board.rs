@@ -330,16 +330,16 @@ fn expectation(task: &Task, schema: &Schema) -> Expectation {
 }
 
 const CAVEATS: [&str; 2] = [
-    "Privacy holds while one aggregator of the committee is honest; correctness needs all of them: one that \
-     lies can shift a cell undetectably.",
-    "Who took part is visible; what was sent is not.",
+    "Privacy holds as long as one aggregator of the committee is honest. Correctness requires all of them to be honest: \
+     a dishonest aggregator can change a score without being detected.",
+    "The list of contributors is public; their reports are not.",
 ];
 
 fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Seat]) -> Vec<String> {
     let task = &inputs.task.task;
     let mut notices = Vec::new();
     if matches!(task.eligibility, Eligibility::Open) {
-        notices.push("Anyone may contribute, so the minimum batch protects nobody.".to_owned());
+        notices.push("Anyone may contribute, so the minimum batch size gives no protection.".to_owned());
     }
     if !policy.accepts(task) {
         notices.push(

@@ -192,7 +192,7 @@ fn overdue(ctx: &mut Context<'_>, task: &Task, view: &BatchView) -> Result<(), S
         batch: view.batch,
         reason: AbortReason::Overdue,
         detail: format!(
-            "{} s after the close {} of seat {} was missing{}",
+            "{} s after the window closed, {} of aggregator {} was still missing{}",
             task.due_at_ms().saturating_sub(task.closes_at_ms) / 1_000,
             if commits {
                 "the commitment"
@@ -201,7 +201,7 @@ fn overdue(ctx: &mut Context<'_>, task: &Task, view: &BatchView) -> Result<(), S
             },
             behind.join(", "),
             if undrawn {
-                "; the nonces of all, from which the replicate groups are drawn, had not come here"
+                "; not all nonces for drawing the replicate groups had arrived"
             } else {
                 ""
             }
@@ -216,7 +216,7 @@ pub(crate) fn too_few(task: &Task, batch: BatchId, accepted: u64) -> Option<Abor
     (accepted < task.reports_needed()).then(|| Abort {
         batch,
         reason: AbortReason::TooFewReports,
-        detail: format!("{accepted} of at least {needed} were accepted"),
+        detail: format!("{accepted} reports were accepted, but at least {needed} are required"),
     })
 }
 

@@ -116,7 +116,7 @@ impl Author {
 
     /// Without the trial in Node.js, where a browser follows.
     fn export(&self, model: &str) -> Result<Value> {
-        self.ask(&["model", "export", model, "--for", "web", SITE, "--no-trial"])
+        self.ask(&["model", "export", model, "--for", "web", SITE, "--no-test"])
     }
 
     /// What `fieldmark run` says of the first record of a file, or of the sample.

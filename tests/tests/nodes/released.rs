@@ -73,6 +73,24 @@ const ASKED: [(&str, &str); 6] = [
     ("search", "search"),
 ];
 
+/// Sentences for people inside JSON, as released versions wrote them and as they read now.
+const REWORDED: [(&str, &str); 3] = [
+    (
+        "Privacy holds while one aggregator of the committee is honest; correctness needs all of them: one that lies can \
+         shift a cell undetectably.",
+        "Privacy holds as long as one aggregator of the committee is honest. Correctness requires all of them to be honest: \
+         a dishonest aggregator can change a score without being detected.",
+    ),
+    (
+        "Who took part is visible; what was sent is not.",
+        "The list of contributors is public; their reports are not.",
+    ),
+    (
+        "Anyone may contribute, so the minimum batch protects nobody.",
+        "Anyone may contribute, so the minimum batch size gives no protection.",
+    ),
+];
+
 /// What stays as it is, whatever a node does.
 const KEPT: [&str; 5] = ["identity.key", "node.key", "hpke.key", "secret.key", "trust.toml"];
 
@@ -161,7 +179,7 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
             let mut pairs = before.iter().zip(now).enumerate();
             pairs.try_for_each(|(at, (before, now))| still_told(before, now, &format!("{place}/{at}")))
         }
-        _ if before == now => Ok(()),
+        _ if before == now || REWORDED.iter().any(|(old, new)| before == old && now == new) => Ok(()),
         _ => bail!("{place} was {before} and is {now}"),
     }
 }

@@ -39,8 +39,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "N", default_value_t = 1_000_000)]
     rows: u64,
     /// Number of images
-    #[arg(long, value_name = "N", default_value_t = 10_000)]
-    pictures: u64,
+    #[arg(long, alias = "pictures", value_name = "N", default_value_t = 10_000)]
+    images: u64,
     /// Short texts
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     texts: u64,
@@ -57,7 +57,7 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         let mut command = bench(workspace, "evaluate");
         command
             .env(EVALUATION.variable, EVALUATION.ensure(workspace)?)
-            .args([options.rows, options.pictures, options.texts].map(|count| count.to_string()));
+            .args([options.rows, options.images, options.texts].map(|count| count.to_string()));
         is_good &= ends_well(&mut command, options)?;
     }
     if options.only != Some(Part::Models) {

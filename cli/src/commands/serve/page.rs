@@ -66,6 +66,7 @@ fn drift(feature: &Value) -> DriftView {
         name: feature
             .get("name")
             .and_then(Value::as_str)
+            .map(fieldmark_api::node::feature_title)
             .unwrap_or_default()
             .to_owned(),
         records: feature.get("records").and_then(Value::as_u64).unwrap_or_default(),

@@ -241,8 +241,7 @@ fn comparison(view: &CampaignView, name: &str) -> Challenge {
     Challenge {
         name: name.to_owned(),
         scenario: format!(
-            "What the campaign '{}' came to: its result beside the release that it began from, on records that no campaign \
-             trains on.",
+            "The result of the campaign '{}' compared with its base release, on held-out records.",
             view.campaign.name()
         ),
         // Filled in when the task is signed.

@@ -22,7 +22,7 @@ use crate::context::{CommandResult, Context};
 use crate::io::{CommandError, Reply};
 
 /// The flag by which the owner states what a refund rests on.
-const FLAG: &str = "--one-that-aborted-is-honest";
+const FLAG: &str = "--trust-abort";
 
 /// Parts what was known of a contribution from what its charge waits for.
 const SINCE: &str = "; since then ";

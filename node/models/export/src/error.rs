@@ -57,7 +57,7 @@ pub enum ExportError {
     Refused(String),
     /// Node.js did not come to a verdict.
     #[error(
-        "cannot test the page in Node.js: {0}. Use --no-trial to export anyway; the page still checks itself when it is opened"
+        "cannot test the page in Node.js: {0}. Use --no-test to export anyway; the page still checks itself when it is opened"
     )]
     Trial(String),
 }

@@ -217,7 +217,7 @@ fn servers(args: &Language) -> anyhow::Result<Vec<Server>> {
     let key = std::env::var(&args.key_from).ok().filter(|key| !key.is_empty());
     if key.is_none() && args.key_from != "FIELDMARK_ENDPOINT_KEY" {
         return Err(Failure::usage(format!(
-            "--key-from {}: the environment variable is not set",
+            "--api-key-env {}: the environment variable is not set",
             args.key_from
         ))
         .into());
