@@ -72,6 +72,7 @@ const IMPORTS: &str = "fieldmark-imports";
 const STORE: &str = "fieldmark-store";
 const CARD: &str = "fieldmark-card";
 const RESULTS: &str = "fieldmark-results";
+const SCORERS: &str = "fieldmark-scorers";
 const EVAL: &str = "fieldmark-eval";
 const HTTP: &str = "fieldmark-http";
 const SKIP: &str = "fieldmark-skip";
@@ -83,7 +84,7 @@ const TESTS: &str = "fieldmark-tests";
 const XTASK: &str = "xtask";
 
 /// What every library may use: formats, statistics and result types.
-const BASE: &[&str] = &[PROTO, PROTOCOL, FL, RESULTS];
+const BASE: &[&str] = &[PROTO, PROTOCOL, FL, RESULTS, SCORERS];
 
 /// The node's state machines and what they use.
 const PURE_NODE: &[&str] = &[API, LEDGER, CORE];
@@ -169,11 +170,16 @@ const LAYERS: &[Layer] = &[
         &[BASE, DATASETS, RUNTIME, MODELS, &[PREDICTION]],
     ),
     layer(EVAL, "node/eval", &[BASE, DATASETS, RUNTIME, MODELS]),
+    layer(SCORERS, "node/eval/scorers", &[]),
     layer(PREDICTION, "node/eval/prediction", &[BASE, DATASETS, &[TENSORS]]),
-    layer(PROMPTS, "node/eval/prompts", &[DATASETS]),
+    layer(PROMPTS, "node/eval/prompts", &[DATASETS, &[SCORERS]]),
     layer(PROVIDERS, "node/eval/providers", &[&[HTTP, PROMPTS]]),
     layer(IMPORTS, "node/eval/imports", &[DATASETS, &[EVAL]]),
-    layer(EXPLAIN, "node/eval/explain", &[DATASETS, &[TENSORS, PREDICTION]]),
+    layer(
+        EXPLAIN,
+        "node/eval/explain",
+        &[DATASETS, &[SCORERS, TENSORS, PREDICTION]],
+    ),
     layer(API, "node/api", &[&[PROTO, PROTOCOL, RESULTS]]),
     layer(CORE, "node/core", &[BASE, &[API, LEDGER]]),
     layer(NET, "node/network/libp2p", &[&[PROTOCOL, SKIP]]),
@@ -194,7 +200,9 @@ const LAYERS: &[Layer] = &[
 ];
 
 /// Packages without socket, task, file, clock or thread of their own.
-const PURE: &[&str] = &[PROTO, PROTOCOL, RESULTS, API, LEDGER, FL, ACCOUNTING, CORE];
+const PURE: &[&str] = &[
+    PROTO, PROTOCOL, RESULTS, SCORERS, API, LEDGER, FL, ACCOUNTING, CORE,
+];
 
 /// Crates that do IO, wait or start threads.
 const IO: &[&str] = &[

@@ -22,6 +22,8 @@ pub struct Scored {
     pub text: Option<Box<str>>,
     /// The right answer, where there is one.
     pub truth: Option<Box<str>>,
+    /// The slice of this row, if a record has several rows.
+    pub view: Option<Box<str>>,
     /// By slice, whether it is in it.
     pub slices: Vec<bool>,
     /// By model, in the order of [`Samples::models`]: its answers, several where it was asked again.
@@ -31,7 +33,7 @@ pub struct Scored {
 /// An answer with its score.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Answer {
-    /// From 0 (wrong) to 1 (right).
+    /// From 0 (incorrect) to 1 (correct); for the metric `absolute_error`, that error.
     pub score: f32,
     /// As the model gave it.
     pub text: Option<Box<str>>,
@@ -39,6 +41,10 @@ pub struct Answer {
     pub read: Option<Box<str>>,
     /// Whether nothing could be read from it, or there is none. It counts as wrong.
     pub is_unread: bool,
+    /// Whether the response was cut off at the token limit. It is not parsed, and counts as incorrect.
+    pub is_truncated: bool,
+    /// Why there is no prediction.
+    pub error: Option<Box<str>>,
     /// How long it took.
     pub seconds: Option<f32>,
     pub tokens_in: Option<u32>,

@@ -243,6 +243,7 @@ fn scored(data: &Data, replies: &[Replies], repeat: usize) -> Samples {
             id: record.id.clone(),
             text: Some(data.task.text(record).into()),
             truth: data.task.truth(record).map(Into::into),
+            view: None,
             slices: data.slices_of(record),
             answers: replies.iter().map(of_model).collect(),
         }
@@ -263,6 +264,8 @@ fn answer(read: Read, reply: &Reply) -> Answer {
     Answer {
         score: read.score as f32,
         is_unread: read.unread.is_some(),
+        is_truncated: false,
+        error: None,
         read: read.read.map(Into::into),
         text: Some(reply.text.as_str().into()),
         seconds: Some(reply.seconds as f32),

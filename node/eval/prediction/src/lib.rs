@@ -9,7 +9,6 @@
 //!   and to 0 to 1 (whole numbers: 0 to 255).
 //! - Every record is read by itself: nothing of it depends on those beside it.
 
-mod classification;
 mod classifier;
 mod error;
 mod independent;
@@ -27,7 +26,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use classification::{Classification, Named};
+pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use classifier::Classifier;
 pub use error::{RecordError, Unfit};
 pub use independent::Independent;

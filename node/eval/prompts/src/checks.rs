@@ -4,7 +4,7 @@ use regex::RegexBuilder;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{json, metrics};
+use crate::json;
 
 /// Largest compiled regular expression of a stranger's file.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
@@ -141,7 +141,9 @@ impl Check {
             "regex" => pattern(&text()).is_ok_and(|pattern| pattern.is_match(answer)),
             "is-json" => serde_json::from_str(answer).is_ok_and(|found| self.allows(&found)),
             "contains-json" => json::found(answer).is_some_and(|found| self.allows(&found)),
-            "rouge-n" => metrics::rouge_n(answer, &text(), 1) >= self.threshold.unwrap_or(0.75),
+            "rouge-n" => {
+                fieldmark_scorers::text::rouge_n(answer, &text(), 1) >= self.threshold.unwrap_or(0.75)
+            }
             "levenshtein" => {
                 let short = |text: &str| text.chars().take(DISTANCE_CHARACTERS_MAX).collect::<String>();
                 strsim::levenshtein(&short(answer), &short(&text())) as f64 <= self.threshold.unwrap_or(5.0)

@@ -10,7 +10,6 @@
 //! | `conversation` | data that is a conversation with its answer |
 //! | `checks` | what promptfoo can check of an answer without a model |
 //! | `imported` | tasks of promptfoo and lm-eval |
-//! | `metrics` | how close a text is to a right one |
 //! | `judge` | another model's opinion |
 //! | `template`, `record` | texts with places for columns, and the cells of records |
 //!
@@ -26,7 +25,6 @@ mod infer;
 mod json;
 mod judge;
 mod labels;
-mod metrics;
 mod question;
 mod record;
 mod task;

@@ -1,5 +1,6 @@
 //! How a record becomes a question, and an answer a score.
 
+pub(crate) mod compile;
 pub(crate) mod definition;
 pub(crate) mod file;
 pub(crate) mod made;
@@ -87,7 +88,7 @@ impl TryFrom<Definition> for Task {
     type Error = DefinitionError;
 
     fn try_from(definition: Definition) -> Result<Self, DefinitionError> {
-        made::task(definition)
+        compile::task(definition)
     }
 }
 
@@ -242,7 +243,7 @@ impl Task {
         let longest = self.definition.labels.iter().map(String::len).max().unwrap_or(0);
         match self.definition.metric {
             Metric::Accuracy => 32 + u32::try_from(longest).unwrap_or(0),
-            Metric::ExactMatch | Metric::F1 => 256,
+            metric if metric.is_short_text() => 256,
             _ => 2_048,
         }
     }
@@ -335,7 +336,7 @@ impl Task {
                 .map(|cell| cell.into_owned())
                 .into_iter()
                 .collect(),
-            (None, Some(column)) if matches!(self.definition.metric, Metric::ExactMatch | Metric::F1) => {
+            (None, Some(column)) if self.definition.metric.is_short_text() => {
                 let answers = record.references(column);
                 let answers = answers.iter().map(|answer| self.found(answer).unwrap_or(answer));
                 answers.flat_map(one_or_more).collect()

@@ -8,8 +8,9 @@ use super::yaml::{Node, Source};
 use crate::{
     Loaded, TaskError,
     task::{
+        compile::definition,
         definition::{AnswerIs, Definition, Ignore, Metric},
-        made::{CHOICES, definition},
+        made::CHOICES,
     },
     template,
 };
@@ -84,6 +85,7 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
         ("pattern", text.line),
     ];
     Ok(Loaded {
+        prompts: Vec::new(),
         task: source.task(definition, &lines)?,
         records: None,
         notes,
@@ -202,8 +204,8 @@ fn metric(source: &Source, notes: &mut Vec<String>) -> Result<(Metric, Ignore), 
         let metric = match name.as_str() {
             _ if is_program || found.is_some() => None,
             "exact_match" => Some(Metric::Equal),
-            "chrf" => Some(Metric::Chrf),
-            "rougeL" | "rouge_l" => Some(Metric::RougeL),
+            "chrf" => Some(Metric::Text(&fieldmark_scorers::CHRF)),
+            "rougeL" | "rouge_l" => Some(Metric::Text(&fieldmark_scorers::ROUGE_L)),
             _ => None,
         };
         match metric {

@@ -12,9 +12,9 @@ use super::yaml::{Node, Source};
 use crate::{
     Loaded, Message, TaskError,
     task::{
+        compile::definition,
         definition::{Definition, Metric, Prompt},
         file::read_text,
-        made::definition,
     },
 };
 
@@ -54,6 +54,7 @@ pub(super) fn read(source: &Source) -> Result<Loaded, TaskError> {
         ..definition(Metric::Checks, CHECKS, String::new())
     };
     Ok(Loaded {
+        prompts: Vec::new(),
         task: source.task(definition, &[("prompt", line)])?,
         records: Some(records),
         notes,

@@ -1,5 +1,6 @@
 //! What `task.toml` says.
 
+use fieldmark_scorers::{Kind, Scorer};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
@@ -54,29 +55,22 @@ pub(crate) enum Prompt {
     },
 }
 
-/// What an answer's score is.
+/// How a response is scored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(try_from = "String", into = "&'static str")]
 #[non_exhaustive]
 pub enum Metric {
-    /// 1 for the right label or choice.
+    /// 1 for the correct label or choice.
     Accuracy,
-    /// 1 for a right answer but for case, punctuation and English articles, as SQuAD has it.
-    ExactMatch,
-    /// Words shared with a right answer, as SQuAD has it.
-    F1,
-    /// Words shared in order, as `rouge-score` has it.
-    RougeL,
-    /// Sequences of characters shared, as `sacrebleu` has it.
-    Chrf,
-    /// Fields that are right, in JSON that its schema allows.
+    /// Any registered scorer of texts, against the best of the record's references.
+    Text(&'static Scorer),
+    /// The fraction of correct fields, in JSON that is valid under the schema.
     Json,
-    /// The same text but for what `ignore` takes out.
+    /// 1 if the texts are equal apart from what `ignore` removes.
     Equal,
-    /// 1 where all checks pass that a record brings, such as that a word is there, or enough of them for its threshold.
-    #[serde(rename = "tests_passed", alias = "checks")]
+    /// 1 if the record's assertions pass, or enough of them for its threshold.
     Checks,
-    /// What another model thinks of the answer.
+    /// The verdict of an LLM judge.
     Judge,
 }
 
@@ -86,15 +80,52 @@ impl Metric {
     pub fn name(self) -> &'static str {
         match self {
             Self::Accuracy => "accuracy",
-            Self::ExactMatch => "exact_match",
-            Self::F1 => "f1",
-            Self::RougeL => "rouge_l",
-            Self::Chrf => "chrf",
+            Self::Text(scorer) => scorer.name,
             Self::Json => "json",
             Self::Equal => "equal",
             Self::Checks => "tests_passed",
             Self::Judge => "judge",
         }
+    }
+
+    /// Whether references are a few words long, and may list alternatives.
+    pub(crate) fn is_short_text(self) -> bool {
+        matches!(self, Self::Text(scorer) if scorer.kind == Kind::ShortText)
+    }
+
+    fn all() -> impl Iterator<Item = Self> {
+        let is_text = |scorer: &&Scorer| matches!(scorer.kind, Kind::ShortText | Kind::LongText);
+        let texts = fieldmark_scorers::ALL
+            .iter()
+            .copied()
+            .filter(is_text)
+            .map(Self::Text);
+        let others = [Self::Json, Self::Equal, Self::Checks, Self::Judge];
+        [Self::Accuracy].into_iter().chain(texts).chain(others)
+    }
+}
+
+impl From<Metric> for &'static str {
+    fn from(metric: Metric) -> Self {
+        metric.name()
+    }
+}
+
+impl TryFrom<String> for Metric {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        let current = if name == "checks" {
+            Self::Checks.name()
+        } else {
+            &name
+        };
+        Self::all()
+            .find(|metric| metric.name() == current)
+            .ok_or_else(|| {
+                let known: Vec<&str> = Self::all().map(Self::name).collect();
+                format!("unknown metric '{name}', expected one of {}", known.join(", "))
+            })
     }
 }
 

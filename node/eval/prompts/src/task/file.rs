@@ -68,8 +68,10 @@ const EXAMPLES: &str = "
 /// A task from a file.
 #[derive(Debug)]
 pub struct Loaded {
-    /// The task.
+    /// The task; the first one if the file has several prompts.
     pub task: Task,
+    /// If the file has several prompts: all of them, each with a short, unique name. Otherwise empty.
+    pub prompts: Vec<(String, Task)>,
     /// The tests inside the file, where it has some.
     pub records: Option<Vec<Record>>,
     /// What a user should know, such as a setting that has no effect here.
@@ -92,6 +94,7 @@ impl Task {
             return crate::imported::read(path, &text);
         }
         Ok(Loaded {
+            prompts: Vec::new(),
             task: from_toml(path, &text)?,
             records: None,
             notes: Vec::new(),

@@ -1,11 +1,12 @@
 //! What an answer is worth.
 
+use fieldmark_scorers::{ACCURACY, Scorer};
 use serde_json::Value;
 
 use super::definition::{Metric, Read};
 use super::{Scored, Task, checks};
 use crate::answer::{Unread, final_answer};
-use crate::{Record, Reply, choices, json, metrics};
+use crate::{Record, Reply, choices, json};
 
 impl Task {
     /// What an answer is worth. Any text has a score. With the metric `judge` it is 0 until the judge's grade takes its place.
@@ -28,19 +29,14 @@ impl Task {
     /// Other scores of the same answer that go with the metric: token F1 beside exact match, and ROUGE-L beside chrF.
     #[must_use]
     pub fn other_scores(&self, record: &Record, scored: &Scored) -> Vec<(Metric, f64)> {
-        let others: &[Metric] = match self.definition.metric {
-            Metric::ExactMatch => &[Metric::F1],
-            Metric::F1 => &[Metric::ExactMatch],
-            Metric::RougeL => &[Metric::Chrf],
-            Metric::Chrf => &[Metric::RougeL],
-            _ => &[],
+        let companion = match self.definition.metric {
+            Metric::Text(scorer) => scorer.companion.and_then(Scorer::named),
+            _ => None,
         };
         let read = scored.read.as_deref().unwrap_or_default();
-        let references = self.references(record);
-        others
-            .iter()
-            .map(|metric| (*metric, text_score(*metric, read, &references)))
-            .collect()
+        let score =
+            |scorer: &'static Scorer| (Metric::Text(scorer), scorer.best(&self.references(record), read));
+        companion.map(score).into_iter().collect()
     }
 
     fn read_answer(&self, record: &Record, reply: &Reply) -> Result<String, Unread> {
@@ -73,16 +69,17 @@ impl Task {
 
     fn compare(&self, record: &Record, read: &str) -> f64 {
         match self.definition.metric {
-            Metric::Accuracy => f64::from(u8::from(self.truth(record).as_deref() == Some(read))),
+            Metric::Accuracy => ACCURACY.best(self.truth(record).as_slice(), read),
             Metric::Json => self.compare_json(record, read),
             Metric::Checks => checks(&self.definition, record).map_or(0.0, |checks| checks.score(read)),
             Metric::Equal => {
-                let read = self.without_ignored(read);
-                metrics::best(&self.references(record), |right| {
-                    f64::from(u8::from(self.without_ignored(right) == read))
-                })
+                let references = self.references(record);
+                let references: Vec<String> =
+                    references.iter().map(|text| self.without_ignored(text)).collect();
+                ACCURACY.best(&references, &self.without_ignored(read))
             }
-            metric => text_score(metric, read, &self.references(record)),
+            Metric::Text(scorer) => scorer.best(&self.references(record), read),
+            Metric::Judge => 0.0,
         }
     }
 
@@ -122,14 +119,4 @@ impl Task {
         let parsed = expected.as_str().and_then(|text| serde_json::from_str(text).ok());
         json::equal_fields(&answer, parsed.as_ref().unwrap_or(expected))
     }
-}
-
-fn text_score(metric: Metric, answer: &str, right: &[String]) -> f64 {
-    metrics::best(right, |reference| match metric {
-        Metric::ExactMatch => metrics::exact_match(answer, reference),
-        Metric::F1 => metrics::token_f1(answer, reference),
-        Metric::RougeL => metrics::rouge_l(answer, reference),
-        Metric::Chrf => metrics::chrf(answer, reference),
-        _ => 0.0,
-    })
 }

@@ -158,7 +158,7 @@ fn answers_are_scored_by_the_metric() {
     let near = tasks[1].score(&record(question.clone()), &reply("Paris, France"));
     assert_eq!(
         tasks[1].other_scores(&record(question), &near),
-        [(Metric::F1, 2.0 / 3.0)]
+        [(Metric::Text(&fieldmark_scorers::F1), 2.0 / 3.0)]
     );
     let choices = json!({"question": "2+2?", "choices": "3|4", "answer": "4"});
     assert_eq!(scored(&tasks[2], choices.clone(), "B. 4"), (1.0, None));

@@ -3,6 +3,17 @@
 //! Only Latin letters without accents and digits count, as there. For other scripts, chrF is the better metric.
 
 use super::{f1, overlap};
+use crate::{Kind, Scorer, of_texts};
+
+/// F1 of the longest common subsequence of words.
+pub static ROUGE_L: Scorer = Scorer {
+    name: "rouge_l",
+    version: 2,
+    title: "ROUGE-L",
+    kind: Kind::LongText,
+    companion: Some("chrf"),
+    score: |target, prediction| of_texts(target, prediction, rouge_l),
+};
 
 /// Most words of a text that are compared, as the work grows with the product of both lengths.
 const WORDS_MAX: usize = 20_000;
@@ -19,7 +30,8 @@ pub(crate) fn rouge_l(answer: &str, reference: &str) -> f64 {
 }
 
 /// F1 of the sequences of so many words.
-pub(crate) fn rouge_n(answer: &str, reference: &str, length: usize) -> f64 {
+#[must_use]
+pub fn rouge_n(answer: &str, reference: &str, length: usize) -> f64 {
     let (answer, reference) = (answer.to_lowercase(), reference.to_lowercase());
     let (answer, reference) = (words(&answer), words(&reference));
     let mut answer: Vec<&[&str]> = answer.windows(length.max(1)).collect();

@@ -6,6 +6,41 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use super::{f1, overlap};
+use crate::{Kind, Scorer, of_texts};
+
+/// 1 if both texts are equal after normalisation.
+pub static EXACT_MATCH: Scorer = Scorer {
+    name: "exact_match",
+    version: 2,
+    title: "exact match",
+    kind: Kind::ShortText,
+    companion: Some("f1"),
+    score: |target, prediction| of_texts(target, prediction, exact_match),
+};
+
+/// Exact match as private tasks below version 6 score it: only surrounding whitespace is ignored.
+pub static EXACT_MATCH_V1: Scorer = Scorer {
+    name: "exact_match",
+    version: 1,
+    title: "exact match",
+    kind: Kind::ShortText,
+    companion: None,
+    score: |target, prediction| of_texts(target, prediction, same_but_for_whitespace),
+};
+
+/// F1 of the words that both texts share.
+pub static F1: Scorer = Scorer {
+    name: "f1",
+    version: 2,
+    title: "F1",
+    kind: Kind::ShortText,
+    companion: Some("exact_match"),
+    score: |target, prediction| of_texts(target, prediction, token_f1),
+};
+
+fn same_but_for_whitespace(answer: &str, reference: &str) -> f64 {
+    f64::from(!reference.trim().is_empty() && answer.trim() == reference.trim())
+}
 
 /// 1 where both are the same.
 pub(crate) fn exact_match(answer: &str, reference: &str) -> f64 {

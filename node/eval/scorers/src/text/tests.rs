@@ -2,7 +2,9 @@
 
 use serde::Deserialize;
 
-use super::*;
+use super::chrf::chrf;
+use super::rouge::{rouge_l, rouge_n};
+use super::squad::{exact_match, token_f1};
 
 #[derive(Deserialize)]
 struct Scores {
@@ -22,7 +24,10 @@ fn metrics_equal_those_of_squad_rouge_score_and_sacrebleu() {
     assert!(rows.len() >= 15);
     for row in rows {
         let ours = |metric: &dyn Fn(&str, &str) -> f64| {
-            best(&row.references, |reference| metric(&row.answer, reference))
+            row.references
+                .iter()
+                .map(|reference| metric(&row.answer, reference))
+                .fold(0.0, f64::max)
         };
         for (name, found, expected) in [
             ("exact match", ours(&exact_match), row.exact_match),

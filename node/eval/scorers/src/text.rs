@@ -1,20 +1,12 @@
-//! How close an answer is to right ones, from 0 to 1. Each takes the best of several right answers.
+//! Scorers that compare a text with a reference, from 0 to 1.
 
 mod chrf;
 mod rouge;
 mod squad;
 
-pub(crate) use chrf::chrf;
-pub(crate) use rouge::{rouge_l, rouge_n};
-pub(crate) use squad::{exact_match, token_f1};
-
-/// The best score against any of the right answers; 0 where there is none.
-pub(crate) fn best(references: &[String], score: impl Fn(&str) -> f64) -> f64 {
-    references
-        .iter()
-        .map(|reference| score(reference))
-        .fold(0.0, f64::max)
-}
+pub use chrf::CHRF;
+pub use rouge::{ROUGE_L, rouge_n};
+pub use squad::{EXACT_MATCH, EXACT_MATCH_V1, F1};
 
 /// How many of two multisets are the same. Both are sorted by it.
 fn overlap<T: Ord>(left: &mut [T], right: &mut [T]) -> usize {

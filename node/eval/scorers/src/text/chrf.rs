@@ -1,6 +1,17 @@
 //! chrF as `sacrebleu`'s `sentence_chrf` has it: sequences of one to six characters without spaces, and recall counts twice.
 
 use super::overlap;
+use crate::{Kind, Scorer, of_texts};
+
+/// Character n-gram F-score.
+pub static CHRF: Scorer = Scorer {
+    name: "chrf",
+    version: 1,
+    title: "chrF",
+    kind: Kind::LongText,
+    companion: Some("rouge_l"),
+    score: |target, prediction| of_texts(target, prediction, chrf),
+};
 
 /// Longest sequences of characters.
 const ORDER: usize = 6;
