@@ -304,6 +304,9 @@ pub(crate) struct Evaluate {
     /// Registered dataset, or a data file or directory
     #[arg(long, value_name = "NAME|PATH", required_unless_present_any = ["scores", "forget", "task", "example"])]
     pub(crate) dataset: Option<String>,
+    /// Evaluate on N evenly spaced records, for a quick test
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) limit: Option<u32>,
     #[command(flatten)]
     pub(crate) reading: datasets::Reading,
     #[command(flatten)]

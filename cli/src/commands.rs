@@ -18,6 +18,7 @@ pub(crate) mod held;
 pub(crate) mod home;
 pub(crate) mod identity;
 pub(crate) mod infer;
+mod host;
 mod inputs;
 pub(crate) mod invite;
 pub(crate) mod isolation;
@@ -44,8 +45,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 
 use crate::args::{Completions, Global, Man};
-use crate::failure::Failure;
 use crate::output::Output;
+use fieldmark_pipeline::{absolute, block_on};
 
 /// `completions`
 pub(crate) fn completions(args: &Completions, out: &Output) -> anyhow::Result<()> {
@@ -58,15 +59,6 @@ pub(crate) fn completions(args: &Completions, out: &Output) -> anyhow::Result<()
 pub(crate) fn man(args: &Man) -> anyhow::Result<()> {
     let written = clap_mangen::generate_to(crate::args::command(), &args.dir);
     written.with_context(|| format!("{}: cannot write the manual pages", args.dir.display()))
-}
-
-/// The absolute path of something that exists, for the node, whose folder is another.
-fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
-    if !path.exists() {
-        return Err(Failure::not_found(format!("{}: no such file or directory", path.display())).into());
-    }
-    path.canonicalize()
-        .with_context(|| format!("{}: cannot resolve the path", path.display()))
 }
 
 /// Folder for what commands without a node make and can make again: the data folder if there is one, or else a
@@ -88,10 +80,4 @@ fn user_cache() -> anyhow::Result<PathBuf> {
     let base = base.or_else(|| Some(std::env::home_dir()?.join(".cache")));
     let base = base.context("HOME is not set; set XDG_CACHE_HOME to an absolute path")?;
     Ok(base.join("fieldmark"))
-}
-
-/// Runs async work of a library to its end.
-fn block_on<T>(work: impl Future<Output = T>) -> anyhow::Result<T> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    Ok(runtime.context("cannot start threads")?.block_on(work))
 }

@@ -39,6 +39,8 @@ impl Exit {
     /// The exit for a stable word that the node answered with.
     pub(crate) fn of_code(code: &str) -> Self {
         match code {
+            "usage" => Self::Usage,
+            "interrupted" => Self::Interrupted,
             "not-found" => Self::NotFound,
             "budget" => Self::Budget,
             "unreachable" | "network" | "peer" => Self::Network,

@@ -3,12 +3,17 @@
 //! - The part of right answers has Wilson's interval, R² a linearised one.
 //! - Two parts on the same records have Tango's score interval (Statistics in Medicine 17, 1998), which has a width even
 //!   where the models never disagree; mean absolute errors are compared by a normal interval of their paired difference.
-//! - Scores between right and wrong, such as F1, have the intervals of a mean, as if one record more varied as much as it can:
-//!   so they have a width even where all are alike.
+//! - Fractional scores, such as F1, have the interval of a mean. For a difference, the sum of squares is increased by z², so that
+//!   equal scores reach z² / n to either side, as they do in Tango's interval.
 //! - Rows of one source record are not independent. Counts are divided by the design effect: how much more the sums of
 //!   source records vary than rows drawn one by one would.
 //! - Ranks hold together, at a level that is divided by the number of pairs, as in [`crate::rank`].
+//!
+//! Only sums are kept, so memory does not grow with the number of rows.
 
+mod sums;
+
+use self::sums::{Centred, Explained, Sums};
 use crate::normal::{Z95, upper_quantile};
 
 /// The chance to find a difference as large as the one seen, for which records are counted.
@@ -31,6 +36,8 @@ pub struct Difference {
     pub estimate: Estimate,
     /// Source records with which a difference of this size would be found four times in five; `None` where there is none.
     pub records_needed: Option<f64>,
+    /// The standard error of the difference.
+    pub standard_error: f64,
 }
 
 impl Difference {
@@ -41,194 +48,179 @@ impl Difference {
     }
 }
 
-/// The truth about every row.
-#[derive(Debug, Clone, PartialEq)]
-enum Truth {
-    /// Places of classes.
-    Classes(Vec<u16>),
-    Numbers(Vec<f64>),
-}
-
-/// What some models made of the same rows.
+/// The scores of several models on the same rows.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Answers {
-    truth: Truth,
-    /// Where the rows of each source record begin.
-    starts: Vec<usize>,
-    /// By model and row: 1 for a right answer and 0 for a wrong one, or how far a number is off.
-    models: Vec<Vec<f32>>,
-    /// Whether answers are also partly right.
-    is_partly: bool,
+    /// By model: scores, or absolute errors.
+    models: Vec<Sums>,
+    /// The first model's values minus the second's, for the pairs (0, 1), (0, 2), …, (1, 2), …
+    pairs: Vec<Sums>,
+    /// Of the constant 1, which counts rows.
+    ones: Sums,
+    /// Records with rows, without the current one.
+    closed: usize,
+    /// By class: its rows, and each model's sum of scores.
+    classes: Vec<(u64, Vec<f64>)>,
+    /// Present if models predict numbers.
+    explained: Option<Explained>,
+    /// Whether any score is neither 0 nor 1.
+    is_fractional: bool,
+    /// Whether all scores lie between 0 and 1.
+    is_bounded: bool,
+    /// The values of the last row, kept for its allocation.
+    row: Vec<f64>,
 }
 
 impl Answers {
-    /// For so many models that name classes.
+    /// For so many models that are scored from 0 to 1.
     #[must_use]
     pub fn of_classes(models: usize) -> Self {
-        Self::new(Truth::Classes(Vec::new()), models)
+        Self {
+            models: vec![Sums::default(); models],
+            pairs: vec![Sums::default(); models * models.saturating_sub(1) / 2],
+            ones: Sums::default(),
+            closed: 0,
+            classes: Vec::new(),
+            explained: None,
+            is_fractional: false,
+            is_bounded: true,
+            row: Vec::new(),
+        }
     }
 
     /// For so many models that predict numbers.
     #[must_use]
     pub fn of_numbers(models: usize) -> Self {
-        Self::new(Truth::Numbers(Vec::new()), models)
-    }
-
-    fn new(truth: Truth, models: usize) -> Self {
         Self {
-            truth,
-            starts: Vec::new(),
-            models: vec![Vec::new(); models],
-            is_partly: false,
+            explained: Some(Explained::new(models)),
+            ..Self::of_classes(models)
         }
     }
 
-    /// Begins the next source record; rows without one belong to the first.
+    /// Begins the next source record.
     pub fn begin_record(&mut self) {
-        self.starts.push(self.rows());
+        let rows = self.ones.open();
+        if rows > 0.0 {
+            self.closed += 1;
+            self.ones.close(rows);
+            self.models.iter_mut().for_each(|sums| sums.close(rows));
+            self.pairs.iter_mut().for_each(|sums| sums.close(rows));
+            self.explained.iter_mut().for_each(Explained::close);
+        }
     }
 
     /// A row of the class at `truth`, with whether each model was right.
     pub fn class(&mut self, truth: u16, right: impl IntoIterator<Item = bool>) {
-        self.scored(truth, right.into_iter().map(|right| f32::from(u8::from(right))));
+        self.scored(truth, right.into_iter().map(f64::from));
     }
 
-    /// A row of the class at `truth`, with how right each model was, from 0 to 1.
-    pub fn scored(&mut self, truth: u16, scores: impl IntoIterator<Item = f32>) {
-        if let Truth::Classes(all) = &mut self.truth {
-            all.push(truth);
-            for (model, score) in self.models.iter_mut().zip(scores) {
-                self.is_partly |= score > 0.0 && score < 1.0;
-                model.push(score);
+    /// A row of the class at `truth`, with each model's score. Higher is better.
+    pub fn scored(&mut self, truth: u16, scores: impl IntoIterator<Item = f64>) {
+        if self.explained.is_some() {
+            return;
+        }
+        self.add(scores);
+        let truth = usize::from(truth);
+        if self.classes.len() <= truth {
+            self.classes.resize(truth + 1, (0, vec![0.0; self.models.len()]));
+        }
+        if let Some((rows, sums)) = self.classes.get_mut(truth) {
+            *rows += 1;
+            for (sum, score) in sums.iter_mut().zip(&self.row) {
+                *sum += score;
+                self.is_fractional |= *score != 0.0 && *score != 1.0;
+                self.is_bounded &= (0.0..=1.0).contains(score);
             }
         }
     }
 
     /// A row with the true number, and how far each model was off.
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "seven digits of an error are enough"
-    )]
     pub fn number(&mut self, truth: f64, errors: impl IntoIterator<Item = f64>) {
-        if let Truth::Numbers(all) = &mut self.truth {
-            all.push(truth);
-            let errors = errors.into_iter().map(|error| error.abs() as f32);
-            self.models
-                .iter_mut()
-                .zip(errors)
-                .for_each(|(model, error)| model.push(error));
+        if self.explained.is_some() {
+            self.add(errors.into_iter().map(f64::abs));
+        }
+        if let Some(explained) = &mut self.explained {
+            explained.add(truth, &self.row);
+        }
+    }
+
+    fn add(&mut self, values: impl IntoIterator<Item = f64>) {
+        self.row.clear();
+        self.row.extend(values);
+        self.row.resize(self.models.len(), 0.0);
+        self.ones.add(1.0);
+        let (mut pairs, mut rest) = (self.pairs.iter_mut(), self.row.iter());
+        for model in &mut self.models {
+            let Some(first) = rest.next() else { break };
+            model.add(*first);
+            for (second, pair) in rest.clone().zip(&mut pairs) {
+                pair.add(first - second);
+            }
         }
     }
 
     /// Rows so far.
     #[must_use]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
     pub fn rows(&self) -> usize {
-        match &self.truth {
-            Truth::Classes(all) => all.len(),
-            Truth::Numbers(all) => all.len(),
-        }
+        self.ones.sum() as usize
     }
 
     /// Source records with rows.
     #[must_use]
     pub fn records(&self) -> usize {
-        self.ranges().filter(|range| !range.is_empty()).count()
-    }
-
-    /// The rows of each source record.
-    fn ranges(&self) -> impl Iterator<Item = std::ops::Range<usize>> {
-        let ends = self.starts.iter().skip(1).copied().chain([self.rows()]);
-        self.starts
-            .iter()
-            .copied()
-            .zip(ends)
-            .map(|(start, end)| start..end)
-    }
-
-    /// The sum of squares of what each source record's rows add up to.
-    fn spread(&self, of: impl Fn(usize) -> f64) -> f64 {
-        self.ranges().map(|rows| rows.map(&of).sum::<f64>().powi(2)).sum()
+        self.closed + usize::from(self.ones.open() > 0.0)
     }
 
     /// How much more sums of source records vary than single rows would, given what rows alone come to.
-    fn design_effect(&self, alone: f64, of: impl Fn(usize) -> f64) -> f64 {
+    fn design_effect(&self, Centred { rows, records, .. }: Centred) -> f64 {
         // Without any variation, the rows of a record are taken for one.
-        let together = if alone > 0.0 {
-            self.spread(of) / alone
+        let together = if rows > 0.0 {
+            records / rows
         } else {
             self.rows() as f64 / self.records() as f64
         };
         together.max(1.0)
     }
 
-    /// Rows by class, the number of each, where answers are classes.
+    /// The number of rows of each class; empty for numbers.
     #[must_use]
     pub fn classes(&self) -> Vec<u64> {
-        let Truth::Classes(all) = &self.truth else {
-            return Vec::new();
-        };
-        let mut counts = vec![0; all.iter().max().map_or(0, |most| usize::from(*most) + 1)];
-        for class in all {
-            counts
-                .get_mut(usize::from(*class))
-                .into_iter()
-                .for_each(|count| *count += 1);
-        }
-        counts
+        self.classes.iter().map(|(rows, _)| *rows).collect()
     }
 
-    /// The part of right answers, or R². `None` without rows, or where the truth never varies.
+    /// A model's mean score on one class; `None` without rows.
+    #[must_use]
+    pub fn on_class(&self, model: usize, class: usize) -> Option<f64> {
+        let (rows, sums) = self.classes.get(class).filter(|(rows, _)| *rows > 0)?;
+        Some(sums.get(model)? / *rows as f64)
+    }
+
+    /// The mean score, or R². `None` without rows, or if the target is constant.
     #[must_use]
     pub fn score(&self, model: usize) -> Option<Estimate> {
-        let (values, rows) = (self.models.get(model)?, self.rows() as f64);
+        let (sums, rows) = (self.models.get(model)?, self.rows() as f64);
         if rows == 0.0 {
             return None;
         }
-        match &self.truth {
-            Truth::Classes(_) => {
-                let right = values.iter().map(|right| f64::from(*right)).sum::<f64>();
-                let rate = right / rows;
-                let off = |row: usize| values.get(row).map_or(0.0, |right| f64::from(*right) - rate);
-                let most = rate * (1.0 - rate);
-                let effect = if self.is_partly && most > 0.0 {
-                    (self.spread(off) + most) / (rows * most)
-                } else {
-                    self.design_effect(rows * most, off)
-                };
-                Some(wilson(rate, rows / effect))
-            }
-            Truth::Numbers(truth) => {
-                let mean = truth.iter().sum::<f64>() / rows;
-                let variance = truth.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / rows;
-                let square = |row: usize| values.get(row).map_or(0.0, |error| f64::from(*error).powi(2));
-                let left = (0..truth.len()).map(square).sum::<f64>() / rows / variance;
-                let off = |row: usize| {
-                    let spread = truth.get(row).map_or(0.0, |value| (value - mean).powi(2));
-                    (square(row) - left * spread) / variance
-                };
-                let reach = Z95 * self.spread(off).sqrt() / rows;
-                (variance > 0.0).then(|| around(1.0 - left, reach))
-            }
+        if let Some(explained) = &self.explained {
+            let (value, standard_error) = explained.r_squared(model)?;
+            return Some(around(value, Z95 * standard_error));
         }
+        let centred = sums.centred(&self.ones);
+        let most = centred.mean * (1.0 - centred.mean);
+        let effect = if self.is_fractional && most > 0.0 {
+            (centred.records + most) / (rows * most)
+        } else {
+            self.design_effect(centred)
+        };
+        Some(wilson(centred.mean, rows / effect))
     }
 
-    /// The mean over classes of the part that is right: what a model gets that always answers the same is 1 in the number of
-    /// classes. `None` for numbers.
+    /// Balanced accuracy: the mean over classes of the mean score. `None` for numbers.
     #[must_use]
     pub fn balanced(&self, model: usize) -> Option<f64> {
-        let (Truth::Classes(truth), values) = (&self.truth, self.models.get(model)?) else {
-            return None;
-        };
-        let counts = self.classes();
-        let mut right = vec![0.0; counts.len()];
-        for (class, value) in truth.iter().zip(values) {
-            right
-                .get_mut(usize::from(*class))
-                .into_iter()
-                .for_each(|sum| *sum += f64::from(*value));
-        }
-        let rates = right.iter().zip(&counts).filter(|(_, count)| **count > 0);
-        let rates: Vec<f64> = rates.map(|(right, count)| right / *count as f64).collect();
+        let rates: Vec<f64> = (0..self.classes.len()).filter_map(|class| self.on_class(model, class)).collect();
         (!rates.is_empty()).then(|| rates.iter().sum::<f64>() / rates.len() as f64)
     }
 
@@ -239,48 +231,41 @@ impl Answers {
     }
 
     fn difference_at(&self, first: usize, second: usize, z: f64) -> Option<Difference> {
-        let (first, second) = (self.models.get(first)?, self.models.get(second)?);
-        let rows = self.rows() as f64;
-        if rows == 0.0 {
+        let (models, rows) = (self.models.len(), self.rows() as f64);
+        let (low, high) = (first.min(second), first.max(second));
+        if rows == 0.0 || high >= models {
             return None;
         }
-        let sign = if matches!(self.truth, Truth::Classes(_)) {
-            1.0
+        let sums = match high - low {
+            0 => Sums::default(),
+            apart => *self.pairs.get(low * (2 * models - low - 1) / 2 + apart - 1)?,
+        };
+        // A smaller error is better.
+        let sign = if (first < second) == self.explained.is_none() { 1.0 } else { -1.0 };
+        let centred = sums.centred(&self.ones);
+        // Adding 0 turns −0 into 0.
+        let (value, effect) = (sign * centred.mean + 0.0, self.design_effect(centred));
+        let deviation = (centred.rows * effect).sqrt() / rows;
+        let estimate = if self.explained.is_some() {
+            around(value, z * deviation)
+        } else if self.is_fractional {
+            let found = around(value, z * deviation.hypot(z / self.records() as f64));
+            let end = if self.is_bounded { 1.0 } else { f64::INFINITY };
+            Estimate {
+                low: found.low.max(-end),
+                high: found.high.min(end),
+                value,
+            }
         } else {
-            -1.0
-        };
-        let apart = |row: usize| {
-            let values = first.get(row).zip(second.get(row));
-            values.map_or(0.0, |(first, second)| {
-                sign * (f64::from(*first) - f64::from(*second))
-            })
-        };
-        let value = (0..self.rows()).map(apart).sum::<f64>() / rows;
-        let off = |row: usize| apart(row) - value;
-        let alone = (0..self.rows()).map(|row| off(row).powi(2)).sum::<f64>();
-        let effect = self.design_effect(alone, off);
-        let deviation = (alone * effect).sqrt() / rows;
-        let estimate = match &self.truth {
-            Truth::Classes(_) if self.is_partly => {
-                let found = around(value, z * (alone * effect + 1.0).sqrt() / rows);
-                Estimate {
-                    low: found.low.max(-1.0),
-                    high: found.high.min(1.0),
-                    ..found
-                }
-            }
-            Truth::Classes(_) => {
-                let wins = |sign: f64| {
-                    (0..self.rows()).filter(|row| apart(*row) * sign > 0.5).count() as f64 / effect
-                };
-                tango(wins(1.0), wins(-1.0), rows / effect, z)
-            }
-            Truth::Numbers(_) => around(value, z * deviation),
+            // Every difference is −1, 0 or 1.
+            let wins = |sign: f64| f64::midpoint(sums.squares(), sign * sums.sum()) / effect;
+            tango(wins(sign), wins(-sign), rows / effect, z)
         };
         let effort = (Z95 + upper_quantile(1.0 - POWER)) * deviation / value;
         let needed = self.records() as f64 * effort.powi(2);
         Some(Difference {
             estimate,
+            standard_error: deviation,
             records_needed: needed
                 .is_finite()
                 .then_some(needed)

@@ -51,6 +51,12 @@ pub struct InputBins {
     outlyingness: Outlyingness,
 }
 
+impl fieldmark_pipeline::Bins for InputBins {
+    fn of(&self, inputs: &[Tensor], records: usize) -> Vec<Option<u16>> {
+        Self::of(self, inputs, records)
+    }
+}
+
 impl InputBins {
     /// By a reference and a model's features; nothing where no feature of the reference is one of its inputs.
     #[must_use]

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fieldmark_explain::{
-    Answer, Budget, Column, Example, ExplainError, Explanation, Form, Input, Model, Place, Reader, Setting,
+    Answer, Budget, Column, Example, ExplainError, Explanation, Form, Input, Model, Place, Setting,
     Shape, Weight, explain,
 };
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::View;
-use fieldmark_prediction::Signature;
+use fieldmark_prediction::{Decoder, Signature};
 use fieldmark_protocol::release::{Release, TensorSpec};
 use fieldmark_tensors::{Tensor, values};
 use serde_json::{Value, json};
@@ -73,8 +73,10 @@ impl Served {
                     .collect(),
             }];
         }
-        let reader = Reader::of_classes(signature, &[])
-            .map_err(|error| invalid(format!("{}: {error}", signature.title)))?;
+        let decoder = Decoder::of(signature);
+        if matches!(decoder, Decoder::Vector(_)) {
+            return Err(invalid(format!("{} predicts neither classes, numbers nor text", signature.title)));
+        }
         let weight = Weight::of(
             self.release.artifacts.iter().map(|file| file.size).sum(),
             signature.is_language,
@@ -82,7 +84,7 @@ impl Served {
         let questions = Budget::of(&form, weight).record / FEWER;
         let setting = Setting {
             form,
-            classes: reader.classes().to_vec(),
+            classes: decoder.classes().to_vec(),
             class: None,
             regions: None,
             seed: 1,
@@ -103,7 +105,7 @@ impl Served {
         let mut asked = Asked {
             served: self,
             model,
-            reader,
+            decoder,
             sizes,
             rows,
             is_wanted,
@@ -194,7 +196,7 @@ impl From<ExplainError> for Ended {
 struct Asked<'a> {
     served: &'a Served,
     model: &'a fieldmark_serving::Model,
-    reader: Reader,
+    decoder: Decoder,
     sizes: Vec<Option<usize>>,
     /// Most records of a request.
     rows: usize,
@@ -276,9 +278,9 @@ impl Model for Asked<'_> {
             let outputs = Handle::current()
                 .block_on(ask(self.model, tensors))
                 .map_err(Ended)?;
-            let read = self.reader.read(&outputs);
+            let read = self.decoder.decode(&outputs, some.len());
             let read = read.map_err(|error| Ended(CommandError::new("runner", error.to_string())))?;
-            answers.extend(read.into_iter().take(some.len()));
+            answers.extend(read.into_iter().take(some.len()).map(|prediction| Answer::of(&self.decoder, prediction)));
         }
         Ok(answers)
     }

@@ -28,7 +28,10 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// Newest version of tasks. Those of version 2 are of models that programs of version 1 would measure differently; see
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
-pub const TASK_VERSION_MAX: u32 = 5;
+pub const TASK_VERSION_MAX: u32 = 6;
+/// Version from which a task scores every prediction as local evaluation does: free text by normalised exact match, and a tie
+/// between classes in favour of the model's first. Only tasks for which this can make a difference carry it.
+pub const SCORER_VERSION: u32 = 6;
 /// Fewest aggregators: with one there is no privacy.
 pub const COMMITTEE_MIN: usize = 2;
 /// Most aggregators.

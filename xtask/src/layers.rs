@@ -73,6 +73,7 @@ const STORE: &str = "fieldmark-store";
 const CARD: &str = "fieldmark-card";
 const RESULTS: &str = "fieldmark-results";
 const SCORERS: &str = "fieldmark-scorers";
+const PIPELINE: &str = "fieldmark-pipeline";
 const EVAL: &str = "fieldmark-eval";
 const HTTP: &str = "fieldmark-http";
 const SKIP: &str = "fieldmark-skip";
@@ -99,7 +100,7 @@ const RUNTIME: &[&str] = &[TENSORS, GPUS, SUPERVISOR, SERVING, LOADGEN];
 const MODELS: &[&str] = &[STORE, CARD, PACKAGE, COMPRESS];
 
 /// `node/eval`
-const EVALUATION: &[&str] = &[EVAL, PREDICTION, PROMPTS, PROVIDERS, IMPORTS, EXPLAIN];
+const EVALUATION: &[&str] = &[EVAL, PREDICTION, PROMPTS, PROVIDERS, IMPORTS, EXPLAIN, PIPELINE];
 
 /// The node's storage, network and pages.
 const SHELLS: &[&str] = &[ROCKS, NET, BLOBS, HTTP, PAGES];
@@ -162,14 +163,16 @@ const LAYERS: &[Layer] = &[
         "node/models/package",
         &[BASE, DATASETS, RUNTIME, &[STORE, SKIP]],
     ),
-    layer(COMPRESS, "node/models/compress", &[BASE, RUNTIME, &[PACKAGE]]),
+    // It compares variants with their original.
+    layer(COMPRESS, "node/models/compress", &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE]]),
     // An exported page carries the preprocessing of `prediction`.
     layer(
         EXPORT,
         "node/models/export",
         &[BASE, DATASETS, RUNTIME, MODELS, &[PREDICTION]],
     ),
-    layer(EVAL, "node/eval", &[BASE, DATASETS, RUNTIME, MODELS]),
+    layer(EVAL, "node/eval", &[BASE]),
+    layer(PIPELINE, "node/eval/pipeline", &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE]]),
     layer(SCORERS, "node/eval/scorers", &[]),
     layer(PREDICTION, "node/eval/prediction", &[BASE, DATASETS, &[TENSORS]]),
     layer(PROMPTS, "node/eval/prompts", &[DATASETS, &[SCORERS]]),

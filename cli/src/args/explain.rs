@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
+use fieldmark_pipeline::explain::Picture;
 
-use super::language::Language;
-use super::{Evaluate, datasets, models};
+use super::{datasets, models};
 
 /// What the help puts the options for servers under.
 const SERVERS: &str = "Language model options";
@@ -87,7 +87,8 @@ pub(crate) struct Explain {
     pub(crate) send_data_to: Vec<String>,
     /// Environment variable that holds the API key for --endpoint
     #[arg(
-        long,
+        long = "api-key-env",
+        alias = "key-from",
         value_name = "VARIABLE",
         default_value = "FIELDMARK_ENDPOINT_KEY",
         help_heading = SERVERS,
@@ -112,14 +113,6 @@ pub(crate) struct Explain {
     pub(crate) fresh: bool,
 }
 
-/// What the numbers of a row are taken for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Picture {
-    No,
-    /// Width and height.
-    Of(usize, usize),
-}
-
 fn picture(text: &str) -> Result<Picture, String> {
     let side = |side: &str| side.parse().ok().filter(|side| *side > 0);
     match text.split_once('x') {
@@ -127,27 +120,4 @@ fn picture(text: &str) -> Result<Picture, String> {
         sides => sides.and_then(|(width, height)| Some(Picture::Of(side(width)?, side(height)?))),
     }
     .ok_or_else(|| "expected WIDTHxHEIGHT, such as 8x8, or `no`".to_owned())
-}
-
-impl Explain {
-    /// What `evaluate` would be told to find the same model and data.
-    pub(crate) fn as_evaluate(&self) -> Evaluate {
-        Evaluate {
-            references: vec![self.reference.clone()],
-            dataset: self.dataset.clone(),
-            reading: self.reading.clone(),
-            runner: self.runner.clone(),
-            language: Language {
-                endpoint: self.endpoint.clone(),
-                send_data_to: self.send_data_to.clone(),
-                key_from: self.key_from.clone(),
-                task: self.task.clone(),
-                at_once: self.at_once,
-                fresh: self.fresh,
-                html: self.html.clone(),
-                repeat: 1,
-                ..Language::default()
-            },
-        }
-    }
 }

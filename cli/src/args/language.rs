@@ -32,9 +32,13 @@ pub(crate) struct Language {
     pub(crate) key_from: String,
     /// Task file with the prompt and scoring [default: inferred from the data]
     ///
-    /// Accepts a task.toml, a promptfoo configuration or an lm-eval YAML file.
+    /// Accepts a task.toml, a promptfoo configuration or an lm-eval YAML file. Repeat it to compare prompts: each model gets one
+    /// row for each prompt.
     #[arg(long, value_name = "FILE")]
-    pub(crate) task: Option<PathBuf>,
+    pub(crate) task: Vec<PathBuf>,
+    /// Model that grades the llm-rubric assertions of a promptfoo configuration
+    #[arg(long, value_name = "MODEL", hide_short_help = true)]
+    pub(crate) judge: Option<String>,
     /// Save the task to a file that you can edit and pass to --task
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) save_task: Option<PathBuf>,
@@ -47,22 +51,19 @@ pub(crate) struct Language {
         hide_short_help = true
     )]
     pub(crate) repeat: u32,
-    /// Evaluate on N evenly spaced records, for a quick test
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
-    pub(crate) limit: Option<u32>,
     /// Concurrent requests per server [default: enough to saturate it]
     #[arg(long = "concurrency", alias = "at-once", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) at_once: Option<u32>,
     /// Price per million input and output tokens, used to report the cost
     #[arg(long, value_name = "[MODEL=]IN/OUT", hide_short_help = true)]
     pub(crate) price: Vec<String>,
-    /// Ignore cached responses and send every request again
+    /// Ignore cached responses and the checkpoints of interrupted runs
     #[arg(long = "no-cache", alias = "fresh")]
     pub(crate) fresh: bool,
     /// Write tickets.csv, an example dataset of 120 labelled texts
     #[arg(long, hide_short_help = true)]
     pub(crate) example: bool,
-    /// Delete the response cache
+    /// Delete the response cache and all checkpoints
     #[arg(long = "clear-cache", alias = "forget", hide_short_help = true)]
     pub(crate) forget: bool,
     /// Compare scores saved by other tools instead of running models
@@ -81,6 +82,12 @@ pub(crate) struct Language {
     /// Metric to read from the --scores files
     #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true, help_heading = IMPORTED)]
     pub(crate) metric: Option<String>,
+    /// Write every record's prediction and score to a .csv, .parquet or .jsonl file
+    ///
+    /// The columns include id, model, prediction, score, latency and error. --scores reads such files, so separate runs can be
+    /// compared.
+    #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
+    pub(crate) predictions: Option<PathBuf>,
     /// Write an HTML report with ranks, timings and disagreements between models
     #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(crate) html: Option<PathBuf>,

@@ -9,6 +9,7 @@ use fieldmark_export::tokens::Tokens;
 use fieldmark_export::trial::{self, Tried};
 use fieldmark_export::{Description, Draft, mobile};
 use fieldmark_package::Package;
+use fieldmark_pipeline::models::Models;
 use fieldmark_prediction::PixelRange;
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::release::Release;
@@ -16,7 +17,7 @@ use fieldmark_tensors::Tensor;
 use indicatif::ProgressBar;
 use serde::Serialize;
 
-use super::evaluate::models::Models;
+use super::host;
 use super::{block_on, packages};
 use crate::args::Global;
 use crate::args::export::{Export, Target};
@@ -58,13 +59,7 @@ struct Work<'a> {
 /// `model export`
 pub(crate) fn export(global: &Global, args: &Export, out: &Output) -> anyhow::Result<()> {
     let spinner = out.spinner("reading the model");
-    let models = Models::find(
-        global,
-        std::slice::from_ref(&args.reference),
-        &args.runner,
-        out,
-        &spinner,
-    )?;
+    let models = Models::find(&host::new(global, &args.runner, out), std::slice::from_ref(&args.reference), &spinner)?;
     let (_, folder, release) = models.first().context("there is no model")?;
     let work = Work {
         global,
@@ -178,7 +173,7 @@ impl Work<'_> {
         description.tokens = Tokens::new(self.package, onnx, &echo)?;
         if let Some(tokens) = &mut description.tokens {
             let named = [echo.to_string_lossy().into_owned()];
-            let echo = Models::find(self.global, &named, &self.args.runner, self.out, self.spinner)?;
+            let echo = Models::find(&host::new(self.global, &self.args.runner, self.out), &named, self.spinner)?;
             let questions = tokens.questions();
             // A tokenizer may refuse some texts, such as those with words that it does not know.
             for (question, answer) in questions.iter().zip(answers(&echo, &questions)?) {

@@ -13,15 +13,7 @@ use fieldmark_tensors::{Tensor, TensorSpec, fits, values};
 use serde_json::{Value, json};
 
 use crate::failure::Failure;
-
-/// Endings of pictures.
-const PICTURES: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
-
-/// Whether a path has the ending of a picture.
-pub(crate) fn is_picture(path: &Path) -> bool {
-    let ending = path.extension().unwrap_or_default();
-    PICTURES.iter().any(|known| ending.eq_ignore_ascii_case(known))
-}
+pub(crate) use fieldmark_pipeline::is_image as is_picture;
 
 /// A request in tensors of a file's own.
 pub(crate) fn whole(inputs: Vec<Tensor>) -> Request {

@@ -16,6 +16,7 @@ use super::releases;
 use crate::args::Global;
 use crate::failure::Failure;
 use crate::output::{Output, causes};
+pub(crate) use fieldmark_pipeline::is_path;
 
 /// Most elements of an example's inputs.
 const EXAMPLE_MAX: usize = 16;
@@ -46,17 +47,6 @@ impl Source {
             Self::Folder(folder) => Ok(folder.clone()),
             Self::Release(reference) => releases::laid_out(global, reference),
         }
-    }
-}
-
-/// Whether a path is meant and no release: `.`, `..`, or what has a separator, unless it reads as `AUTHOR/NAME` and
-/// there is nothing of that path.
-pub(crate) fn is_path(named: &str) -> bool {
-    let parts: Vec<&str> = named.split(std::path::is_separator).collect();
-    match parts.as_slice() {
-        [one] => [".", ".."].contains(one),
-        [author, name] if !["", ".", ".."].contains(author) && !name.is_empty() => Path::new(named).exists(),
-        _ => true,
     }
 }
 

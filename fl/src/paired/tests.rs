@@ -57,7 +57,7 @@ fn rows_of_one_source_count_as_little_as_they_say() {
     for record in 0..100 {
         four.begin_record();
         for _ in 0..4 {
-            four.class(0, once.models.iter().map(|model| model[record] == 1.0));
+            four.class(0, [record < 20 || (28..88).contains(&record), (20..88).contains(&record)]);
         }
     }
     for (found, expected) in [
@@ -137,7 +137,7 @@ fn scores_between_right_and_wrong_have_intervals_that_hold() {
         let mut answers = Answers::of_classes(2);
         for _ in 0..60 {
             answers.begin_record();
-            let (first, more) = (dice(4) as f32, dice(2) as f32);
+            let (first, more) = (dice(4) as f64, dice(2) as f64);
             answers.scored(0, [first / 4.0, (first + more) / 4.0]);
         }
         let (score, apart) = (
@@ -155,4 +155,5 @@ fn scores_between_right_and_wrong_have_intervals_that_hold() {
     });
     let (score, apart) = (alike.score(0).unwrap(), alike.difference(0, 1).unwrap().estimate);
     assert!(score.low < 0.45 && apart.low < -0.1, "{score:?} {apart:?}");
+    close(apart.high, Z95 * Z95 / 9.0);
 }

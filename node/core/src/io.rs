@@ -8,6 +8,7 @@ pub use fieldmark_api::datasets::Dataset;
 pub use fieldmark_api::node::Event;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 pub use fieldmark_ledger::frontier::Holdings;
+pub use fieldmark_results::CommandError;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::endorsement::Endorsement;
@@ -409,27 +410,6 @@ pub enum Reply {
     /// Node keys of the connected peers that hold the release whole, sorted. Peers of before this question existed
     /// cannot say so and are not among them.
     Holders(Vec<PublicKey>),
-}
-
-/// Why a command was not done.
-#[derive(Debug, Clone, PartialEq, thiserror::Error)]
-#[error("{message}")]
-pub struct CommandError {
-    /// A stable word for programs: `not-found`, `refused`, `budget`, `invalid`, `conflict`.
-    pub code: &'static str,
-    /// What, where, why, and what to do.
-    pub message: String,
-}
-
-impl CommandError {
-    /// An error with its stable word.
-    #[must_use]
-    pub fn new(code: &'static str, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-        }
-    }
 }
 
 /// The promise of a data source's budget. It is fixed when the source is made; what is stated for a source that is

@@ -1,10 +1,13 @@
-//! Per-record scores of several models ([`Samples`]), and the verdict on which is better ([`compared`]).
+//! Per-record results of several models ([`Samples`]), and the [`Verdict`] on which is better.
 //!
-//! The packages below this directory produce the scores: `prediction` for models that Fieldmark runs, `prompts` and `providers`
-//! for language models, and `imports` for the result files of other tools.
+//! `pipeline` produces the results, using the other packages below this directory: `prediction` for models that Fieldmark runs,
+//! `prompts` and `providers` for language models, `imports` for the result files of other tools, and `scorers` for all of them.
 
+mod compared;
+mod errors;
 mod samples;
-mod verdicts;
+mod verdict;
 
+pub use compared::compared;
 pub use samples::{Answer, Samples, Scored};
-pub use verdicts::{compared, comparisons};
+pub use verdict::{Row, Scope, Verdict};

@@ -123,6 +123,10 @@ pub struct Answering {
     pub cost: Option<f64>,
     /// Number of unparsed responses, which count as incorrect.
     pub unread: u64,
+    /// Number of responses that were cut off at the token limit. They are not parsed, and count as incorrect.
+    pub truncated: u64,
+    /// Number of responses taken from the cache instead of the model.
+    pub reused: u64,
 }
 
 /// Scores of one model.

@@ -3,12 +3,14 @@
 //! They are plain data below both, so that no library depends on the API. Field names and schema names are released
 //! interfaces: a type may be renamed in Rust only if `#[schema(as = …)]` keeps its name in the OpenAPI document.
 
+mod error;
 mod evaluation;
 pub mod number;
 mod prediction;
 mod profile;
 mod trial;
 
+pub use error::CommandError;
 pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};

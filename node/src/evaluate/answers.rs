@@ -8,13 +8,11 @@ use fieldmark_fl::schema::RecordOutcome;
 use fieldmark_node_core::contributor;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DatasetFile, Source, View, alike};
+use fieldmark_pipeline::{Candidate, Entrant, Predicted, Reading, Selection};
 use fieldmark_prediction::DatasetSchema;
-use fieldmark_protocol::task::Extra;
+use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
 
-use super::candidate::{Candidate, Fit};
-use super::compare::Entrant;
-use super::private::question;
-use super::{Judged, Reading};
+use super::judge::Question;
 use crate::drift::{Features, InputBins};
 
 /// Most columns that an error lists.
@@ -48,26 +46,27 @@ pub async fn answers(
     let place = column
         .map(|column| Place::find(name, &file, column))
         .transpose()?;
-    let (question, labels) = (question(slices, extra), file.summary().labels.clone());
+    let (question, labels) = (Question { slices, extra, version: TASK_VERSION_MAX }, file.summary().labels.clone());
     let titles: Vec<String> = entrants
         .iter()
         .map(|model| model.signature.title.clone())
         .collect();
-    let reading = Reading::ahead(file, secret);
+    let reading = Reading::ahead(file, secret, Selection::All);
     let candidate = |entrant: &Entrant| candidate(entrant, (name, &labels), &reading.given, &question);
     let asked = entrants.iter().filter(|_| question.needs_models());
     let candidates: Vec<Candidate> = asked.map(candidate).collect::<Result<_, _>>()?;
     let (mut outcomes, mut values) = (Vec::new(), Vec::new());
-    let take = |judged: &Judged| {
-        advance(judged.sources.len());
-        for (source, views) in judged.records() {
-            if let Some(outcome) = question.outcome(source, views, &titles) {
+    let take = |predicted: &Predicted| {
+        for (source, outputs) in predicted.records() {
+            if let Some(outcome) = question.outcome(source, &question.views(&titles, source, outputs)?, &titles) {
                 outcomes.push(outcome);
                 values.extend(place.as_ref().map(|place| place.value(source)));
             }
+            advance(1);
         }
+        Ok(())
     };
-    reading.judge(&candidates, &question, take).await?;
+    reading.predict(&candidates, slices, &|_| {}, take).await?;
     let mut notes = Vec::new();
     for Candidate { fit, .. } in &candidates {
         notes.extend(fit.notes.iter().cloned());
@@ -96,15 +95,12 @@ fn candidate(
     entrant: &Entrant,
     data: (&str, &[String]),
     given: &DatasetSchema,
-    question: &super::Question<'_>,
+    question: &Question<'_>,
 ) -> Result<Candidate, CommandError> {
     let signature = &entrant.signature;
     let reference = entrant.reference.as_ref();
     let bins = reference.and_then(|reference| InputBins::new(reference, &Features::of(signature)));
-    Ok(Candidate {
-        fit: Fit::new(signature, bins, data, given, question)?,
-        model: entrant.model.clone(),
-    })
+    Ok(Candidate::new(question.fit(signature, bins, data, given)?, entrant.model.clone()))
 }
 
 /// Where records have the value of a column.

@@ -10,6 +10,7 @@ use fieldmark_fl::privacy::{Delta, Epsilon, NoiseScale, calibrate};
 use fieldmark_fl::schema::{Measurement, Schema, SchemaParams, Statistics};
 use fieldmark_node_data::{DataKind, Source, Target, View};
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
+use fieldmark_pipeline::{Candidate, Predicted};
 use fieldmark_prediction::{DatasetSchema, Signature};
 use fieldmark_protocol::task::Extra;
 use fieldmark_serving::{Model, Servable};
@@ -18,8 +19,6 @@ use fieldmark_tensors::Tensor;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
-use super::Judged;
-use super::candidate::{Candidate, Fit};
 use super::judge::Question;
 use super::private::Alone;
 
@@ -239,7 +238,7 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let sample = || {
         vec![Tensor::fp32(
@@ -259,21 +258,19 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
         image: None,
         range: None,
     };
-    let fit = Fit::new(&signature, None, ("field", &[]), &given, &question).unwrap();
+    let fit = question.fit(&signature, None, ("field", &[]), &given).unwrap();
     let sources = curious.records(world);
-    let judged = if way != Way::Together {
-        let model = Model::load(servable).await.unwrap();
-        let sources = Arc::new(sources);
-        let views = Alone { fit, model }.judge(&sources, &question).await.unwrap();
-        Judged { sources, views }
+    let model = Model::load(servable).await.unwrap();
+    let views = if way == Way::Together {
+        let predicted = Predicted::new(&[Candidate::new(fit, model)], &slices, sources.clone(), &|_| {}).await.ok()?;
+        let views = predicted.records().map(|(source, outputs)| question.views(&[String::new()], source, outputs));
+        views.collect::<Result<Vec<_>, _>>().ok()?.concat()
     } else {
-        let model = Model::load(servable).await.unwrap();
-        Judged::new(&[Candidate { fit, model }], &question, sources)
-            .await
-            .ok()?
+        let sources = Arc::new(sources.clone());
+        Alone { fit, model }.judge(&sources, &question).await.unwrap()
     };
     let (schema, mut sums) = (schema(), vec![0; schema().len()]);
-    for (at, (source, views)) in judged.records().enumerate() {
+    for (at, (source, views)) in sources.iter().zip(views.chunks(1)).enumerate() {
         let outcome = question.outcome(source, views, &[]).unwrap();
         schema.add(at, &outcome, &mut sums).unwrap();
     }

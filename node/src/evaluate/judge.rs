@@ -7,12 +7,15 @@
 use std::borrow::Cow;
 
 use fieldmark_fl::schema::{Details, Preferred, RecordOutcome, ViewOutcome};
+use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Preference, Source, Target};
-use fieldmark_prediction::Named;
-use fieldmark_protocol::task::{Extra, ScoreKind};
+use fieldmark_pipeline::{Bins, Fit, Output};
+use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Regressor, Signature, Unfit};
+use fieldmark_protocol::task::{Extra, SCORER_VERSION, ScoreKind};
+use fieldmark_scorers::{ACCURACY, EXACT_MATCH, EXACT_MATCH_V1, Scorer};
 
-use super::candidate::Prediction;
+use crate::drift::InputBins;
 
 /// What a task asks of a dataset and its models.
 #[derive(Debug, Clone, Copy)]
@@ -21,9 +24,8 @@ pub(super) struct Question<'a> {
     pub(super) slices: &'a [String],
     /// How views are scored, and what is collected beyond that.
     pub(super) extra: &'a Extra,
-    /// Whether models predict numbers whose errors are wanted as they are. Only for what stays on this node: a task clamps
-    /// them to its range, which its privacy rests on.
-    pub(super) raw_errors: bool,
+    /// The version of the task, which decides the versions of its scorers.
+    pub(super) version: u32,
 }
 
 impl Question<'_> {
@@ -33,9 +35,31 @@ impl Question<'_> {
         extra.score == ScoreKind::Correct && extra.collected.is_empty() && !extra.missing_views
     }
 
-    /// Whether models are asked for numbers, not classes.
-    pub(super) fn wants_numbers(&self) -> bool {
-        self.extra.target_range.is_some() || self.raw_errors
+    /// How the outputs of a release are read, on a dataset with these labels.
+    pub(super) fn decoder(&self, signature: &Signature, labels: &[String]) -> Result<Decoder, Unfit> {
+        if signature.writes() {
+            let measurable = text::measurable(self.extra).map(|()| Decoder::Text);
+            return measurable.map_err(|why| Unfit::Answer(why.to_string()));
+        }
+        match self.extra.target_range {
+            Some(_) => Regressor::new(signature).map(Decoder::Value),
+            None => Decoder::classes_for(signature, labels),
+        }
+    }
+
+    /// Checks a release against the task and against what a dataset has.
+    pub(super) fn fit(
+        &self,
+        signature: &Signature,
+        bins: Option<InputBins>,
+        (dataset, labels): (&str, &[String]),
+        given: &DatasetSchema,
+    ) -> Result<Fit, CommandError> {
+        let decoder = self.decoder(signature, labels).and_then(|decoder| match &decoder {
+            Decoder::Class(classifier) => self.fits(&classifier.classes).map(|()| decoder).map_err(Unfit::Answer),
+            _ => Ok(decoder),
+        });
+        Fit::new(signature, decoder, bins.map(|bins| Box::new(bins) as Box<dyn Bins>), (dataset, given))
     }
 
     /// Whether models have to be run at all.
@@ -65,36 +89,32 @@ impl Question<'_> {
         ))
     }
 
-    /// What a model with these classes made of one view.
-    pub(super) fn view(
-        &self,
-        own: &[String],
-        target: &Target,
-        said: &Prediction,
-    ) -> Result<ViewOutcome, String> {
+    /// The outcomes of a record's views from the outputs of `models` in turn, by slice. An unusable prediction is an error.
+    pub(super) fn views(&self, models: &[String], source: &Source, outputs: &[Option<Output>]) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
+        let names = models.iter().flat_map(|name| std::iter::repeat_n(name, self.slices.len()));
+        let view = |(name, output): (&String, &Option<Output>)| {
+            let Some(Output { prediction, bin, .. }) = output else { return Ok(None) };
+            let view = self.view(&source.target, prediction).map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
+            Ok(Some(ViewOutcome { outlying: *bin, ..view }))
+        };
+        names.zip(outputs).map(view).collect()
+    }
+
+    /// The outcome of one prediction.
+    pub(super) fn view(&self, target: &Target, said: &Prediction) -> Result<ViewOutcome, String> {
         let nan = || "the model returned NaN".to_owned();
-        let answer = match (said, self.extra.target_range) {
+        let is_current = self.version >= SCORER_VERSION;
+        let is_correct = |scorer: &Scorer, truth| scorer.score(fieldmark_scorers::Target::Text(truth), said) == 1.0;
+        let (own, answer) = match (said, self.extra.target_range) {
             (Prediction::Value(prediction), Some(range)) => {
                 let target = target.value().ok_or("the dataset's labels are not numbers")?;
                 return ViewOutcome::of_value(*prediction, target, range.ends()).ok_or_else(nan);
             }
-            (Prediction::Value(prediction), None) if self.raw_errors => {
-                let target = target.value().ok_or("the dataset's labels are not numbers")?;
-                let error = prediction - target;
-                return error
-                    .is_finite()
-                    .then(|| ViewOutcome {
-                        error,
-                        correct: error == 0.0,
-                        ..ViewOutcome::default()
-                    })
-                    .ok_or_else(nan);
-            }
-            (Prediction::Text(answer), None) => {
+            (Prediction::Text(_), None) => {
                 let truth = target.class().ok_or("the dataset's labels are not strings")?;
-                return Ok(of_text(text::is_right(answer, truth)));
+                return Ok(of_text(is_correct(if is_current { &EXACT_MATCH } else { &EXACT_MATCH_V1 }, truth)));
             }
-            (Prediction::Class(answer), None) => answer,
+            (Prediction::Class(own, answer), None) => (&**own, answer),
             _ => return Err("the model's output type does not match what the task measures".to_owned()),
         };
         let classes = self.classes(own);
@@ -102,8 +122,8 @@ impl Question<'_> {
             let at = classes.iter().position(|class| class == name);
             at.and_then(|at| u16::try_from(at).ok())
         };
-        let truth = target.class().ok_or("the dataset's labels are not classes")?;
-        let (truth, positive) = (place(truth), self.extra.positive);
+        let label = target.class().ok_or("the dataset's labels are not classes")?;
+        let (truth, positive) = (place(label), self.extra.positive);
         // A class without a score cannot be: `fits` was asked before.
         let score = |class: &String| {
             let at = own.iter().position(|own| own == class);
@@ -116,13 +136,13 @@ impl Question<'_> {
             classes => classes.iter().map(score).collect(),
         };
         let view = ViewOutcome::of_logits(&ordered, truth, positive).ok_or_else(nan)?;
-        Ok(match answer.named {
-            None => view,
-            Some(Named::Other) => view.answering(None, truth, positive),
-            Some(Named::Class(class)) => {
-                let named = own.get(class).and_then(|name| place(name));
-                view.answering(named, truth, positive)
-            }
+        if !is_current && answer.named.is_none() {
+            // A tie goes to the first class in the task's order.
+            return Ok(view);
+        }
+        Ok(ViewOutcome {
+            correct: is_correct(&ACCURACY, label),
+            ..view.answering(said.text().and_then(|class| place(&class)), truth, positive)
         })
     }
 
@@ -224,5 +244,7 @@ fn plain<'v>(by_model: impl Iterator<Item = &'v [Option<ViewOutcome>]> + Clone) 
     }
 }
 
+#[cfg(test)]
+mod agreement;
 #[cfg(test)]
 mod tests;

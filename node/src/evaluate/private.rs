@@ -9,18 +9,19 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use fieldmark_fl::schema::{Measurement, Schema, SchemaParams, ViewOutcome};
+use fieldmark_ledger::tasks;
 use fieldmark_node_core::datasets::Pinned;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataKind, ReadOptions, Source};
-use fieldmark_prediction::{DatasetSchema, PixelRange, Request};
+use fieldmark_pipeline::Fit;
+use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Prediction, Request};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{Extra, Statistics};
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_serving::{Kind, Model};
 
-use super::candidate::{Fit, Prediction, Reader};
 use super::judge::Question;
-use super::{Reading, fit, interrupted, joined, pace, rounds, served};
+use super::{fit, interrupted, joined, pace, read_in_turn, rounds, served, storage};
 use crate::handle::NodeHandle;
 
 /// How long models that passed their samples wait for the batch that they did it for.
@@ -57,7 +58,7 @@ pub(crate) async fn trial(
     dataset: &Pinned,
     statistics: &Statistics,
 ) -> Result<u64, CommandError> {
-    let question = question(&statistics.slices, &statistics.extra);
+    let question = question(node, batch, &statistics.slices, &statistics.extra)?;
     let data = joined(node, dataset)?;
     let is_window = served::members(&node.store, batch)?.is_some();
     let given = declared(&data).filter(|_| !is_window);
@@ -84,10 +85,10 @@ async fn tried(
     for id in releases.iter().filter(|_| question.needs_models()) {
         let signature = node.runners.signature(*id)?;
         let invalid = |error| CommandError::new("invalid", format!("{}: {error}", signature.title));
-        let reader = Reader::new(&signature, labels, question).map_err(|error| invalid(error.to_string()))?;
+        let decoder = question.decoder(&signature, labels).map_err(|error| invalid(error.to_string()))?;
         let (model, record, outputs) = node.runners.private(*id, (question.slices.len(), room)).await?;
-        reader
-            .read(&outputs)
+        decoder
+            .decode(&outputs, 1)
             .map_err(|error| invalid(format!("the model fails on its own sample input: {error}")))?;
         models.push(model);
         records.push(record);
@@ -95,12 +96,10 @@ async fn tried(
     Ok((models, records))
 }
 
-pub(super) fn question<'q>(slices: &'q [String], extra: &'q Extra) -> Question<'q> {
-    Question {
-        slices,
-        extra,
-        raw_errors: false,
-    }
+fn question<'q>(node: &NodeHandle, batch: BatchId, slices: &'q [String], extra: &'q Extra) -> Result<Question<'q>, CommandError> {
+    let view = tasks::task(&node.store, &batch.task).map_err(storage)?;
+    let version = view.ok_or_else(|| storage("the task is not in the store"))?.task.version;
+    Ok(Question { slices, extra, version })
 }
 
 /// What the note on a dataset says that its records have; nothing in notes of old.
@@ -144,7 +143,7 @@ impl Alone {
     ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
         let mut views = Vec::with_capacity(sources.len() * question.slices.len());
         for (at, source) in sources.iter().enumerate() {
-            let (asking, chunk) = (Arc::clone(&self.fit.asking), Arc::clone(sources));
+            let (asking, chunk) = (Arc::clone(&self.fit.inputs), Arc::clone(sources));
             let slices = question.slices.to_vec();
             let made = tokio::task::spawn_blocking(move || {
                 let source = chunk.get(at)?;
@@ -156,7 +155,7 @@ impl Alone {
             let made = made.await.ok().flatten();
             let mut said = Vec::new();
             for (request, bins) in made.unwrap_or_default() {
-                let answers = ask(&self.model, &self.fit.reader, request)
+                let answers = ask(&self.model, &self.fit.decoder, request)
                     .await?
                     .unwrap_or_default();
                 let answers = answers.into_iter().map(Some).chain(std::iter::repeat(None));
@@ -166,7 +165,7 @@ impl Alone {
             for slice in question.slices {
                 let has_view = source.views.contains_key(slice.as_str());
                 let (answer, outlying) = has_view.then(|| said.next()).flatten().unwrap_or_default();
-                let view = judged(question, &self.fit.reader, source, answer);
+                let view = judged(question, source, answer);
                 let counts = has_view || !question.extra.missing_views;
                 views.push(counts.then_some(ViewOutcome { outlying, ..view }));
             }
@@ -189,7 +188,7 @@ pub(crate) async fn measure(
 ) -> Result<Vec<u64>, CommandError> {
     let invalid = |e: &dyn std::fmt::Display| CommandError::new("invalid", e.to_string());
     let schema = Schema::new(schema).map_err(|e| invalid(&e))?;
-    let question = question(slices, extra);
+    let question = question(node, batch, slices, extra)?;
     if let Some(members) = served::members(&node.store, batch)? {
         let sums = window(node, batch, (releases, &members), (&question, &schema)).await?;
         let measurement = Measurement::new(&schema, sums).map_err(|e| invalid(&e))?;
@@ -200,7 +199,7 @@ pub(crate) async fn measure(
         .iter()
         .map(|id| Ok(node.runners.signature(*id)?.title.clone()));
     let titles: Vec<String> = titles.collect::<Result<_, CommandError>>()?;
-    let mut reading = Reading::in_turn(node, &data).await?;
+    let mut reading = read_in_turn(node, &data).await?;
     let models = alone(node, batch, releases, &data, (&reading.given, &question)).await?;
     let most = usize::try_from(schema.cap()).unwrap_or(usize::MAX);
     let (mut sums, mut records) = (vec![0; schema.len()], 0);
@@ -243,7 +242,7 @@ async fn window(
     let id = releases
         .first()
         .ok_or_else(|| invalid(&"the window has no release"))?;
-    let reader = Reader::new(&*node.runners.signature(*id)?, &[], question).map_err(|e| invalid(&e))?;
+    let decoder = question.decoder(&*node.runners.signature(*id)?, &[]).map_err(|e| invalid(&e))?;
     let models = match node.tried.take(&batch) {
         Some(models) => models,
         None => {
@@ -257,10 +256,9 @@ async fn window(
         let outcome = match served::labelled(&node.store, id)? {
             None => served::outcome(question, None),
             Some(kept) => {
-                let said = ask(model, &reader, kept.request).await?;
+                let said = ask(model, &decoder, kept.request).await?;
                 let view = judged(
                     question,
-                    &reader,
                     &kept.source,
                     said.and_then(|said| said.into_iter().next()),
                 );
@@ -280,11 +278,10 @@ async fn window(
 /// What counts of an answer, or of none.
 fn judged(
     question: &Question<'_>,
-    reader: &Reader,
     source: &Source,
     said: Option<Prediction>,
 ) -> ViewOutcome {
-    let read = said.and_then(|said| question.view(reader.classes(), &source.target, &said).ok());
+    let read = said.and_then(|said| question.view(&source.target, &said).ok());
     read.unwrap_or_else(|| question.unanswered(source))
 }
 
@@ -294,12 +291,12 @@ fn judged(
 /// When the process has ended whose forks answer.
 async fn ask(
     model: &Model,
-    reader: &Reader,
+    decoder: &Decoder,
     mut request: Request,
 ) -> Result<Option<Vec<Prediction>>, CommandError> {
     match model.infer(std::mem::take(&mut request.inputs)).await {
         Ok(outputs) => {
-            let read = reader.read(&outputs);
+            let read = decoder.decode(&outputs, request.rows);
             Ok(read.and_then(|said| request.answers(said)).ok())
         }
         Err(failure) if failure.kind == Kind::Unavailable => {

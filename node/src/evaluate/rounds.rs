@@ -23,7 +23,7 @@ use tokio::sync::Mutex as AsyncMutex;
 
 use super::pace;
 use super::private::declared;
-use super::{Reading, joined};
+use super::{file, joined, read_in_turn};
 use crate::handle::NodeHandle;
 use crate::learner::{Exercise, Learner, Trained, weights};
 
@@ -181,7 +181,7 @@ async fn gradients(
             add(&kept.learner, (&weights, exercise), clip, &mut sum).await?;
         }
     } else {
-        let (mut reading, mut read) = (Reading::in_turn(node, &data).await?, Vec::new());
+        let (mut reading, mut read) = (read_in_turn(node, &data).await?, Vec::new());
         let mut records = 0;
         while let Some(chunk) = reading.next().await {
             for source in chunk.iter().filter(|source| !never_trains(source)) {
@@ -230,7 +230,7 @@ async fn kept(
     let release = node.runners.release(lesson.base)?;
     let given = match declared(data) {
         Some(given) => given,
-        None => Reading::open(node, data).await?.given,
+        None => fieldmark_prediction::DatasetSchema::of(&file(node, data).await?),
     };
     let base = base(node, lesson)?;
     let spec = Box::pin(node.runners.spec(lesson.base)).await?;

@@ -10,6 +10,7 @@ use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_prediction::{output_tensors, predictions};
+use fieldmark_pipeline::{Entrant, Run, compare};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::RELEASES_MAX;
 use fieldmark_results::Evaluated;
@@ -22,7 +23,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use super::datasets;
 use super::extract::{Json, Path};
 use super::failure::Failure;
-use crate::evaluate::{self, Entrant};
+use crate::evaluate;
 use crate::handle::NodeHandle;
 
 /// Events of an answer that may wait for its reader.
@@ -179,11 +180,16 @@ pub(super) async fn evaluate(
             signature: handle.runners.signature(id)?,
             model: handle.runners.model(id).await?,
             reference: None,
+            digest: None,
         });
     }
     let watched = handle.evaluations.begin(name, file.summary().records);
-    let secret = &handle.home.dataset_secret;
-    let compared = evaluate::compare(&entrants, (&dataset, file), secret, |done| watched.advance(done));
+    let run = Run {
+        secret: handle.home.dataset_secret,
+        ..Run::default()
+    };
+    let advance = |done| watched.advance(done);
+    let compared = compare(&entrants, (&dataset, file), &run, &advance, None);
     Ok(Json(Box::pin(compared).await?))
 }
 

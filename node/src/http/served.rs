@@ -13,7 +13,7 @@ use fieldmark_node_core::io::{Command, Reply};
 use fieldmark_node_core::served::view;
 use fieldmark_node_core::served::{self, INPUT_BYTES_MAX, NewPrediction, Prediction};
 use fieldmark_pages as pages;
-use fieldmark_prediction::{Classifier, Signature, written};
+use fieldmark_prediction::{Decoder, Signature};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_tensors::{Datatype, Tensor, packed};
@@ -52,18 +52,17 @@ pub(super) async fn keep(
 
 /// One answer for each row; `None` when the model gave neither words nor a probability for each of its labels.
 fn answers(signature: &Signature, inputs: &[Tensor], inferred: &Inferred) -> Option<Vec<NewPrediction>> {
-    let said: Vec<(Vec<f32>, Option<String>)> = if signature.answers_in_words() {
-        let texts = written(&inferred.outputs).into_iter();
-        texts.map(|text| (Vec::new(), Some(text))).collect()
-    } else {
-        let classifier = Classifier::new(signature, &[]).ok()?;
-        if signature.labels.is_empty() || !classifier.has_scores() {
-            return None;
-        }
-        let read = classifier.read(&inferred.outputs).ok()?;
-        let scored = read.iter().map(|answer| Some((answer.probabilities()?, None)));
-        scored.collect::<Option<_>>()?
+    let decoder = if signature.answers_in_words() { Decoder::Text } else { Decoder::of(signature) };
+    if decoder != Decoder::Text && (signature.labels.is_empty() || !decoder.has_probabilities()) {
+        return None;
+    }
+    let kept = |prediction| match prediction {
+        fieldmark_prediction::Prediction::Text(text) => Some((Vec::new(), Some(text))),
+        fieldmark_prediction::Prediction::Class(_, scores) => Some((scores.probabilities()?, None)),
+        _ => None,
     };
+    let decoded = decoder.decode(&inferred.outputs, 1).ok()?;
+    let said: Vec<(Vec<f32>, Option<String>)> = decoded.into_iter().map(kept).collect::<Option<_>>()?;
     let rows = said.len();
     let answer = |(row, (probabilities, text))| NewPrediction {
         input: input_of(inputs, row, rows),

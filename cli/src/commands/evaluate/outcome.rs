@@ -14,8 +14,8 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 /// Refuses before anything is asked what could not be written in the end.
-pub(in crate::commands) fn check(args: &Language) -> anyhow::Result<()> {
-    for path in args.html.iter().chain(&args.disagreements).chain(&args.save_task) {
+pub(in crate::commands) fn check<'p>(paths: impl IntoIterator<Item = &'p Option<PathBuf>>) -> anyhow::Result<()> {
+    for path in paths.into_iter().flatten() {
         if path.exists() {
             return Err(exists(path).into());
         }
@@ -47,8 +47,11 @@ pub(super) fn write(
     args: &Language,
     out: &Output,
 ) -> anyhow::Result<()> {
-    if found.disagreements.is_some_and(|count| count > 0) {
+    if found.disagreements.is_some_and(|count| count > 0) && !samples.records.is_empty() {
         found.disagreements_file = disagreements(found, samples, args, out)?;
+    }
+    if let Some(path) = &args.predictions {
+        out.note(&format!("wrote the predictions to {}", path.display()));
     }
     if let Some(path) = &args.html {
         create(path, fieldmark_pages::comparison(found, samples).as_bytes())?;

@@ -5,13 +5,14 @@ use fieldmark_node::evaluate::{self, Answers};
 use fieldmark_node_core::challenges::{ChallengeSpec, Draft};
 use fieldmark_node_core::contributor;
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, SliceRule, TargetKind, alike, open_with};
+use fieldmark_pipeline::models::Models;
+use fieldmark_pipeline::{Host, data as source};
 use fieldmark_protocol::task::Extra;
 
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
 use crate::commands::datasets::reading;
-use crate::commands::evaluate::data as source;
-use crate::commands::evaluate::models::Models;
+use crate::commands::host;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
@@ -36,10 +37,11 @@ pub(crate) fn answers(
     };
     let extra = Draft(&spec).extra()?;
     let spinner = out.spinner("loading the models");
-    let models = Models::find(global, models, &RunnerArgs::default(), out, &spinner)?;
+    let host = host::new(global, &RunnerArgs::default(), out);
+    let models = Models::find(&host, models, &spinner)?;
     models.releases().try_for_each(contributor::counts)?;
     spinner.set_message(format!("reading {data}"));
-    let (file, mut notes) = read(global, data, &extra, &models)?;
+    let (file, mut notes) = read(&*host, data, &extra, &models)?;
     let (file, more) = completed(file, (data, column), &spec, &models)?;
     notes.extend(more);
     spinner.finish_and_clear();
@@ -58,13 +60,13 @@ pub(crate) fn answers(
 
 /// A dataset as it was added, or else a file with the labels that the challenge compares with.
 fn read(
-    global: &Global,
+    host: &dyn Host,
     data: &str,
     extra: &Extra,
     models: &Models,
 ) -> anyhow::Result<(DatasetFile, Vec<String>)> {
-    if let Some(dataset) = source::added(global, data)? {
-        return Ok((source::as_added(&dataset)?, Vec::new()));
+    if let Some(dataset) = host.dataset(data)? {
+        return Ok((dataset.open(|options| open_with(&dataset.path, options))?, Vec::new()));
     }
     let stated = ReadOptions {
         target: TargetKind::parse(contributor::target(extra)).unwrap_or_default(),

@@ -5,6 +5,7 @@
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Extra, ScoreKind, Statistic};
+use fieldmark_scorers::EXACT_MATCH;
 
 /// Most bytes of an answer or a truth that are kept.
 pub const TEXT_BYTES_MAX: usize = 64 * 1024;
@@ -24,10 +25,10 @@ pub fn is_free(release: &Release) -> bool {
     release.runtime == Runtime::Gguf && release.labels.is_empty() && are_texts
 }
 
-/// Whether an answer is the truth, but for white space at the ends. An empty truth stands for "wrong", and no answer is it.
+/// Whether a response matches its target after normalisation. An empty target stands for "incorrect", and matches nothing.
 #[must_use]
 pub fn is_right(answer: &str, truth: &str) -> bool {
-    !truth.trim().is_empty() && answer.trim() == truth.trim()
+    EXACT_MATCH.best(&[truth], answer) > 0.0
 }
 
 /// That a task asks for nothing but what right and wrong answers, and the inputs, tell.
@@ -59,8 +60,8 @@ mod tests {
 
     #[test]
     fn an_answer_is_right_if_it_is_the_truth_and_never_if_it_is_empty() {
-        assert!(is_right("Paris", " Paris\n"));
-        for (answer, truth) in [("paris", "Paris"), ("Paris", ""), ("", ""), (" ", " ")] {
+        assert!(is_right("Paris", " Paris\n") && is_right("paris.", "Paris"));
+        for (answer, truth) in [("Lyon", "Paris"), ("Paris", ""), ("", ""), (" ", " ")] {
             assert!(!is_right(answer, truth), "{answer:?} {truth:?}");
         }
     }

@@ -2,10 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_prediction::{
-    Classification, Classifier, Independent, RecordError, Regressor, Signature, Unfit, written,
-};
-use fieldmark_tensors::Tensor;
+use fieldmark_prediction::{Decoder, Prediction};
 use unicode_segmentation::UnicodeSegmentation as _;
 
 use crate::{ExplainError, Setting, number};
@@ -38,6 +35,23 @@ pub enum Truth {
 }
 
 impl Answer {
+    /// A prediction of a packaged model. Nothing is known about whether generated text is correct.
+    #[must_use]
+    #[expect(clippy::cast_possible_truncation, reason = "scores have single precision")]
+    pub fn of(decoder: &Decoder, prediction: Prediction) -> Self {
+        let label = prediction.text().map_or_else(|| NONE.to_owned(), Into::into);
+        let probabilities = match prediction {
+            Prediction::Value(value) => return Self::Value(value),
+            Prediction::Text(text) if *decoder == Decoder::Text => return Self::Text { text, is_right: false },
+            Prediction::Class(_, scores) if decoder.has_probabilities() => {
+                scores.probabilities().unwrap_or_else(|| vec![f32::NAN])
+            }
+            Prediction::Labels(_, scores) => scores.iter().map(|score| *score as f32).collect(),
+            _ => Vec::new(),
+        };
+        Self::Class { label, probabilities }
+    }
+
     /// A class and no more; `None`: the model said none of its classes.
     #[must_use]
     pub fn named(label: Option<String>) -> Self {
@@ -90,102 +104,6 @@ impl Truth {
             Self::Label(label) => label.clone(),
             Self::Value(value) => number(*value),
         }
-    }
-}
-
-/// How the outputs of a package become answers.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Reader {
-    Class(Classifier),
-    /// Of labels that do not exclude each other; the classifier knows the data's names for sets of them.
-    Several(Independent, Classifier),
-    Value(Regressor),
-    /// Free text, of which nothing is known to be right.
-    Text,
-}
-
-impl Reader {
-    /// Of a classifier or a language model, for data with these labels.
-    ///
-    /// # Errors
-    /// [`Unfit`] where its outputs name no class, or a label is none of them.
-    pub fn of_classes(signature: &Signature, labels: &[String]) -> Result<Self, Unfit> {
-        if signature.writes() {
-            return Ok(Self::Text);
-        }
-        let classifier = Classifier::new(signature, labels)?;
-        Ok(match Independent::new(signature) {
-            Some(independent) => Self::Several(independent, classifier),
-            None => Self::Class(classifier),
-        })
-    }
-
-    /// The classes, in the order of an answer's probabilities.
-    #[must_use]
-    pub fn classes(&self) -> &[String] {
-        match self {
-            Self::Class(classifier) => &classifier.classes,
-            Self::Several(independent, _) => &independent.labels,
-            Self::Value(_) | Self::Text => &[],
-        }
-    }
-
-    /// The answer about each record of a request.
-    ///
-    /// # Errors
-    /// [`RecordError`] for outputs that are not what was declared.
-    pub fn read(&self, outputs: &[Tensor]) -> Result<Vec<Answer>, RecordError> {
-        let label =
-            |classifier: &Classifier, said: &Classification| classifier.classes.get(said.class()?).cloned();
-        Ok(match self {
-            Self::Class(classifier) => {
-                let answer = |said: &Classification| match classifier.has_scores() {
-                    true => Answer::Class {
-                        label: label(classifier, said).unwrap_or_else(|| NONE.to_owned()),
-                        probabilities: said.probabilities().unwrap_or_else(|| vec![f32::NAN]),
-                    },
-                    false => Answer::named(label(classifier, said)),
-                };
-                classifier.read(outputs)?.iter().map(answer).collect()
-            }
-            Self::Several(independent, classifier) => {
-                let both = classifier
-                    .read(outputs)?
-                    .into_iter()
-                    .zip(independent.read(outputs)?);
-                both.map(|(said, scores)| several(independent, label(classifier, &said), &scores))
-                    .collect()
-            }
-            Self::Value(regressor) => regressor.read(outputs)?.into_iter().map(Answer::Value).collect(),
-            Self::Text => {
-                let texts = written(outputs).into_iter();
-                texts
-                    .map(|text| Answer::Text {
-                        text,
-                        is_right: false,
-                    })
-                    .collect()
-            }
-        })
-    }
-}
-
-/// The labels that hold, under the data's name for them where it has one.
-fn several(independent: &Independent, named: Option<String>, scores: &[f64]) -> Answer {
-    let held = Independent::held(scores).into_iter();
-    let held: Vec<&str> = held
-        .filter_map(|at| Some(independent.labels.get(at)?.as_str()))
-        .collect();
-    #[expect(clippy::cast_possible_truncation, reason = "scores have single precision")]
-    Answer::Class {
-        label: named.unwrap_or_else(|| {
-            if held.is_empty() {
-                "none".to_owned()
-            } else {
-                held.join(", ")
-            }
-        }),
-        probabilities: scores.iter().map(|score| *score as f32).collect(),
     }
 }
 

@@ -29,7 +29,7 @@ mod suspects;
 mod tests;
 mod wording;
 
-pub use answer::{Answer, Reader, Truth};
+pub use answer::{Answer, Truth};
 pub use budget::{Budget, Weight};
 pub use correlated::correlated;
 pub use error::ExplainError;

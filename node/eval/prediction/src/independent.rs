@@ -7,12 +7,7 @@ use fieldmark_protocol::manifest::Role;
 use fieldmark_tensors::Tensor;
 
 use crate::outputs::{Share, found};
-use crate::{RecordError, Signature, Unfit};
-
-/// The probability from which on a label holds.
-const HOLDS: f64 = 0.5;
-/// What stands for no label in a dataset.
-const NONE: &str = "none";
+use crate::{Prediction, RecordError, Signature, Unfit};
 
 /// How an output is read as labels that do not exclude each other.
 #[derive(Debug, Clone, PartialEq)]
@@ -60,11 +55,15 @@ impl Independent {
     /// The labels that hold, by their places.
     #[must_use]
     pub fn held(probabilities: &[f64]) -> BTreeSet<usize> {
-        let places = probabilities.iter().enumerate();
-        places
-            .filter(|(_, probability)| **probability >= HOLDS)
-            .map(|(at, _)| at)
-            .collect()
+        Prediction::applying(probabilities).collect()
+    }
+
+    /// The set of labels that a dataset names for a record, written as [`Prediction::text`] writes it.
+    ///
+    /// # Errors
+    /// [`Unfit::Answer`] for a label that the model does not have.
+    pub fn canonical(&self, text: &str) -> Result<String, Unfit> {
+        Ok(Prediction::label_set(&self.labels, self.places(text)?))
     }
 
     /// The labels that a dataset names for a record, such as `toxic, insult`, by their places.
@@ -75,7 +74,7 @@ impl Independent {
         }
         let signs = |c: char| c.is_whitespace() || ['[', ']', '\'', '"'].contains(&c);
         let names = text.split([',', ';', '|']).map(|name| name.trim_matches(signs));
-        let names = names.filter(|name| !name.is_empty() && *name != NONE);
+        let names = names.filter(|name| !name.is_empty() && *name != Prediction::NO_LABELS);
         let known = names.map(|name| {
             place(name).ok_or_else(|| {
                 let labels = &self.labels;

@@ -2,7 +2,7 @@
 //! texts meet what a model takes. No IO.
 //!
 //! A [`Signature`] is what a release and its manifest say. [`Preparation::new`] compares it with what records have, and
-//! [`Preparation::tensors`] makes the inputs for some of them; [`Classifier`] and [`Regressor`] read answers.
+//! [`Preparation::tensors`] makes the inputs for some of them; a [`Decoder`] reads predictions.
 //!
 //! - Columns are matched by name where the manifest names them, or where there are several inputs; else by position.
 //! - Pictures are resized, cropped and scaled as the manifest says; without a word of it, to the size that the input takes
@@ -10,6 +10,7 @@
 //! - Every record is read by itself: nothing of it depends on those beside it.
 
 mod classifier;
+mod decoder;
 mod error;
 mod independent;
 mod labels;
@@ -28,6 +29,7 @@ mod tests;
 
 pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use classifier::Classifier;
+pub use decoder::Decoder;
 pub use error::{RecordError, Unfit};
 pub use independent::Independent;
 pub use labels::meant;

@@ -5,7 +5,7 @@ use fieldmark_results::{LabelProbability, OutputTensor, Prediction};
 use fieldmark_tensors::Tensor;
 use fieldmark_tensors::values::{self, ValueError};
 
-use crate::{Classifier, Independent, Regressor, Signature};
+use crate::{Decoder, Regressor, Signature};
 
 /// Outputs in the words of the Open Inference Protocol.
 ///
@@ -26,30 +26,17 @@ pub fn output_tensors(outputs: &[Tensor]) -> Result<Vec<OutputTensor>, ValueErro
 /// One for each record that outputs are about; none for a model whose outputs are neither classes, numbers nor free text.
 #[must_use]
 pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Prediction> {
-    if signature.writes() {
-        let text = |text| Prediction {
-            text: Some(text),
-            ..Prediction::default()
-        };
-        return written(outputs).into_iter().map(text).collect();
-    }
-    if let Some(independent) = Independent::new(signature) {
-        return several(&independent, outputs);
-    }
-    let classifier = Classifier::new(signature, &[]).ok();
-    // Numbers that might count classes are left as they are.
-    if let Some(classifier) = classifier.filter(|found| !found.assumed && !found.classes.is_empty()) {
-        return classes(&classifier, outputs);
-    }
-    let Ok(regressor) = Regressor::new(signature) else {
-        return Vec::new();
+    let decoder = match Decoder::of(signature) {
+        Decoder::Class(classifier) if !classifier.assumed && !classifier.classes.is_empty() => Decoder::Class(classifier),
+        decoder @ (Decoder::Labels(_) | Decoder::Text) => decoder,
+        // Numbers that might count classes are left as they are.
+        _ => match Regressor::new(signature) {
+            Ok(regressor) => Decoder::Value(regressor),
+            Err(_) => return Vec::new(),
+        },
     };
-    let value = |value| Prediction {
-        value: Some(value),
-        ..Prediction::default()
-    };
-    let values = regressor.read(outputs).unwrap_or_default();
-    values.into_iter().map(value).collect()
+    let decoded = decoder.decode(outputs, 1).unwrap_or_default().into_iter();
+    decoded.map(|prediction| described(prediction, decoder.has_probabilities())).collect()
 }
 
 /// What a language model answered to each text.
@@ -61,32 +48,21 @@ pub fn written(outputs: &[Tensor]) -> Vec<String> {
         .collect()
 }
 
-fn classes(classifier: &Classifier, outputs: &[Tensor]) -> Vec<Prediction> {
-    let answers = classifier.read(outputs);
-    let prediction = |answer: crate::Classification| {
-        let class = answer.class();
-        let probabilities = answer.probabilities().filter(|_| classifier.has_scores());
-        Prediction {
-            label: class.and_then(|class| classifier.classes.get(class).cloned()),
-            probability: class.and_then(|class| probabilities?.get(class).copied()),
-            ..Prediction::default()
+fn described(prediction: crate::Prediction, has_probabilities: bool) -> Prediction {
+    let mut described = Prediction::default();
+    match prediction {
+        crate::Prediction::Class(classes, scores) => {
+            let (class, probabilities) = (scores.class(), scores.probabilities().filter(|_| has_probabilities));
+            described.label = class.and_then(|class| classes.get(class).cloned());
+            described.probability = class.and_then(|class| probabilities?.get(class).copied());
         }
-    };
-    answers.unwrap_or_default().into_iter().map(prediction).collect()
-}
-
-/// Of a model that may give several labels at once.
-fn several(independent: &Independent, outputs: &[Tensor]) -> Vec<Prediction> {
-    let prediction = |probabilities: Vec<f64>| {
-        let label = |(label, probability): (&String, f64)| LabelProbability {
-            label: label.clone(),
-            probability,
-        };
-        Prediction {
-            labels: independent.labels.iter().zip(probabilities).map(label).collect(),
-            ..Prediction::default()
+        crate::Prediction::Labels(labels, probabilities) => {
+            let both = labels.iter().cloned().zip(probabilities);
+            described.labels = both.map(|(label, probability)| LabelProbability { label, probability }).collect();
         }
-    };
-    let read = independent.read(outputs).unwrap_or_default();
-    read.into_iter().map(prediction).collect()
+        crate::Prediction::Value(value) => described.value = Some(value),
+        crate::Prediction::Text(text) => described.text = Some(text),
+        crate::Prediction::Vector(_) => {}
+    }
+    described
 }

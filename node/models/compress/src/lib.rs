@@ -2,13 +2,14 @@
 //!
 //! The work is that of the libraries' own tools: `onnxruntime.quantization`, `torch.onnx` and `llama-quantize`. They parse and run a
 //! stranger's model, so they are isolated as models are: no network, the given files, and one folder to write to. Those in Python get
-//! environments from the locks in `tools/`, each built when it is first needed. Whether a result is good enough is not decided here.
+//! environments from the locks in `tools/`, each built when it is first needed. [`search`] compares the results with their original.
 
 mod calibration;
 mod error;
 mod job;
 mod method;
 mod script;
+pub mod search;
 mod torch;
 pub mod variant;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_node_data::View;
-use fieldmark_prediction::Classification;
+use fieldmark_prediction::{Classification, Named};
 use fieldmark_protocol::task::{Statistic, TargetRange};
 
 use super::*;
@@ -23,8 +23,8 @@ fn own(labels: &[&str]) -> Vec<String> {
     labels.iter().map(|label| (*label).to_owned()).collect()
 }
 
-fn scores(logits: &[f32]) -> Prediction {
-    Prediction::Class(Classification {
+fn scores(classes: &[String], logits: &[f32]) -> Prediction {
+    Prediction::Class(classes.into(), Classification {
         logits: logits.to_vec(),
         named: None,
     })
@@ -46,13 +46,13 @@ fn answers_are_counted_in_the_task_s_order_of_classes() {
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let model = own(&["yes", "no"]);
     question.fits(&model).unwrap();
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     let view = question
-        .view(&model, &source.target, &scores(&[3.0, 1.0]))
+        .view(&source.target, &scores(&model, &[3.0, 1.0]))
         .unwrap();
     assert!(view.correct && view.flagged && view.answer == Some(1) && view.positive > 0.8);
     let outcome = question.outcome(&source, &[Some(view)], &[]).unwrap();
@@ -63,7 +63,7 @@ fn answers_are_counted_in_the_task_s_order_of_classes() {
     );
     assert!(
         question
-            .view(&model, &source.target, &scores(&[f32::NAN, 0.0]))
+            .view(&source.target, &scores(&model, &[f32::NAN, 0.0]))
             .is_err()
     );
 }
@@ -74,17 +74,17 @@ fn the_class_that_a_model_names_is_its_answer_however_likely() {
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     let said = |named| {
         let logits = vec![3.0, 1.0];
-        let said = Prediction::Class(Classification {
+        let said = Prediction::Class(own(&["yes", "no"]).into(), Classification {
             logits,
             named: Some(named),
         });
         question
-            .view(&own(&["yes", "no"]), &source.target, &said)
+            .view(&source.target, &said)
             .unwrap()
     };
     let other = said(Named::Class(1));
@@ -98,7 +98,7 @@ fn a_release_with_other_classes_is_refused() {
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let error = question.fits(&own(&["yes", "no", "maybe"])).unwrap_err();
     assert!(error.contains("must be the same"), "{error}");
@@ -110,11 +110,11 @@ fn a_label_outside_the_task_s_classes_counts_as_wrong_for_its_record_alone() {
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let source = source(Target::Class("maybe".to_owned()), &["clean"]);
     let view = question
-        .view(&own(&["no", "yes"]), &source.target, &scores(&[1.0, 2.0]))
+        .view(&source.target, &scores(&own(&["no", "yes"]), &[1.0, 2.0]))
         .unwrap();
     assert!(!view.correct);
     let details = question
@@ -131,7 +131,7 @@ fn a_record_without_any_view_does_not_count() {
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     assert_eq!(question.outcome(&source, &[None, None], &[]), None);
@@ -154,11 +154,11 @@ fn a_number_is_judged_within_the_declared_range() {
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let source = source(Target::Value(5.0), &["clean"]);
     let view = question
-        .view(&[], &source.target, &Prediction::Value(15.0))
+        .view(&source.target, &Prediction::Value(15.0))
         .unwrap();
     assert_eq!((view.error, view.place), (0.5, 0.75));
     let outcome = question.outcome(&source, &[Some(view)], &[]).unwrap();
@@ -176,7 +176,7 @@ fn a_preference_is_between_two_named_models() {
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let models = ["one@1.0.0", "two@1.0.0"].map(str::to_owned);
     let mut source = source(Target::Preference(Preference::B), &["all"]);
@@ -197,25 +197,23 @@ fn a_preference_is_between_two_named_models() {
 }
 
 #[test]
-fn raw_errors_are_for_this_node_alone() {
-    let (extra, slices) = (
-        Extra {
-            score: ScoreKind::Closeness,
-            ..Extra::default()
-        },
-        ["clean".to_owned()],
-    );
-    let (source, said) = (source(Target::Value(2.0), &["clean"]), Prediction::Value(902.0));
-    let view = |raw_errors| {
-        Question {
-            slices: &slices,
-            extra: &extra,
-            raw_errors,
-        }
-        .view(&[], &source.target, &said)
+fn a_number_without_a_declared_range_is_not_measured() {
+    let (extra, slices) = (Extra { score: ScoreKind::Closeness, ..Extra::default() }, ["clean".to_owned()]);
+    let question = Question { slices: &slices, extra: &extra, version: SCORER_VERSION };
+    assert!(question.view(&Target::Value(2.0), &Prediction::Value(902.0)).is_err());
+}
+
+#[test]
+fn tasks_of_earlier_versions_are_scored_as_released_nodes_score_them() {
+    let slices = ["clean".to_owned()];
+    let correct = |extra: &Extra, truth: &str, said: &Prediction| {
+        [SCORER_VERSION - 1, SCORER_VERSION].map(|version| {
+            let question = Question { slices: &slices, extra, version };
+            question.view(&Target::Class(truth.to_owned()), said).unwrap().correct
+        })
     };
-    assert_eq!(view(true).unwrap().error, 900.0);
-    assert!(view(false).is_err());
+    assert_eq!(correct(&Extra::default(), "Paris", &Prediction::Text("paris".to_owned())), [false, true]);
+    assert_eq!(correct(&classes(), "yes", &scores(&own(&["yes", "no"]), &[0.5, 0.5])), [false, true]);
 }
 
 #[test]
@@ -224,14 +222,14 @@ fn free_text_is_compared_with_its_own_truth() {
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let view = |truth: &str| {
         let (truth, said) = (
             Target::Class(truth.to_owned()),
             Prediction::Text("Paris".to_owned()),
         );
-        question.view(&[], &truth, &said).unwrap()
+        question.view(&truth, &said).unwrap()
     };
     assert_eq!(
         ["Paris", "Lyon", ""].map(|truth| view(truth).correct),

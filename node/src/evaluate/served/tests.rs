@@ -80,7 +80,7 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
     let question = Question {
         slices: &slices,
         extra: &extra,
-        raw_errors: false,
+        version: 1,
     };
     let unlabelled = outcome(&question, None).details.unwrap();
     assert_eq!((unlabelled.class, unlabelled.views), (None, vec![vec![None]]));
@@ -110,7 +110,7 @@ fn no_prediction_keeps_others_from_counting() {
         let question = Question {
             slices: &slices,
             extra: &extra,
-            raw_errors: false,
+            version: 1,
         };
         let schema = Schema::new(&SchemaParams {
             models: 1,

@@ -3,7 +3,6 @@
 use fieldmark_results::{Answering, Evaluated, LocalScores};
 
 use super::{none, percent};
-use crate::commands::evaluate::language::cost;
 use crate::text;
 
 /// Under the first word of each line.
@@ -34,13 +33,9 @@ pub(super) fn about(found: &Evaluated) -> String {
 pub(super) fn metric(found: &Evaluated) -> &str {
     let overall = found.models.iter().find_map(|model| model.overall.as_ref());
     match overall.map_or("accuracy", |overall| overall.metric.as_str()) {
-        "exact_match" => "exact match",
-        "f1" => "F1",
-        "rouge_l" => "ROUGE-L",
-        "chrf" => "chrF",
         "json" => "field match",
         "judge" => "LLM-judge score",
-        other => other,
+        other => fieldmark_scorers::Scorer::named(other).map_or(other, |scorer| scorer.title),
     }
 }
 
@@ -71,7 +66,7 @@ pub(super) fn worst(found: &Evaluated) -> Option<String> {
 type Column = (&'static str, fn(&Answering) -> Option<String>);
 
 /// Columns about how models answer; of several, those of which anything is known.
-const COLUMNS: [Column; 4] = [
+const COLUMNS: [Column; 6] = [
     ("responses/s", |model| {
         model.answers_per_second.map(|rate| short(rate, ""))
     }),
@@ -81,7 +76,9 @@ const COLUMNS: [Column; 4] = [
     ("unparsed", |model| {
         (model.unread > 0).then(|| model.unread.to_string())
     }),
-    ("cost", |model| model.cost.map(cost::shown)),
+    ("truncated", |model| (model.truncated > 0).then(|| model.truncated.to_string())),
+    ("cached", |model| (model.reused > 0).then(|| model.reused.to_string())),
+    ("cost", |model| model.cost.map(fieldmark_pipeline::cost_text)),
 ];
 
 pub(super) struct Columns(Vec<Column>);

@@ -1,8 +1,8 @@
 //! The records that are looked at: some of all, evenly spread, and those that the user names.
 
 use fieldmark_explain::Example;
+use fieldmark_results::CommandError;
 
-use crate::failure::Failure;
 
 /// Ids that an error gives as examples.
 const IDS_TOLD: usize = 3;
@@ -70,10 +70,10 @@ impl Records {
     }
 
     /// That every named record has come; `within` says where it was looked for.
-    pub(super) fn complete(self, within: &str) -> Result<Self, Failure> {
+    pub(super) fn complete(self, within: &str) -> Result<Self, CommandError> {
         match self.wanted.first() {
             None => Ok(self),
-            Some(id) => Err(Failure::not_found(format!(
+            Some(id) => Err(CommandError::not_found(format!(
                 "{within} has no record '{id}'; example ids: {} (set the id column with --id)",
                 self.first_ids.join(", ")
             ))),

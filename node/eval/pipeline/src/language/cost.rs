@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use fieldmark_prompts::Question;
 
+use fieldmark_results::CommandError;
+
 use super::models::Asked;
-use crate::failure::Failure;
-use crate::output::Output;
+use crate::host::Host;
 
 /// Letters of a token in most languages that are written with letters.
 const TOKEN_LETTERS: usize = 4;
@@ -16,7 +17,7 @@ pub(super) struct Prices(BTreeMap<String, [f64; 2]>);
 
 impl Prices {
     /// Reads `0.15/0.6`, for all models, and `gpt-4o-mini=0.15/0.6`.
-    pub(super) fn parse(stated: &[String], models: &[String]) -> Result<Self, Failure> {
+    pub(super) fn parse(stated: &[String], models: &[String]) -> Result<Self, CommandError> {
         let mut prices = BTreeMap::new();
         for text in stated {
             let (model, both) = text
@@ -32,14 +33,14 @@ impl Prices {
                 .split_once('/')
                 .and_then(|(asked, answered)| Some([price(asked)?, price(answered)?]));
             let wrong = || {
-                Failure::usage(format!(
+                CommandError::usage(format!(
                     "invalid --price '{text}': expected INPUT/OUTPUT prices per million tokens, such as 0.15/0.6"
                 ))
             };
             let both = both.ok_or_else(wrong)?;
             match model {
                 Some(model) if !models.iter().any(|known| known == model) => {
-                    return Err(Failure::usage(format!(
+                    return Err(CommandError::usage(format!(
                         "invalid --price '{text}': '{model}' is not one of the models being evaluated"
                     )));
                 }
@@ -53,15 +54,14 @@ impl Prices {
     }
 
     /// Says before anything is asked what the questions cost.
-    pub(super) fn tell(&self, models: &[Asked], questions: &[Question], out: &Output) {
+    pub(super) fn tell<'q>(&self, models: &[Asked], questions: impl Iterator<Item = &'q Question>, host: &dyn Host) {
         let letters: usize = questions
-            .iter()
             .flat_map(|question| &question.messages)
             .map(|message| message.content.len())
             .sum();
         for model in models {
             if let Some(cost) = self.of(&model.name, Some(((letters / TOKEN_LETTERS) as u64, 0))) {
-                out.note(&format!(
+                host.note(&format!(
                     "estimated cost for {}: about {} for input tokens, plus output tokens",
                     model.name,
                     shown(cost)
@@ -78,7 +78,8 @@ impl Prices {
 }
 
 /// With two decimals, or as many as a small sum needs.
-pub(in crate::commands::evaluate) fn shown(cost: f64) -> String {
+#[must_use]
+pub fn shown(cost: f64) -> String {
     let decimals = if cost >= 0.1 || cost == 0.0 { 2 } else { 4 };
     format!("{cost:.decimals$}")
 }

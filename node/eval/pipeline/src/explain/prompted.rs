@@ -6,31 +6,26 @@ use anyhow::Context as _;
 use fieldmark_explain::{Answer, Column, Example, Form, Input, Model, Place, Report, Truth, Weight};
 use fieldmark_node_data::View;
 use fieldmark_prompts::{Record, Reply};
+use fieldmark_results::CommandError;
 use serde_json::Value;
 
 use super::records::Records;
-use super::{Work, budget, setting};
-use crate::args::explain::Explain;
-use crate::args::{Evaluate, Global};
-use crate::commands::evaluate::language::Single;
-use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use super::{Explain, Work, budget, setting};
+use crate::evaluate::Request;
+use crate::host::Context;
+use crate::language::Single;
 
 /// The score from which on free text counts as right.
 const RIGHT: f64 = 0.5;
 
-pub(super) fn explained(
-    global: &Global,
-    (args, found_as): (&Explain, &Evaluate),
-    out: &Output,
-) -> anyhow::Result<Report> {
+pub(super) fn explained(host: &Context, request: &Request, args: &Explain) -> anyhow::Result<Report> {
     if args.picture.is_some() || args.view.is_some() {
-        return Err(Failure::usage("--image and --view do not apply to language models; remove them").into());
+        return Err(CommandError::usage("--image and --view do not apply to language models; remove them").into());
     }
-    let single = Single::find(global, found_as, out)?;
+    let single = Single::find(host, request)?;
     let (task, all) = (single.task(), single.records());
-    let unsupported = |message: &str| Err(Failure::new(Exit::Failed, "unsupported", message).into());
-    if task.judge().is_some() && args.record.is_empty() {
+    let unsupported = |message: &str| Err(CommandError::new("unsupported", message).into());
+    if (task.judge().is_some() || all.iter().any(|record| task.needs_grader(record))) && args.record.is_empty() {
         return unsupported(
             "explain does not run the task's judge, so it cannot identify errors; explain individual records with --record",
         );
@@ -68,7 +63,7 @@ pub(super) fn explained(
         weight: Weight::Language,
         records,
         report: Report {
-            model: args.reference.clone(),
+            model: request.models.concat(),
             dataset: single.dataset().to_owned(),
             seed: args.seed,
             sent_to: single.elsewhere(),
@@ -80,14 +75,11 @@ pub(super) fn explained(
         single: &single,
         columns,
         unread: 0,
+        reused: 0,
     };
     let mut report = work.run(&mut asked, args)?;
-    if asked.unread > 0 {
-        report.notes.push(format!(
-            "{} could not be parsed; an unparsed response counts as a different prediction and as incorrect",
-            crate::text::plural(asked.unread, "response")
-        ));
-    }
+    report.notes.extend(asked.notes());
+    single.complete();
     Ok(report)
 }
 
@@ -135,9 +127,20 @@ struct Prompted<'a> {
     columns: Vec<Column>,
     /// Questions whose answer is missing or names nothing.
     unread: usize,
+    /// Responses from the cache.
+    reused: usize,
 }
 
 impl Prompted<'_> {
+    fn notes(&self) -> impl Iterator<Item = String> {
+        let Self { unread, reused, .. } = *self;
+        let unparsed = format!(
+            "{unread} of the responses could not be parsed or were truncated; each counts as a different prediction and as incorrect"
+        );
+        let cached = format!("{reused} of the responses came from the cache; --no-cache sends every request again");
+        [(unread, unparsed), (reused, cached)].into_iter().filter_map(|(count, note)| (count > 0).then_some(note))
+    }
+
     /// The record that an input was made of, with the cells that it has now.
     fn record(&self, input: &Input) -> anyhow::Result<Record> {
         let mut record = self
@@ -181,7 +184,8 @@ impl Model for Prompted<'_> {
             .iter()
             .map(|input| self.record(input))
             .collect::<Result<_, _>>()?;
-        let replies = self.single.replies(&records)?;
+        let (replies, reused) = self.single.replies(&records)?;
+        self.reused += reused;
         let both = records.iter().zip(&replies);
         Ok(both
             .map(|(record, reply)| self.answer(record, reply.as_ref()))

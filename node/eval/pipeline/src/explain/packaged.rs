@@ -3,36 +3,25 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
-use fieldmark_explain::{
-    Answer, Column, Example, Form, Input, Model, Place, Reader, Report, Shape, Truth, Weight,
-};
-use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, TargetKind, View};
-use fieldmark_prediction::{
-    Classifier, DatasetSchema, Preparation, Record, Regressor, Signature, Unfit, meant,
-};
+use fieldmark_explain::{Answer, Column, Example, Form, Input, Model, Place, Report, Shape, Truth, Weight};
+use fieldmark_node_data::{DataKind, DatasetFile, Source, View};
+use fieldmark_prediction::{DatasetSchema, Decoder, Preparation, Record, Signature};
+use fieldmark_results::CommandError;
+use fieldmark_scorers::Target;
 use indicatif::ProgressBar;
 use tokio::runtime::Handle;
 
 use super::records::Records;
-use super::{Work, budget, setting};
-use crate::args::explain::{Explain, Picture};
-use crate::args::{Evaluate, Global};
-use crate::commands::evaluate::data;
-use crate::commands::evaluate::models::Models;
-use crate::commands::evaluate::unlabelled::{self, Opened};
-use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use super::{Explain, Picture, Work, budget, setting};
+use crate::evaluate::Request;
+use crate::host::{Context, Host, invalid};
+use crate::models::Models;
+use crate::runner::Fit;
+use crate::unlabelled::{self, Opened};
 
-/// Most labels whose classes are told.
-const LABELS_TOLD_MAX: usize = 8;
-
-pub(super) fn explained(
-    global: &Global,
-    (args, found_as): (&Explain, &Evaluate),
-    out: &Output,
-) -> anyhow::Result<Report> {
-    let spinner = out.spinner("loading the model");
-    let models = Models::find(global, &found_as.references, &args.runner, out, &spinner)?.on_gpus(out);
+pub(super) fn explained(host: &Context, request: &Request, args: &Explain) -> anyhow::Result<Report> {
+    let spinner = host.spinner("loading the model");
+    let models = Models::find(host, &request.models, &spinner)?.on_gpus();
     let signature = models
         .signatures()
         .first()
@@ -45,9 +34,9 @@ pub(super) fn explained(
         .map(|file| file.size)
         .sum();
     let weight = Weight::of(bytes, signature.is_language);
-    let dataset = found_as.data();
+    let dataset = request.data();
     spinner.set_message(format!("reading {dataset}"));
-    let (opened, fit, mut notes) = fitted(global, (args, dataset), &signature)?;
+    let (opened, fit, mut notes) = fitted(&**host, (args, request), &signature)?;
     let file = opened.file;
     let pixels = pixels(args, &signature, &file, &mut notes)?;
     let form = match (file.summary().kind, pixels) {
@@ -63,7 +52,7 @@ pub(super) fn explained(
     } else {
         0
     };
-    let records = fit.records((file, &data::secret(global)), (args, dataset), limit)?;
+    let records = fit.records((file, &host.secret()), (args, dataset), limit)?;
     spinner.finish_and_clear();
     let form = match form {
         Form::Columns(columns) => {
@@ -72,7 +61,7 @@ pub(super) fn explained(
         form => form,
     };
     let work = Work {
-        setting: setting(args, form, fit.reader.classes()),
+        setting: setting(args, form, &fit.classes),
         weight,
         records,
         report: Report {
@@ -88,10 +77,10 @@ pub(super) fn explained(
             let mut running = Running {
                 model: &entrant.model,
                 title: &signature.title,
-                preparation: fit.preparation.of_seen(),
-                reader: &fit.reader,
+                preparation: fit.model.inputs.preparation.of_seen(),
+                decoder: &fit.model.decoder,
                 bar: ProgressBar::hidden(),
-                out,
+                host: &**host,
             };
             let explained = tokio::task::block_in_place(|| work.run(&mut running, args));
             running.bar.finish_and_clear();
@@ -103,23 +92,34 @@ pub(super) fn explained(
 
 /// The data, how it is put to the model, and what was decided about both.
 fn fitted(
-    global: &Global,
-    (args, dataset): (&Explain, &str),
+    host: &dyn Host,
+    (args, request): (&Explain, &Request),
     signature: &Signature,
-) -> anyhow::Result<(Opened, Fit, Vec<String>)> {
-    let mut opened = unlabelled::open(global, (dataset, &args.reading), signature)?;
+) -> anyhow::Result<(Opened, Fitted, Vec<String>)> {
+    let dataset = request.data();
+    let mut opened = unlabelled::open(host, (dataset, &request.reading), signature)?;
     if !opened.has_labels && args.record.is_empty() {
         let message = format!(
             "{dataset} has no labels, which error analysis needs; set the label column with --label, or explain one \
              record with --record"
         );
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+        return Err(CommandError::new("invalid", message).into());
     }
     let mut notes = std::mem::take(&mut opened.notes);
-    let fit = Fit::new(signature, &opened, &mut notes).map_err(|error| {
-        let message = format!("dataset '{dataset}' and {}: {error}", signature.title);
-        Failure::new(Exit::Failed, "invalid", message)
-    })?;
+    let mut model = Fit::local(signature, (dataset, &opened.file), opened.has_labels)?;
+    notes.append(&mut model.notes);
+    let classes = match &model.decoder {
+        Decoder::Vector(_) => return Err(invalid(format!("{} predicts neither classes, numbers nor text", signature.title)).into()),
+        Decoder::Word(_) if opened.has_labels => opened.file.summary().labels.clone(),
+        decoder => decoder.classes().to_vec(),
+    };
+    let fit = Fitted {
+        given: DatasetSchema::of(&opened.file),
+        model,
+        classes,
+        has_labels: opened.has_labels,
+        prefix: opened.laid_out.as_ref().map_or("", |_| unlabelled::CLASS),
+    };
     Ok((opened, fit, notes))
 }
 
@@ -129,11 +129,11 @@ fn pixels(
     signature: &Signature,
     file: &DatasetFile,
     notes: &mut Vec<String>,
-) -> Result<Option<Shape>, Failure> {
+) -> Result<Option<Shape>, CommandError> {
     let (summary, read) = (file.summary(), file.reading().image);
     if summary.kind != DataKind::Table {
         return match args.picture {
-            Some(_) => Err(Failure::usage(format!(
+            Some(_) => Err(CommandError::usage(format!(
                 "--image applies only to numeric rows, but the data contains {}",
                 if summary.kind == DataKind::Pictures {
                     "images"
@@ -170,74 +170,24 @@ fn pixels(
         .into_iter()
         .find(|shape| shape.numbers() == Some(numbers));
     fitting.map(Some).ok_or_else(|| {
-        Failure::usage(format!(
+        CommandError::usage(format!(
             "rows of {numbers} values are not greyscale or colour images of {width} × {height} pixels; set the size with \
              --image"
         ))
     })
 }
 
-/// How the records of a dataset are put to a model, and its answers read.
-struct Fit {
+/// A model that fits a dataset.
+struct Fitted {
     given: DatasetSchema,
-    preparation: Preparation,
-    reader: Reader,
-    /// The classes that labels mean which are written otherwise.
-    meant: BTreeMap<String, String>,
+    model: Fit,
+    classes: Vec<String>,
     has_labels: bool,
     /// What ids begin with that the user's files do not.
     prefix: &'static str,
 }
 
-impl Fit {
-    fn new(signature: &Signature, opened: &Opened, notes: &mut Vec<String>) -> Result<Self, Unfit> {
-        let (file, has_labels) = (&opened.file, opened.has_labels);
-        let (summary, given) = (file.summary(), DatasetSchema::of(file));
-        let preparation = Preparation::new(signature, &given)?;
-        let (reader, meant) = match summary.target {
-            TargetKind::Value => (Reader::Value(Regressor::new(signature)?), BTreeMap::new()),
-            TargetKind::Preference => {
-                return Err(Unfit::Answer(
-                    "preference data cannot be used to explain a single model; use labelled data".to_owned(),
-                ));
-            }
-            TargetKind::Class if !has_labels => (Reader::of_classes(signature, &[])?, BTreeMap::new()),
-            TargetKind::Class => {
-                let known = Classifier::new(signature, &[]).map(|classifier| classifier.classes);
-                let meant = meant(&summary.labels, &known.unwrap_or_default(), file.classes());
-                let labels = summary
-                    .labels
-                    .iter()
-                    .map(|label| meant.get(label).unwrap_or(label).clone());
-                (Reader::of_classes(signature, &labels.collect::<Vec<_>>())?, meant)
-            }
-        };
-        if !meant.is_empty() {
-            let pairs = meant
-                .iter()
-                .take(LABELS_TOLD_MAX)
-                .map(|(label, class)| format!("{label} → {class}"));
-            let more = if meant.len() > LABELS_TOLD_MAX {
-                ", …"
-            } else {
-                ""
-            };
-            let pairs = pairs.collect::<Vec<_>>().join(", ");
-            notes.push(format!(
-                "labels mapped to the classes of {}: {pairs}{more}",
-                signature.title
-            ));
-        }
-        Ok(Self {
-            given,
-            preparation,
-            reader,
-            meant,
-            has_labels,
-            prefix: opened.laid_out.as_ref().map_or("", |_| unlabelled::CLASS),
-        })
-    }
-
+impl Fitted {
     /// The columns that the model reads.
     fn columns(&self) -> Vec<Column> {
         let numbers: BTreeMap<&String, usize> = self.given.columns.iter().zip(0..).collect();
@@ -249,7 +199,7 @@ impl Fit {
             },
             name,
         };
-        self.preparation.columns().into_iter().map(column).collect()
+        self.model.inputs.preparation.columns().into_iter().map(column).collect()
     }
 
     fn records(
@@ -291,7 +241,7 @@ impl Fit {
     fn example(&self, at: usize, source: &Source, slices: &[&str]) -> Option<Example> {
         let own = slices.iter().find_map(|slice| source.views.get(*slice))?;
         let seen = |view: &View| {
-            let picture = view.picture().and_then(|picture| self.preparation.seen(picture));
+            let picture = view.picture().and_then(|picture| self.model.inputs.preparation.seen(picture));
             picture.map_or_else(|| view.clone(), View::Picture)
         };
         // Gaps are not equal to themselves.
@@ -309,11 +259,10 @@ impl Fit {
                 view: seen(own),
                 words: source.attributes.clone(),
             },
-            truth: match &source.target {
-                _ if !self.has_labels => None,
-                Target::Class(label) => Some(Truth::Label(self.meant.get(label).unwrap_or(label).clone())),
-                Target::Value(value) => Some(Truth::Value(*value)),
-                Target::Preference(_) => None,
+            truth: match self.model.target(source).filter(|_| self.has_labels) {
+                Some(Target::Text(label)) => Some(Truth::Label(label.to_owned())),
+                Some(Target::Value(value)) => Some(Truth::Value(value)),
+                _ => None,
             },
             slices: slices
                 .chain(source.group.iter().map(|group| format!("the group {group}")))
@@ -331,9 +280,9 @@ struct Running<'a> {
     model: &'a fieldmark_serving::Model,
     title: &'a str,
     preparation: Preparation,
-    reader: &'a Reader,
+    decoder: &'a Decoder,
     bar: ProgressBar,
-    out: &'a Output,
+    host: &'a dyn Host,
 }
 
 impl Model for Running<'_> {
@@ -345,15 +294,16 @@ impl Model for Running<'_> {
             .map(|Input { view, words, .. }| Record { view, words })
             .collect();
         let failed = |code, error: &dyn std::fmt::Display| {
-            Failure::new(Exit::Failed, code, format!("{}: {error}", self.title))
+            CommandError::new(code, format!("{}: {error}", self.title))
         };
         let mut answers = Vec::with_capacity(inputs.len());
         for request in self.preparation.requests(&records) {
             let mut request = request.map_err(|error| failed("invalid", &error))?;
             let outputs = Handle::current().block_on(self.model.infer(std::mem::take(&mut request.inputs)));
             let outputs = outputs.map_err(|failure| failed("runner", &failure.message))?;
-            let read = self.reader.read(&outputs).and_then(|read| request.answers(read));
-            answers.extend(read.map_err(|error| failed("runner", &error))?);
+            let read = self.decoder.decode(&outputs, request.rows).and_then(|read| request.answers(read));
+            let read = read.map_err(|error| failed("runner", &error))?;
+            answers.extend(read.into_iter().map(|prediction| Answer::of(self.decoder, prediction)));
             self.bar.inc(request.records as u64);
         }
         Ok(answers)
@@ -361,7 +311,7 @@ impl Model for Running<'_> {
 
     fn begin(&mut self, purpose: &str, questions: usize) {
         self.bar.finish_and_clear();
-        self.bar = self.out.records_bar(&crate::text::plain(purpose));
+        self.bar = self.host.records_bar(purpose);
         self.bar.set_length(questions as u64);
     }
 }

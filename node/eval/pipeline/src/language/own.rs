@@ -9,11 +9,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fieldmark_api::releases::ReleaseDetail;
-use fieldmark_node::home::Endpoint;
+use fieldmark_results::CommandError;
 use fieldmark_package::Package;
 use fieldmark_prediction::Signature;
-use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Release;
 use fieldmark_providers::{Engine, Listed, Served, Server};
@@ -22,22 +20,17 @@ use fieldmark_supervisor::LlamaServer;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
-use crate::args::{Evaluate, Global};
-use crate::client::{Client, data_dir, encoded};
-use crate::commands::evaluate::models::{Models as Packages, is_model_file};
-use crate::commands::servables::is_path;
-use crate::commands::{fit, releases};
-use crate::failure::Failure;
-use crate::output::Output;
+use crate::host::{self, Context, is_path};
+use crate::models::{Models as Packages, digest, is_model_file};
+
 
 /// Whether a model's file, a folder or a release answers with free text, as far as that is told without fetching or running it.
-pub(super) fn writes(global: &Global, named: &str) -> bool {
+pub(super) fn writes(host: &dyn host::Host, named: &str) -> bool {
     let of_package =
         |folder: &Path| Package::read(folder).is_ok_and(|package| Signature::of(package.manifest()).writes());
     let is_gguf = |path: &Path| path.extension().is_some_and(|ending| ending == "gguf");
     if !is_path(named) && !is_model_file(named) {
-        let held = || releases::laid_out(global, named).is_ok_and(|folder| of_package(&folder));
-        return known_to_write(global, named).unwrap_or_else(held);
+        return host.generates_text(named);
     }
     let path = Path::new(named);
     if path.join(MANIFEST_FILE).is_file() {
@@ -45,17 +38,6 @@ pub(super) fn writes(global: &Global, named: &str) -> bool {
     }
     let mut files = path.read_dir().into_iter().flatten().flatten();
     is_gguf(path) || files.any(|file| is_gguf(&file.path()))
-}
-
-/// What a running node says of that; it knows releases whose files are not here yet.
-fn known_to_write(global: &Global, named: &str) -> Option<bool> {
-    let data = data_dir(global).ok()?;
-    let client = Client::new(Endpoint::find(&data).ok()?, &data);
-    let release = client
-        .get::<ReleaseDetail>(&format!("releases/{}", encoded(named)))
-        .ok()?;
-    let are_texts = release.outputs.iter().all(|output| output.datatype == "BYTES");
-    Some(release.row.runtime == Runtime::Gguf.to_string() && release.labels.is_empty() && are_texts)
 }
 
 /// A model of this command's own.
@@ -69,22 +51,17 @@ pub(super) struct Own {
 
 impl Own {
     /// Finds these models, fetching what is missing, and starts the server without any of them.
-    pub(super) fn find(
-        global: &Global,
-        args: &Evaluate,
-        named: &[String],
-        out: &Output,
-    ) -> anyhow::Result<Vec<(Self, Served)>> {
+    pub(super) fn find(context: &Context, named: &[String]) -> anyhow::Result<Vec<(Self, Served)>> {
         let version = LlamaServer::find()?.version();
-        let spinner = out.spinner("reading the models");
-        let packages = Packages::find(global, named, &args.runner, out, &spinner)?.on_gpus(out);
+        let spinner = context.spinner("reading the models");
+        let packages = Packages::find(context, named, &spinner)?.on_gpus();
         spinner.finish_and_clear();
         let mut described = named.iter().zip(packages.signatures());
         if let Some((named, _)) = described.find(|(_, signature)| !signature.writes()) {
             let message = format!(
                 "'{named}' does not generate text, so it cannot be prompted; remove it from the list"
             );
-            return Err(Failure::usage(message).into());
+            return Err(CommandError::usage(message).into());
         }
         let (host, mut server) = Host::start(packages)?;
         (server.engine, server.version) = (Engine::Own, version);
@@ -98,7 +75,7 @@ impl Own {
     }
 
     /// Starts it, unless it runs.
-    pub(super) fn load(&self, out: &Output) -> anyhow::Result<()> {
+    pub(super) fn load(&self, out: &dyn host::Host) -> anyhow::Result<()> {
         let host = &self.host;
         if host.repository.describe(&self.name, None).is_ok() {
             return Ok(());
@@ -109,7 +86,9 @@ impl Own {
             Ok(host.repository.load(servable).await?)
         }));
         spinner.finish_and_clear();
-        fit::tell_loaded(&host.repository, out);
+        for version in host.repository.snapshot().versions {
+            out.placed(&version.name, version.replicas.into_iter().map(|replica| replica.choice).collect());
+        }
         loaded
     }
 
@@ -125,13 +104,9 @@ impl Own {
 
 /// What is known of a release; answers are kept under the hashes of its files.
 fn listed(release: &Release) -> Listed {
-    let mut hasher = blake3::Hasher::new();
-    for artifact in &release.artifacts {
-        hasher.update(format!("{} {}\n", artifact.blake3, artifact.path).as_bytes());
-    }
     Listed {
         name: format!("{}@{}", release.name, release.version),
-        digest: Some(hasher.finalize().to_hex().to_string()),
+        digest: Some(digest(release)),
         ..Listed::default()
     }
 }

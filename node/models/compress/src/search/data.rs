@@ -5,18 +5,18 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use anyhow::Context as _;
-use fieldmark_compress::{Method, own_records};
 use fieldmark_node_data::{DatasetFile, Source, open_with};
 use fieldmark_package::{CalibratedOn, Package};
 use fieldmark_prediction::{DatasetSchema, Preparation, Record, Signature};
 use fieldmark_tensors::Tensor;
 use tempfile::TempDir;
+use fieldmark_pipeline::Host;
+use fieldmark_pipeline::unlabelled::{self, Opened};
+use fieldmark_results::CommandError;
 
-use crate::args::Global;
-use crate::args::compress::Compress;
-use crate::commands::evaluate::unlabelled::{self, Opened};
-use crate::failure::{Exit, Failure};
-use crate::text;
+use super::Compress;
+use crate::{Method, own_records};
+
 
 /// Most records of a dataset that calibration reads.
 const CALIBRATION_MAX: usize = 128;
@@ -29,7 +29,7 @@ const TIMED_MAX: usize = 16;
 pub(super) struct Data {
     pub(super) name: String,
     file: DatasetFile,
-    pub(super) preparation: Preparation,
+    preparation: Preparation,
     /// Whether the model takes any number of records at once.
     has_rows: bool,
     pub(super) has_labels: bool,
@@ -51,7 +51,7 @@ pub(super) struct Chosen {
 impl Data {
     /// A dataset that was added, or any file or folder, with labels or without.
     pub(super) fn open(
-        global: &Global,
+        host: &dyn Host,
         name: &str,
         args: &Compress,
         model: &Signature,
@@ -61,11 +61,9 @@ impl Data {
             notes,
             has_labels,
             laid_out,
-        } = unlabelled::open(global, (name, &args.reading), model)?;
+        } = unlabelled::open(host, (name, &args.request.reading), model)?;
         let preparation = Preparation::new(model, &DatasetSchema::of(&file)).map_err(|error| {
-            Failure::new(
-                Exit::Failed,
-                "invalid",
+            CommandError::new("invalid",
                 format!("dataset '{name}' and {}: {error}", model.title),
             )
         })?;
@@ -87,7 +85,7 @@ impl Data {
     }
 
     /// Its records in order.
-    pub(super) fn records(&self) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Source>>> {
+    fn records(&self) -> anyhow::Result<impl Iterator<Item = anyhow::Result<Source>>> {
         // No corrupted view is looked at, so none needs a secret.
         Ok(self.again()?.records_with(&[0; 32])?.map(|record| Ok(record?)))
     }
@@ -97,7 +95,7 @@ impl Data {
     }
 
     /// The views of a record that are in the file.
-    pub(super) fn views<'s>(&'s self, source: &'s Source) -> impl Iterator<Item = Record<'s>> {
+    fn views<'s>(&'s self, source: &'s Source) -> impl Iterator<Item = Record<'s>> {
         let slices = self.file.summary().file_slices.iter();
         slices.filter_map(|slice| {
             let (view, words) = (source.views.get(slice.as_str())?, &source.attributes);
@@ -137,7 +135,7 @@ impl Data {
                 "{}: all records were used for calibration, so none are left for evaluation; provide more records",
                 self.name
             );
-            return Err(Failure::new(Exit::Failed, "invalid", message).into());
+            return Err(CommandError::new("invalid", message).into());
         }
         thin(&mut taken, limit.map_or(usize::MAX, |limit| limit as usize));
         Ok(Chosen {
@@ -160,7 +158,7 @@ pub(super) struct Calibration {
 impl Calibration {
     /// Nothing where none of the methods is calibrated.
     pub(super) fn gather(
-        global: &Global,
+        host: &dyn Host,
         args: &Compress,
         package: &Package,
         methods: &[Method],
@@ -170,16 +168,16 @@ impl Calibration {
             &args.calibrate_on,
         ) {
             (false, None) => Ok(Self::default()),
-            (false, Some(_)) => Err(Failure::usage(
+            (false, Some(_)) => Err(CommandError::usage(
                 "--calibrate-on applies only to the int8 method, which is not selected; remove the option",
             )
             .into()),
             (true, None) => Self::of_package(package),
             (true, Some(name)) => {
-                let data = Data::open(global, name, args, &Signature::of(package.manifest()))?;
+                let data = Data::open(host, name, args, &Signature::of(package.manifest()))?;
                 let path = |name: &str| fs::canonicalize(name).ok();
                 let is_scored =
-                    *name == args.dataset || path(name).is_some_and(|own| Some(own) == path(&args.dataset));
+                    name == args.dataset() || path(name).is_some_and(|own| Some(own) == path(args.dataset()));
                 Self::of_data(&data, is_scored, args.public)
             }
         }
@@ -215,7 +213,7 @@ impl Calibration {
         {
             requests.extend(data.requests(&source?)?.into_iter().next());
         }
-        let records = text::plural(requests.len(), "record");
+        let records = records(requests.len());
         Ok(Self {
             requests,
             on: Some(if is_public {
@@ -226,6 +224,11 @@ impl Calibration {
             note: Some(format!("int8 is calibrated on {records} of {}", data.name)),
         })
     }
+}
+
+/// `1 record`, `2 records`.
+pub(super) fn records(count: usize) -> String {
+    format!("{count} record{}", if count == 1 { "" } else { "s" })
 }
 
 /// Leaves at most so many true, spread by the golden ratio: a fixed step would fall in with data whose classes take turns.

@@ -1,13 +1,12 @@
-//! A variant beside its original on the same rows: the difference of their scores, with a 95% interval that has a width even where
-//! they never differ.
+//! A variant beside its original on the same rows: the difference of their scores, with the 95% confidence interval that `evaluate`
+//! would give it.
 //!
-//! Right and wrong answers have Tango's interval, of [`fieldmark_fl::paired`], which then reaches z² / n = 3.84 / n to either side.
-//! Other scores have the interval of a mean whose sum of squares is z² larger, which comes to the same there: as if a few more records
-//! had lost a whole 1. For R² that is a record on which the variant is no better than the mean; one that is far worse, and so rare that
-//! the data has none, is in no interval.
+//! The interval has a width even if the two never differ, as if a few more records had lost a whole 1. For R² that is a record on
+//! which the variant is no better than the mean; one that is far worse, and so rare that the data has none, is in no interval.
 
+use anyhow::Context as _;
+use fieldmark_eval::{Row, Scope, Verdict};
 use fieldmark_fl::normal::Z95;
-use fieldmark_fl::paired::Answers;
 use serde::Serialize;
 
 /// What a model scored, row by row.
@@ -25,10 +24,13 @@ pub(super) struct Scores {
 
 /// How much better a variant is, in hundredths of the score.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
-pub(super) struct Difference {
-    pub(super) points: f64,
-    pub(super) lo: f64,
-    pub(super) hi: f64,
+pub struct Difference {
+    /// The difference.
+    pub points: f64,
+    /// The lower end of its confidence interval.
+    pub lo: f64,
+    /// The upper end.
+    pub hi: f64,
     /// Of the differences of records, around their mean.
     #[serde(skip)]
     squares: f64,
@@ -77,42 +79,25 @@ impl Scores {
             self.mean().is_finite(),
             "some of its predictions are NaN or infinite"
         );
-        let both = self.rows.iter().zip(&original.rows);
-        let pairs: Vec<(usize, [f64; 2])> = both.map(|(own, other)| (own.0, [own.1, other.1])).collect();
-        let records = || pairs.chunk_by(|one, next| one.0 == next.0);
-        let (value, rows) = (self.mean() - original.mean(), asked as f64);
-        let off = |record: &[(usize, [f64; 2])]| {
-            record
-                .iter()
-                .map(|(_, [own, other])| own - other - value)
-                .sum::<f64>()
-        };
-        let squares = records().map(|record| off(record).powi(2)).sum::<f64>();
-        // Rows of one record may all go wrong together.
-        let unseen = Z95 * rows / self.records() as f64;
-        let reach = Z95 * (squares + unseen * unseen).sqrt() / rows;
-        let (mut lo, mut hi) = (value - reach, value + reach);
-        if pairs
-            .iter()
-            .flat_map(|(_, pair)| pair)
-            .all(|score| [0.0, 1.0].contains(score))
-        {
-            let mut answers = Answers::of_classes(2);
-            for record in records() {
-                answers.begin_record();
-                record
-                    .iter()
-                    .for_each(|(_, pair)| answers.class(0, pair.map(|score| score > 0.5)));
+        let mut verdict = Verdict::new(Scope {
+            metric: self.metric.clone(),
+            models: vec![String::new(); 2],
+            ..Scope::default()
+        });
+        let mut previous = None;
+        for ((record, own), (_, other)) in self.rows.iter().zip(&original.rows) {
+            if previous.replace(record) != Some(record) {
+                verdict.begin_record();
             }
-            if let Some(found) = answers.difference(0, 1) {
-                (lo, hi) = (found.estimate.low, found.estimate.high);
-            }
+            verdict.add(&Row { target: None, slices: &[], is_generated: false, scores: &[*own, *other] });
         }
+        let found = verdict.difference(0, 1).context("no records were scored")?;
+        let (estimate, rows) = (found.estimate, asked as f64);
         Ok(Difference {
-            points: 100.0 * value,
-            lo: 100.0 * lo,
-            hi: 100.0 * if self.is_of_original { hi.min(0.0) } else { hi },
-            squares,
+            points: 100.0 * estimate.value,
+            lo: 100.0 * estimate.low,
+            hi: 100.0 * if self.is_of_original { estimate.high.min(0.0) } else { estimate.high },
+            squares: (found.standard_error * rows).powi(2),
             rows,
         })
     }
@@ -137,7 +122,7 @@ pub(super) mod tests {
     use super::*;
 
     /// A variant that alone is right on `gained` of `records`, and alone wrong on `lost`.
-    pub(in crate::commands::compress) fn apart(records: usize, gained: usize, lost: usize) -> Difference {
+    pub(in crate::search) fn apart(records: usize, gained: usize, lost: usize) -> Difference {
         let scores = |wrong: std::ops::Range<usize>| Scores {
             rows: (0..records)
                 .map(|at| (at, f64::from(!wrong.contains(&at))))

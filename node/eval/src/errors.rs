@@ -2,7 +2,7 @@
 
 /// Predictions of a model on a slice, beside the truth.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Errors {
+pub(crate) struct Errors {
     records: f64,
     absolute: f64,
     squares: f64,
@@ -14,7 +14,7 @@ pub(super) struct Errors {
 
 impl Errors {
     /// Takes a prediction that is off by `error`.
-    pub(super) fn add(&mut self, truth: f64, error: f64) {
+    pub(crate) fn add(&mut self, truth: f64, error: f64) {
         self.records += 1.0;
         self.absolute += error.abs();
         self.squares += error * error;
@@ -25,17 +25,17 @@ impl Errors {
 
     /// The part of the truth's variance that predictions explain, R²: 1 is perfect, 0 as good as always saying the mean.
     /// Nothing where the truth is always the same.
-    pub(super) fn explained(&self) -> Option<f64> {
+    pub(crate) fn explained(&self) -> Option<f64> {
         (self.spread > 0.0).then(|| 1.0 - self.squares / self.spread)
     }
 
     /// The mean of the errors, whatever their sign.
-    pub(super) fn mean_absolute(&self) -> Option<f64> {
+    pub(crate) fn mean_absolute(&self) -> Option<f64> {
         (self.records > 0.0).then(|| self.absolute / self.records)
     }
 
     /// The root of the mean squared error.
-    pub(super) fn root_mean_squared(&self) -> Option<f64> {
+    pub(crate) fn root_mean_squared(&self) -> Option<f64> {
         (self.records > 0.0).then(|| (self.squares / self.records).sqrt())
     }
 }

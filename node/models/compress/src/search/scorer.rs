@@ -4,35 +4,30 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use fieldmark_compress::Method;
-use fieldmark_node::evaluate::{Entrant, Row, rows};
-use fieldmark_node_core::io::CommandError;
 use fieldmark_package::Package;
-use fieldmark_prediction::Signature;
+use fieldmark_pipeline::models::Models;
+use fieldmark_pipeline::{Candidate, Context, Entrant, Fit, Predicted, Reading, Request, Selection, evaluate};
+use fieldmark_prediction::{Decoder, Prediction, Signature};
+use fieldmark_results::CommandError;
+use fieldmark_scorers::{ACCURACY, COSINE, Target};
 use fieldmark_tensors::Tensor;
 
-use super::agreement::{self, Prediction};
-use super::data::{Calibration, Chosen, Data};
+use super::Compress;
+use super::data::{self, Calibration, Chosen, Data};
 use super::paired::Scores;
 use super::report::Report;
-use crate::args::compress::Compress;
-use crate::args::language::Language;
-use crate::args::{Evaluate, Global};
-use crate::commands::evaluate::models::Models;
-use crate::commands::evaluate::prompted;
-use crate::failure::Failure;
-use crate::output::Output;
-use crate::text;
+use crate::Method;
 
+/// Most numbers of all of the original's predictions, which are held in memory.
+const NUMBERS_MAX: usize = 1 << 27;
 /// Times that each model is timed: at least the first of these, and up to the second while there is time.
 const ROUNDS: (usize, usize) = (9, 400);
 const TIMING: Duration = Duration::from_secs(3);
 
 /// What scores one model after the other; the first is the original.
 pub(super) struct Scorer<'a> {
-    global: &'a Global,
+    host: &'a Context,
     args: &'a Compress,
-    out: &'a Output,
     /// Nothing for a language model that writes: it is asked with prompts.
     records: Option<(Data, Chosen)>,
     is_language: bool,
@@ -47,7 +42,7 @@ pub(super) struct Scorer<'a> {
 impl<'a> Scorer<'a> {
     /// Reads the data, and chooses the records.
     pub(super) fn new(
-        (global, args, out): (&'a Global, &'a Compress, &'a Output),
+        (host, args): (&'a Context, &'a Compress),
         package: &Package,
         calibration: &Calibration,
     ) -> anyhow::Result<Self> {
@@ -56,28 +51,28 @@ impl<'a> Scorer<'a> {
         if model.writes() && args.agreement {
             let message = "--agreement does not work for generated text, which rarely matches word for word; use data \
                  with reference answers, or a --task that scores the responses";
-            return Err(Failure::usage(message).into());
+            return Err(CommandError::usage(message).into());
         } else if !model.writes() {
-            if args.task.is_some() {
+            if !args.request.prompting.tasks.is_empty() {
                 let message = format!(
                     "--task applies only to text-generation models, and {} is not one; remove the option",
                     model.title
                 );
-                return Err(Failure::usage(message).into());
+                return Err(CommandError::usage(message).into());
             }
-            let mut data = Data::open(global, &args.dataset, args, &model)?;
-            let chosen = data.choose(calibration, args.limit)?;
+            let mut data = Data::open(&**host, args.dataset(), args, &model)?;
+            let chosen = data.choose(calibration, args.request.limit)?;
             notes.append(&mut data.notes);
             if chosen.left_out > 0 {
-                let records = text::plural(chosen.left_out, "record");
+                let records = data::records(chosen.left_out);
                 notes.push(format!(
                     "excluded from evaluation (used for calibration): {records}"
                 ));
             }
-            let why = match (data.has_labels, agreement::is_scored_by_labels(&model)) {
+            let why = match (data.has_labels, !matches!(Decoder::of(&model), Decoder::Vector(_))) {
                 (false, _) => Some(format!(
                     "{} has no labels (set the label column with --label)",
-                    args.dataset
+                    args.dataset()
                 )),
                 (true, false) => Some(format!(
                     "no output of {} can be compared with labels",
@@ -94,9 +89,8 @@ impl<'a> Scorer<'a> {
             records = Some((data, chosen));
         }
         Ok(Self {
-            global,
+            host,
             args,
-            out,
             records,
             is_language: model.is_language,
             is_by_labels,
@@ -120,25 +114,45 @@ impl<'a> Scorer<'a> {
 
     fn asked(&mut self, models: &Models, title: &str) -> anyhow::Result<(Scores, Vec<String>)> {
         let (data, chosen) = self.records.as_ref().context("no records were read")?;
-        let bar = self.out.records_bar(&format!("evaluating {title}"));
+        let bar = self.host.records_bar(&format!("evaluating {title}"));
         bar.set_length(chosen.taken.iter().filter(|is_taken| **is_taken).count() as u64);
-        let advance = |done: usize| bar.inc(done as u64);
-        let (mut scores, notes, took) = models.ask(async |entrants: &[Entrant]| {
+        let (mut rows, mut predictions, mut numbers) = (Vec::new(), Vec::new(), 0);
+        let (notes, took) = models.ask(async |entrants: &[Entrant]| {
             let started = Instant::now();
-            let scored = async {
-                let entrant = entrants.first().context("no model was loaded")?;
-                if self.is_by_labels {
-                    let (rows, notes) =
-                        rows(entrant, (&data.name, data.again()?), &chosen.taken, advance).await?;
-                    return anyhow::Ok((by_labels(&rows)?, notes, started.elapsed()));
+            let entrant = entrants.first().ok_or_else(|| CommandError::new("runner", "no model was loaded"))?;
+            let file = data.again().map_err(|error| CommandError::new("invalid", error.to_string()))?;
+            let fit = Fit::local(&entrant.signature, (&data.name, &file), self.is_by_labels)?;
+            let (candidates, slices) = ([Candidate::new(fit, entrant.model.clone())], file.summary().file_slices.clone());
+            let ([Candidate { fit, .. }], mut records) = (&candidates, 0..);
+            let take = |predicted: &Predicted| {
+                for ((source, outputs), record) in predicted.records().zip(&mut records) {
+                    for output in outputs.iter().flatten() {
+                        if self.is_by_labels {
+                            rows.push((record, source.target.value(), fit.score(source, &output.prediction)?));
+                        } else {
+                            numbers += size(&output.prediction);
+                            predictions.push((record, output.prediction.clone()));
+                        }
+                    }
+                    if numbers > NUMBERS_MAX {
+                        return Err(CommandError::new("invalid", format!(
+                            "the model's outputs exceed {NUMBERS_MAX} values, too many to compare; evaluate fewer records with --limit {record}"
+                        )));
+                    }
                 }
-                let said = agreement::answers(entrant, data, &chosen.taken, advance).await?;
-                let scores = agreement::scores(&said, self.original.as_ref().unwrap_or(&said))?;
-                self.original.get_or_insert(said);
-                Ok((scores, Vec::new(), started.elapsed()))
+                Ok(())
             };
-            Ok(Box::pin(scored).await)
-        })??;
+            // No corrupted view is looked at, so none needs a secret.
+            let reading = Reading::ahead(file, &[0; 32], Selection::Marked(chosen.taken.as_slice().into()));
+            let advance = |done: usize| bar.inc(done.div_ceil(slices.len().max(1)) as u64);
+            Box::pin(reading.predict(&candidates, &slices, &advance, take)).await?;
+            Ok(([fit.finish()?, fit.notes.clone()].concat(), started.elapsed()))
+        })?;
+        let mut scores = match self.is_by_labels {
+            true => scores(["accuracy", "r2"], &rows)?,
+            false => agreement(&predictions, self.original.as_ref().unwrap_or(&predictions))?,
+        };
+        self.original.get_or_insert(predictions);
         bar.finish_and_clear();
         // A language model remembers what it was asked, so asking again would tell nothing.
         let each = 1e3 * took.as_secs_f64() / scores.rows.len().max(1) as f64;
@@ -148,20 +162,13 @@ impl<'a> Scorer<'a> {
 
     /// Has `evaluate` ask a language model that writes.
     fn prompted(&self, folder: &Path) -> anyhow::Result<(Scores, Vec<String>)> {
-        let args = Evaluate {
-            references: vec![folder.display().to_string()],
-            dataset: Some(self.args.dataset.clone()),
-            reading: self.args.reading.clone(),
-            runner: self.args.runner.clone(),
-            language: Language {
-                task: self.args.task.clone(),
-                limit: self.args.limit,
-                repeat: 1,
-                key_from: "FIELDMARK_ENDPOINT_KEY".to_owned(),
-                ..Language::default()
-            },
+        let request = Request {
+            models: vec![folder.display().to_string()],
+            ..self.args.request.clone()
         };
-        let samples = prompted(self.global, &args, self.out)?;
+        let samples = evaluate(self.host, &request)?.samples;
+        let prompts = samples.models.len();
+        anyhow::ensure!(prompts == 1, "the task has {prompts} prompts, but variants are compared on one");
         let records = samples
             .records
             .chunk_by(|one, next| one.id == next.id)
@@ -195,12 +202,12 @@ impl<'a> Scorer<'a> {
                 .chain(variants)
                 .unzip();
         if let Some((_, chosen)) = self.records.as_ref().filter(|_| !self.is_language) {
-            let spinner = self.out.spinner("measuring latency");
+            let spinner = self.host.spinner("measuring latency");
             let named: Vec<String> = folders
                 .iter()
                 .map(|folder| folder.display().to_string())
                 .collect();
-            let models = Models::find(self.global, &named, &self.args.runner, self.out, &spinner)?;
+            let models = Models::find(self.host, &named, &spinner)?;
             let times = models.ask(async |entrants| timed(entrants, &chosen.timed).await)?;
             spinner.finish_and_clear();
             measured
@@ -213,22 +220,45 @@ impl<'a> Scorer<'a> {
     }
 }
 
-/// Accuracy, or R² where the truth is a number.
-fn by_labels(rows: &[Row]) -> anyhow::Result<Scores> {
-    let numbers = rows
-        .iter()
-        .map(|row| row.number.map(|(truth, error)| (row.record, truth, error)));
+/// The numbers that a prediction holds.
+fn size(prediction: &Prediction) -> usize {
+    match prediction {
+        Prediction::Vector(numbers) | Prediction::Labels(_, numbers) => numbers.len(),
+        Prediction::Class(_, scores) => scores.logits.len() / 2,
+        Prediction::Value(_) | Prediction::Text(_) => 0,
+    }
+}
+
+/// Of rows of a record, its target if that is a number, and a score or error. The second metric is that of numbers.
+fn scores([metric, of_numbers]: [&str; 2], rows: &[(usize, Option<f64>, f64)]) -> anyhow::Result<Scores> {
+    let numbers = rows.iter().map(|(record, target, error)| Some((*record, (*target)?, *error)));
     match numbers.collect::<Option<Vec<_>>>() {
-        Some(numbers) => Scores::explained("r2", &numbers),
+        Some(numbers) => Scores::explained(of_numbers, &numbers),
         None => Ok(Scores {
-            metric: "accuracy".to_owned(),
-            rows: rows
-                .iter()
-                .map(|row| (row.record, f64::from(row.is_right)))
-                .collect(),
+            metric: metric.to_owned(),
+            rows: rows.iter().map(|(record, _, score)| (*record, *score)).collect(),
             ..Scores::default()
         }),
     }
+}
+
+/// Scores predictions with the original's as their targets: the same class, labels or words, R² of numbers, or the cosine of vectors.
+fn agreement(predictions: &[(usize, Prediction)], original: &[(usize, Prediction)]) -> anyhow::Result<Scores> {
+    let row = |((record, own), (_, other)): (&(usize, Prediction), &(usize, Prediction))| match (other, other.text()) {
+        (Prediction::Value(value), _) => (*record, Some(*value), fieldmark_scorers::ABSOLUTE_ERROR.score(Target::Value(*value), own)),
+        (Prediction::Vector(vector), _) => (*record, None, COSINE.score(Target::Vector(vector), own)),
+        (_, Some(class)) => (*record, None, ACCURACY.score(Target::Text(&class), own)),
+        (_, None) => (*record, None, f64::from(own.text().is_none())),
+    };
+    let rows: Vec<_> = predictions.iter().zip(original).map(row).collect();
+    let metric = match original.first() {
+        Some((_, Prediction::Vector(_))) => "agreement-cosine",
+        _ => "agreement",
+    };
+    Ok(Scores {
+        is_of_original: true,
+        ..scores([metric, "agreement-r2"], &rows)?
+    })
 }
 
 /// The median milliseconds in which each model answers a request. They take turns, so that a busy machine slows all alike.
@@ -252,4 +282,26 @@ async fn timed(entrants: &[Entrant], requests: &[Vec<Tensor>]) -> Result<Vec<Opt
 fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_unstable_by(f64::total_cmp);
     values.get(values.len() / 2).copied()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn agreed(own: Vec<Prediction>, original: Vec<Prediction>) -> (String, f64) {
+        let rows = |said: Vec<Prediction>| said.into_iter().enumerate().collect::<Vec<_>>();
+        let found = agreement(&rows(own), &rows(original)).unwrap();
+        (found.metric.clone(), found.mean())
+    }
+
+    #[test]
+    fn each_kind_of_prediction_agrees_in_its_own_way() {
+        let classes = |all: [&str; 4]| all.map(|class| Prediction::Text(class.into())).to_vec();
+        assert_eq!(agreed(classes(["a", "b", "c", "c"]), classes(["a", "b", "c", "d"])), ("agreement".into(), 0.75));
+        let numbers = |all: [f64; 2]| all.map(Prediction::Value).to_vec();
+        assert_eq!(agreed(numbers([0.5, 2.0]), numbers([0.0, 2.0])), ("agreement-r2".into(), 0.875));
+        let vectors = |all: [[f64; 2]; 2]| all.map(|row| Prediction::Vector(row.to_vec())).to_vec();
+        let (own, original) = (vectors([[3.0, 4.0], [f64::NAN, 0.0]]), vectors([[2.0, 0.0]; 2]));
+        assert_eq!(agreed(own, original), ("agreement-cosine".into(), 0.3));
+    }
 }

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use fieldmark_fl::drift::Reference;
-use fieldmark_node::evaluate::Entrant;
-use fieldmark_node_core::io::CommandError;
+use fieldmark_results::CommandError;
 use fieldmark_package::starter::{self, Start};
 use fieldmark_package::{Package, RunnerBuilder, Source};
 use fieldmark_prediction::Signature;
@@ -19,24 +18,21 @@ use fieldmark_supervisor::Device;
 use indicatif::ProgressBar;
 use tempfile::TempDir;
 
-use crate::args::Global;
-use crate::args::models::RunnerArgs;
-use crate::client::Client;
-use crate::commands::servables::is_path;
-use crate::commands::{absolute, block_on, fit, packages, pull, releases};
-use crate::failure::{Exit, Failure, classify};
-use crate::output::Output;
+use crate::host::{Context, absolute, block_on, is_path};
+use crate::packaged::Entrant;
+
 
 /// Models that are ready to be loaded.
-pub(in crate::commands) struct Models {
+#[derive(Debug)]
+pub struct Models {
+    host: Context,
     builder: RunnerBuilder,
     found: Vec<Found>,
-    /// Who is told where models run, if that is chosen.
-    told: Option<Output>,
     /// Packages that were made of models' files; removed in the end.
     _made: TempDir,
 }
 
+#[derive(Debug)]
 struct Found {
     id: Option<RecordId>,
     folder: PathBuf,
@@ -47,32 +43,29 @@ struct Found {
 
 impl Models {
     /// Finds every model, and makes packages of those that are none.
-    pub(in crate::commands) fn find(
-        global: &Global,
-        references: &[String],
-        runner: &RunnerArgs,
-        out: &Output,
-        spinner: &ProgressBar,
-    ) -> anyhow::Result<Self> {
+    ///
+    /// # Errors
+    /// A model is not found, or is not a valid package.
+    pub fn find(host: &Context, references: &[String], spinner: &ProgressBar) -> anyhow::Result<Self> {
         let count = references.len();
         if !(1..=RELEASES_MAX).contains(&count) {
             let message = format!("expected 1 to {RELEASES_MAX} models, found {count}");
-            return Err(Failure::usage(message).into());
+            return Err(CommandError::usage(message).into());
         }
-        let builder = packages::builder(global, runner, spinner.clone())?;
+        let builder = host.runners(spinner)?;
         let made = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut found = Vec::with_capacity(count);
         for (at, named) in references.iter().enumerate() {
             let (id, folder) = if is_path(named) || is_model_file(named) {
                 let path = absolute(Path::new(named))?;
                 let into = made.path().join(at.to_string());
-                (None, spinner.suspend(|| packaged(&path, &into, &builder, out))?)
+                (None, spinner.suspend(|| packaged(&path, &into, &builder, host))?)
             } else {
-                let (id, folder) = spinner.suspend(|| held(global, named, out))?;
+                let (id, folder) = spinner.suspend(|| held(host, named))?;
                 (Some(id), folder)
             };
             let package = Package::read(&folder)?;
-            let release = releases::hashed(&package)?;
+            let release = host.hashed(&package)?;
             let mut signature = Signature::new(&release, Some(package.manifest()));
             if id.is_none() {
                 signature.title = shown(&release.name, named, &found);
@@ -89,48 +82,51 @@ impl Models {
         Ok(Self {
             builder,
             found,
-            told: None,
+            host: Context::clone(host),
             _made: made,
         })
     }
 
     /// Has those whose device nobody names run on a GPU, where one takes them.
-    pub(in crate::commands) fn on_gpus(mut self, out: &Output) -> Self {
+    #[must_use]
+    pub fn on_gpus(mut self) -> Self {
         self.builder.config.limits.device = Device::Auto;
-        self.told = Some(out.clone());
         self
     }
 
     /// Starts one, and says where.
     async fn start(&self, servable: Servable) -> anyhow::Result<Model> {
         let model = Model::load(servable).await?;
-        if let Some(out) = &self.told {
-            let runners = model.status();
-            fit::tell_choices(
-                &model.servable().name,
-                runners.iter().map(|runner| &runner.choice),
-                out,
-            );
+        if self.builder.config.limits.device == Device::Auto {
+            let choices = model.status().into_iter().map(|runner| runner.choice);
+            self.host.placed(&model.servable().name, choices.collect());
         }
         Ok(model)
     }
 
-    pub(in crate::commands) fn signatures(&self) -> Vec<&Signature> {
+    /// What they take and return.
+    #[must_use]
+    pub fn signatures(&self) -> Vec<&Signature> {
         self.found.iter().map(|found| &*found.signature).collect()
     }
 
-    pub(in crate::commands) fn releases(&self) -> impl Iterator<Item = &Release> {
+    /// The releases that they are or would become.
+    pub fn releases(&self) -> impl Iterator<Item = &Release> {
         self.found.iter().map(|found| &found.release)
     }
 
     /// The first one: its Release record if it was named by that, its folder, and what it makes.
-    pub(in crate::commands) fn first(&self) -> Option<(Option<RecordId>, &Path, &Release)> {
+    #[must_use]
+    pub fn first(&self) -> Option<(Option<RecordId>, &Path, &Release)> {
         let found = self.found.first()?;
         Some((found.id, &found.folder, &found.release))
     }
 
     /// Has them all asked, in processes that end with it.
-    pub(in crate::commands) fn ask<T>(
+    ///
+    /// # Errors
+    /// A model does not start, or `ask` fails.
+    pub fn ask<T>(
         &self,
         ask: impl AsyncFnOnce(&[Entrant]) -> Result<T, CommandError>,
     ) -> anyhow::Result<T> {
@@ -145,7 +141,7 @@ impl Models {
     }
 
     /// One of them, by its place, ready to be started.
-    pub(super) async fn servable(&self, at: usize) -> anyhow::Result<Servable> {
+    pub(crate) async fn servable(&self, at: usize) -> anyhow::Result<Servable> {
         let found = self.found.get(at).context("there is no such model")?;
         let source = Source::Folder(&found.folder);
         Ok(self.builder.servable(&found.release, source).await?)
@@ -161,6 +157,7 @@ impl Models {
                 signature: Arc::clone(&found.signature),
                 model: self.start(servable).await?,
                 reference: found.reference.clone(),
+                digest: Some(digest(&found.release)),
             });
         }
         Ok(entrants)
@@ -196,30 +193,30 @@ const MODEL_ENDINGS: [&str; 18] = [
 ];
 
 /// Whether a bare name is that of a model's file; no release has such a name.
-pub(super) fn is_model_file(named: &str) -> bool {
+pub(crate) fn is_model_file(named: &str) -> bool {
     let ending = Path::new(named).extension().and_then(|ending| ending.to_str());
     ending.is_some_and(|ending| MODEL_ENDINGS.contains(&ending))
 }
 
-/// A release with its files; a node that runs fetches what is missing.
-fn held(global: &Global, named: &str, out: &Output) -> anyhow::Result<(RecordId, PathBuf)> {
-    let fetched = Client::connect(global).and_then(|client| pull::here(&client, named, out));
-    let held = match fetched {
-        Ok(release) => releases::held(global, &release.row.id.to_string()),
-        Err(error) if classify(&error).0 == Exit::NoNode => {
-            releases::tell_withdrawn(global, named, out);
-            releases::held(global, named)
-        }
-        Err(error) => Err(error),
-    };
-    held.with_context(|| match Path::new(named).exists() {
+/// The hash of all files of a release.
+pub(crate) fn digest(release: &Release) -> String {
+    let mut hasher = blake3::Hasher::new();
+    for artifact in &release.artifacts {
+        hasher.update(format!("{} {}\n", artifact.blake3, artifact.path).as_bytes());
+    }
+    hasher.finalize().to_hex().to_string()
+}
+
+/// A release with its files.
+fn held(host: &Context, named: &str) -> anyhow::Result<(RecordId, PathBuf)> {
+    host.release(named).with_context(|| match Path::new(named).exists() {
         true => format!("'{named}' is treated as a release name; for the directory or file, use ./{named}"),
         false => format!("'{named}' is treated as a release name; to use a model file, pass its path"),
     })
 }
 
 /// The package folder at `path`, or one in `into` that is made of the model there.
-fn packaged(path: &Path, into: &Path, builder: &RunnerBuilder, out: &Output) -> anyhow::Result<PathBuf> {
+fn packaged(path: &Path, into: &Path, builder: &RunnerBuilder, host: &Context) -> anyhow::Result<PathBuf> {
     if path.join(MANIFEST_FILE).is_file() {
         return Ok(path.to_owned());
     }
@@ -233,7 +230,7 @@ fn packaged(path: &Path, into: &Path, builder: &RunnerBuilder, out: &Output) -> 
     builder.asked.apply(&mut config.limits);
     let started = block_on(Box::pin(starter::start(&start, Some(&config))))??;
     for note in &started.notes {
-        out.note(note);
+        host.note(note);
     }
     Ok(started.folder)
 }

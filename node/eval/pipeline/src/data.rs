@@ -2,59 +2,47 @@
 
 use std::path::Path;
 
-use fieldmark_api::datasets::{Dataset, Datasets};
-use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_node::evaluate::unchanged;
-use fieldmark_node::home::Home;
-use fieldmark_node_core::datasets;
 use fieldmark_node_data::{
     DataError, DatasetFile, ReadOptions, TargetKind, alike, columns_of_labels, open_with,
 };
 use fieldmark_prediction::{Classifier, Independent, Regressor, Signature, meant};
 use fieldmark_protocol::manifest::TEXT_PAIR;
+use fieldmark_results::CommandError;
 
-use crate::args::Global;
-use crate::args::datasets::Reading;
-use crate::client::{Client, data_dir};
-use crate::commands::absolute;
-use crate::commands::datasets::reading;
-use crate::failure::{Exit, Failure};
+use crate::host::{Host, absolute, invalid};
 
-/// The dataset or file that the user names, with what was decided about it.
-pub(in crate::commands) fn open(
-    global: &Global,
-    (name, how): (&str, &Reading),
+
+/// Opens a registered dataset or any file for these models. Returns it with notes on what was decided.
+///
+/// # Errors
+/// It does not exist, cannot be read, or has no unambiguous label column.
+pub fn open(
+    host: &dyn Host,
+    (name, stated): (&str, &ReadOptions),
     models: &[&Signature],
 ) -> anyhow::Result<(DatasetFile, Vec<String>)> {
-    let stated = reading::options(how)?;
-    if let Some(dataset) = added(global, name)? {
-        if !reading::is_default(how)? {
-            let message = format!(
-                "'{name}' is a registered dataset and is read with the options it was added with; to use other options, \
-                 pass the path of its file"
-            );
-            return Err(Failure::new(Exit::Failed, "invalid", message).into());
-        }
-        return Ok((as_added(&dataset)?, Vec::new()));
+    let Some(dataset) = host.dataset(name)? else {
+        return found(name, stated.clone(), models);
+    };
+    if serde_json::to_value(stated)? != serde_json::to_value(ReadOptions::default())? {
+        return Err(invalid(format!(
+            "'{name}' is a registered dataset and is read with the options it was added with; to use other options, pass the \
+             path of its file"
+        ))
+        .into());
     }
-    found(name, stated, models)
+    Ok((dataset.open(|options| open_with(&dataset.path, options))?, Vec::new()))
 }
 
-/// A dataset, read as it was added.
-pub(in crate::commands) fn as_added(dataset: &Dataset) -> anyhow::Result<DatasetFile> {
-    Ok(unchanged(dataset, |reading| open_with(&dataset.path, reading))?)
-}
-
-/// The file of a name that is no dataset's, read for these models, with what was decided about it.
-pub(in crate::commands) fn found(
-    name: &str,
-    stated: ReadOptions,
-    models: &[&Signature],
-) -> anyhow::Result<(DatasetFile, Vec<String>)> {
+/// As [`open`], for a file that is not registered.
+///
+/// # Errors
+/// As [`open`].
+pub fn found(name: &str, stated: ReadOptions, models: &[&Signature]) -> anyhow::Result<(DatasetFile, Vec<String>)> {
     let path = Path::new(name);
     if !path.exists() {
         let there = "list datasets with `fieldmark data list`";
-        return Err(Failure::not_found(format!("dataset or file '{name}' not found; {there}")).into());
+        return Err(CommandError::not_found(format!("dataset or file '{name}' not found; {there}")).into());
     }
     let (file, mut notes) = file(&absolute(path)?, stated, models)?;
     notes.extend(read_together(&file, models));
@@ -71,34 +59,6 @@ fn read_together(file: &DatasetFile, models: &[&Signature]) -> Option<String> {
             ("text", other) | (other, "text") => format!("each text is paired with the text in '{other}'"),
             (first, second) => format!("using '{first}' and '{second}' as a text pair"),
         })
-}
-
-/// What keys corrupted views: the secret of the data folder, where there is one.
-pub(in crate::commands) fn secret(global: &Global) -> [u8; 32] {
-    let home = data_dir(global).ok().and_then(|folder| Home::open(&folder).ok());
-    home.map_or([0; 32], |home| home.dataset_secret)
-}
-
-/// A dataset that the node of the data folder was told of.
-pub(in crate::commands) fn added(global: &Global, name: &str) -> anyhow::Result<Option<Dataset>> {
-    if let Ok(client) = Client::connect(global)
-        && let Ok(known) = client.get::<Datasets>("datasets")
-    {
-        return Ok(known
-            .into_read()
-            .datasets
-            .into_iter()
-            .find(|dataset| dataset.name == name));
-    }
-    let Ok(home) = data_dir(global).and_then(|folder| Ok(Home::open(&folder)?)) else {
-        return Ok(None);
-    };
-    Ok(datasets::dataset(&RocksStore::open(&home.ledger_dir())?, name)?)
-}
-
-/// A file that cannot be read, as a node tells it.
-fn invalid(error: DataError) -> Failure {
-    Failure::new(Exit::Failed, "invalid", error.to_string())
 }
 
 /// Any file: each row is a record where no column names records, and the truth is found by what the models answer.
@@ -156,7 +116,7 @@ fn file(
                 several.join(", "),
                 several.last().map_or("", String::as_str)
             );
-            return Err(Failure::usage(message).into());
+            return Err(CommandError::usage(message).into());
         }
     }
     let (file, mut all) = open_with(path, &options).map(told).map_err(invalid)?;

@@ -9,48 +9,52 @@ use fieldmark_package::place;
 use fieldmark_prediction::Signature;
 use tempfile::TempDir;
 
-use super::data;
-use crate::args::Global;
-use crate::args::datasets::Reading;
-use crate::commands::datasets::reading;
-use crate::commands::inputs::is_picture;
-use crate::failure::{Exit, Failure, classify};
+use fieldmark_results::CommandError;
+
+use crate::data;
+use crate::host::{Host, is_image};
 
 /// The folder that pictures without labels are laid out in; their ids begin with it.
-pub(in crate::commands) const CLASS: &str = "0/";
+pub(crate) const CLASS: &str = "0/";
 
 /// A dataset, with what was decided about it.
-pub(in crate::commands) struct Opened {
-    pub(in crate::commands) file: DatasetFile,
-    pub(in crate::commands) notes: Vec<String>,
+#[derive(Debug)]
+pub struct Opened {
+    /// The dataset.
+    pub file: DatasetFile,
+    /// What was decided about it.
+    pub notes: Vec<String>,
     /// Without labels, the targets of its records mean nothing.
-    pub(in crate::commands) has_labels: bool,
+    pub has_labels: bool,
     /// Pictures without labels, laid out as one class. They can be read as long as this is kept.
-    pub(in crate::commands) laid_out: Option<TempDir>,
+    pub laid_out: Option<TempDir>,
 }
 
 /// A dataset that was added, or any file or folder.
-pub(in crate::commands) fn open(
-    global: &Global,
-    (name, how): (&str, &Reading),
+///
+/// # Errors
+/// As [`data::open`].
+pub fn open(
+    host: &dyn Host,
+    (name, how): (&str, &ReadOptions),
     model: &Signature,
 ) -> anyhow::Result<Opened> {
     let mut laid_out = None;
-    let (file, notes) = match data::open(global, (name, how), &[model]) {
-        Err(error) if classify(&error).0 == Exit::Failed && data::added(global, name)?.is_none() => {
+    let (file, notes) = match data::open(host, (name, how), &[model]) {
+        Err(error) if is_invalid(&error) && host.dataset(name)?.is_none() => {
             laid_out = as_one_class(Path::new(name))?;
             let path = laid_out
                 .as_ref()
                 .map_or(name.into(), |folder| folder.path().to_string_lossy());
             let options = ReadOptions {
                 may_lack_label: true,
-                ..reading::options(how)?
+                ..how.clone()
             };
             data::found(&path, options, &[model]).map_err(|other| match laid_out {
                 // The user knows the pictures by their names, not by the place of their copies.
                 Some(_) => {
                     let message = other.to_string().replace(&format!("{path}/{CLASS}"), "");
-                    Failure::new(Exit::Failed, "invalid", message).into()
+                    CommandError::new("invalid", message).into()
                 }
                 None if is_about_labels(&error) => other,
                 None => error,
@@ -66,6 +70,10 @@ pub(in crate::commands) fn open(
     })
 }
 
+fn is_invalid(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<CommandError>().is_some_and(|error| error.code == "invalid")
+}
+
 /// Whether data was refused for want of labels, so that what goes wrong without them is the news.
 fn is_about_labels(error: &anyhow::Error) -> bool {
     error.to_string().contains("label")
@@ -79,7 +87,7 @@ fn as_one_class(path: &Path) -> anyhow::Result<Option<TempDir>> {
     if paths
         .iter()
         .any(|path| path.is_dir() || path.extension().is_some_and(|ending| ending == "csv"))
-        || !paths.iter().any(|path| is_picture(path))
+        || !paths.iter().any(|path| is_image(path))
     {
         return Ok(None);
     }
@@ -87,7 +95,7 @@ fn as_one_class(path: &Path) -> anyhow::Result<Option<TempDir>> {
     let class = made.path().join(CLASS);
     // Copies of private pictures are their owner's alone.
     std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(&class)?;
-    for path in paths.iter().filter(|path| is_picture(path)) {
+    for path in paths.iter().filter(|path| is_image(path)) {
         let to = class.join(path.file_name().unwrap_or_default());
         place::share(path, &to).with_context(|| format!("{}: cannot read the file", path.display()))?;
     }

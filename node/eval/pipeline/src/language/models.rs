@@ -2,18 +2,16 @@
 
 use std::path::Path;
 
-use fieldmark_prompts::Judge;
 use fieldmark_providers::{Engine, NoModel, Served, Server, that_have};
-use fieldmark_results::Answering;
+use fieldmark_results::{Answering, CommandError};
 
 use super::own::{self, Own};
-use crate::args::language::Language;
-use crate::args::{Evaluate, Global};
-use crate::commands::evaluate::models::is_model_file;
-use crate::commands::releases;
-use crate::commands::servables::is_path;
-use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use crate::evaluate::{Prompting, Request};
+use crate::host::{Context, Host, is_path};
+use crate::models::is_model_file;
+
+/// The environment variable with the API key, unless the user names another.
+const API_KEY: &str = "FIELDMARK_ENDPOINT_KEY";
 
 /// A model with the servers that share its questions.
 pub(super) struct Asked {
@@ -25,97 +23,60 @@ pub(super) struct Asked {
 }
 
 /// All that are asked.
-pub(super) struct Models {
+pub(crate) struct Models {
     pub(super) contestants: Vec<Asked>,
     pub(super) judge: Option<Asked>,
     pub(super) notes: Vec<String>,
 }
 
-/// Whether the models are asked with prompts: those that write free text, and those behind servers, which is what is neither a path nor
-/// a release that is known here.
-pub(in crate::commands) fn are_served(global: &Global, args: &Evaluate) -> anyhow::Result<bool> {
-    let (served, packages): (Vec<&String>, Vec<&String>) = args
-        .references
-        .iter()
-        .partition(|named| !is_package(global, named) || own::writes(global, named));
-    match (served.first(), packages.first()) {
-        (Some(own), Some(package)) if is_package(global, own) => {
-            let message = format!(
-                "'{own}' is a text-generation model and '{package}' is not, so they cannot be compared in one run. \
-                 Evaluate each kind separately, or turn '{own}' into a classifier: a package with labels in [model] and \
-                 an instruction in [language]"
-            );
-            Err(Failure::usage(message).into())
-        }
-        (Some(served), Some(package)) => {
-            let message = format!(
-                "'{package}' is run by Fieldmark and '{served}' by an external server; they cannot be compared in one \
-                 run yet. Evaluate each kind separately"
-            );
-            Err(Failure::usage(message).into())
-        }
-        (None, Some(package)) => {
-            let Language { endpoint, task, .. } = &args.language;
-            let stated = [("--endpoint", !endpoint.is_empty()), ("--task", task.is_some())];
-            match stated.iter().find(|(_, is_stated)| *is_stated) {
-                Some((option, _)) => {
-                    let message = format!(
-                        "{option} applies only to language models on a server and text-generation models, and \
-                         '{package}' is neither; remove the option"
-                    );
-                    Err(Failure::usage(message).into())
-                }
-                None => Ok(false),
-            }
-        }
-        _ => Ok(true),
+/// Splits the models into those that get prompts and those that get tensors. The former generate text, or are behind a server, which is
+/// assumed of whatever is neither a path nor a known release.
+pub(crate) fn partition(host: &dyn Host, request: &Request) -> Result<(Vec<String>, Vec<String>), CommandError> {
+    let is_prompted = |named: &String| !is_package(host, named) || own::writes(host, named);
+    let (prompted, packaged): (Vec<String>, Vec<String>) = request.models.iter().cloned().partition(is_prompted);
+    let Prompting { endpoints, tasks, judge, .. } = &request.prompting;
+    let stated = [("--endpoint", !endpoints.is_empty()), ("--task", !tasks.is_empty()), ("--judge", judge.is_some())];
+    let stated = stated.iter().find(|(_, is_stated)| *is_stated && prompted.is_empty());
+    if let Some(((option, _), package)) = stated.zip(packaged.first()) {
+        return Err(CommandError::usage(format!(
+            "{option} applies only to language models on a server and text-generation models, and '{package}' is neither; \
+             remove the option"
+        )));
     }
+    Ok((prompted, packaged))
 }
 
 /// A name such as `hf.co/author/model` is a path only if something is there.
-fn is_package(global: &Global, named: &str) -> bool {
+fn is_package(host: &dyn Host, named: &str) -> bool {
     let is_there = Path::new(named).exists();
     let is_written_as_path = is_path(named) && named.starts_with(['.', '/', '~']);
     let is_file = is_model_file(named) && (is_there || !named.to_lowercase().ends_with(".gguf"));
-    is_written_as_path || is_file || (is_path(named) && is_there) || releases::is_known(global, named)
+    is_written_as_path || is_file || (is_path(named) && is_there) || host.is_release(named)
 }
 
 impl Models {
     /// Finds servers and what they have; nothing of the data is sent.
-    pub(super) fn find(
-        global: &Global,
-        args: &Evaluate,
-        judge: Option<&Judge>,
-        out: &Output,
-    ) -> anyhow::Result<Self> {
-        if let Some((at, twice)) = args
-            .references
-            .iter()
-            .enumerate()
-            .find(|(at, named)| args.references.iter().take(*at).any(|other| other == *named))
-        {
-            return Err(
-                Failure::usage(format!("'{twice}' is listed twice (again as model {})", at + 1)).into(),
-            );
+    pub(crate) fn find(host: &Context, request: &Request, names: &[String], judge: Option<String>) -> anyhow::Result<Self> {
+        let mut listed = request.models.iter().enumerate();
+        if let Some((at, twice)) = listed.find(|(at, named)| request.models.iter().take(*at).any(|other| other == *named)) {
+            return Err(CommandError::usage(format!("'{twice}' is listed twice (again as model {})", at + 1)).into());
         }
-        let judge = judge.map(|judge| judge.model().to_owned());
-        let is_own = |named: &String| is_package(global, named) && own::writes(global, named);
-        let (own, others): (Vec<String>, Vec<String>) =
-            args.references.iter().chain(&judge).cloned().partition(is_own);
-        if others.is_empty() && !args.language.endpoint.is_empty() {
+        let is_own = |named: &String| is_package(&**host, named) && own::writes(&**host, named);
+        let (own, others): (Vec<String>, Vec<String>) = names.iter().chain(&judge).cloned().partition(is_own);
+        if others.is_empty() && !request.prompting.endpoints.is_empty() {
             let message = "--endpoint applies only to models on a server, but all of these models are run by Fieldmark; \
                  remove the option";
-            return Err(Failure::usage(message).into());
+            return Err(CommandError::usage(message).into());
         }
         let servers = if others.is_empty() {
             Vec::new()
         } else {
-            servers(&args.language)?
+            servers(&request.prompting)?
         };
         let found = if own.is_empty() {
             Vec::new()
         } else {
-            Own::find(global, args, &own, out)?
+            Own::find(host, &own)?
         };
         let mut own = own.iter().zip(found).peekable();
         let mut notes = Vec::new();
@@ -134,13 +95,13 @@ impl Models {
                     other.server.title()
                 ));
             }
-            Ok::<_, Failure>(Asked {
+            Ok::<_, CommandError>(Asked {
                 name: named.clone(),
                 served: found.served,
                 own: None,
             })
         };
-        let contestants = args.references.iter().map(&mut asked).collect::<Result<_, _>>()?;
+        let contestants = names.iter().map(&mut asked).collect::<Result<_, _>>()?;
         let judge = judge.as_ref().map(asked).transpose()?;
         Ok(Self {
             contestants,
@@ -210,41 +171,36 @@ fn titled(server: &Server) -> String {
     }
 }
 
-fn servers(args: &Language) -> anyhow::Result<Vec<Server>> {
-    if args.endpoint.is_empty() {
+fn servers(args: &Prompting) -> anyhow::Result<Vec<Server>> {
+    if args.endpoints.is_empty() {
         return Ok(Server::local(&args.send_data_to));
     }
-    let key = std::env::var(&args.key_from).ok().filter(|key| !key.is_empty());
-    if key.is_none() && args.key_from != "FIELDMARK_ENDPOINT_KEY" {
-        return Err(Failure::usage(format!(
-            "--api-key-env {}: the environment variable is not set",
-            args.key_from
-        ))
-        .into());
+    let variable = args.api_key_variable.as_deref().unwrap_or(API_KEY);
+    let key = std::env::var(variable).ok().filter(|key| !key.is_empty());
+    if key.is_none() && variable != API_KEY {
+        return Err(CommandError::usage(format!("--api-key-env {variable}: the environment variable is not set")).into());
     }
     let at = |url: &String| Server::at(url, key.clone(), &args.send_data_to);
-    Ok(args.endpoint.iter().map(at).collect::<Result<_, _>>()?)
+    Ok(args.endpoints.iter().map(at).collect::<Result<_, _>>()?)
 }
 
 /// No server has a model, and it is no release either.
-fn unknown(named: &str, error: &NoModel) -> Failure {
+fn unknown(named: &str, error: &NoModel) -> CommandError {
     let code = match error {
         NoModel::Remote { .. } => {
-            return Failure::new(Exit::Failed, "refused", error.to_string());
+            return CommandError::new("refused", error.to_string());
         }
         _ => "not-found",
     };
     if let (NoModel::NoServer(_), Some(whose)) = (error, Server::passed_over()) {
-        return Failure::new(Exit::Failed, "refused", whose.to_string());
+        return CommandError::new("refused", whose.to_string());
     }
     let what = if named.contains('/') {
         "file or release"
     } else {
         "release"
     };
-    Failure::new(
-        Exit::NotFound,
-        code,
+    CommandError::new(code,
         format!("{what} '{named}' not found, and {error}"),
     )
 }

@@ -1,0 +1,142 @@
+//! The data directory, the running node and the terminal, as the evaluation pipeline sees them.
+
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use fieldmark_api::datasets::Datasets;
+use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_ledger_rocks::RocksStore;
+use fieldmark_node::evaluate::registered;
+use fieldmark_node::home::{Endpoint, Home};
+use fieldmark_node_core::datasets;
+use fieldmark_package::{Original, Package, RunnerBuilder};
+use fieldmark_pipeline::{Context, Host, Registered};
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::{RecordId, Runtime};
+use indicatif::ProgressBar;
+use signal_hook::consts::SIGINT;
+
+use super::{fit, packages, pull, releases, user_cache};
+use crate::args::Global;
+use crate::args::models::RunnerArgs;
+use crate::client::{Client, data_dir, encoded};
+use crate::failure::{Exit, classify};
+use crate::output::Output;
+use crate::text;
+
+#[derive(Debug)]
+struct Command {
+    global: Global,
+    runner: RunnerArgs,
+    out: Output,
+    interrupted: std::cell::OnceCell<Arc<AtomicBool>>,
+}
+
+/// The host of one command.
+pub(super) fn new(global: &Global, runner: &RunnerArgs, out: &Output) -> Context {
+    Rc::new(Command {
+        global: global.clone(),
+        runner: runner.clone(),
+        out: out.clone(),
+        interrupted: std::cell::OnceCell::new(),
+    })
+}
+
+impl Command {
+    fn home(&self) -> Option<Home> {
+        Home::open(&data_dir(&self.global).ok()?).ok()
+    }
+
+    /// What a running node says of a release; it also knows those whose files are not here yet.
+    fn detail(&self, name: &str) -> Option<ReleaseDetail> {
+        let data = data_dir(&self.global).ok()?;
+        let client = Client::new(Endpoint::find(&data).ok()?, &data);
+        Some(client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name))).ok()?.into_read())
+    }
+}
+
+impl Host for Command {
+    fn note(&self, text: &str) {
+        self.out.note(text);
+    }
+
+    fn spinner(&self, what: &str) -> ProgressBar {
+        self.out.spinner(what)
+    }
+
+    fn records_bar(&self, what: &str) -> ProgressBar {
+        self.out.records_bar(&text::plain(what))
+    }
+
+    fn placed(&self, model: &str, choices: Vec<Option<String>>) {
+        fit::tell_choices(model, choices.iter(), &self.out);
+    }
+
+    fn interrupted(&self) -> anyhow::Result<Arc<AtomicBool>> {
+        let is_first = self.interrupted.get().is_none();
+        let flag = self.interrupted.get_or_init(Arc::default);
+        if is_first {
+            // The second Ctrl-C ends the command at once.
+            signal_hook::flag::register_conditional_shutdown(SIGINT, Exit::Interrupted.code().into(), Arc::clone(flag))?;
+            signal_hook::flag::register(SIGINT, Arc::clone(flag))?;
+        }
+        Ok(Arc::clone(flag))
+    }
+
+    fn cache(&self) -> anyhow::Result<PathBuf> {
+        user_cache()
+    }
+
+    fn runners(&self, spinner: &ProgressBar) -> anyhow::Result<RunnerBuilder> {
+        packages::builder(&self.global, &self.runner, spinner.clone())
+    }
+
+    fn is_release(&self, name: &str) -> bool {
+        releases::is_known(&self.global, name)
+    }
+
+    fn generates_text(&self, name: &str) -> bool {
+        let Some(release) = self.detail(name) else {
+            let package = releases::laid_out(&self.global, name).ok().and_then(|folder| Package::read(&folder).ok());
+            return package.is_some_and(|package| Signature::of(package.manifest()).writes());
+        };
+        let are_texts = release.outputs.iter().all(|output| output.datatype == "BYTES");
+        release.row.runtime == Runtime::Gguf.to_string() && release.labels.is_empty() && are_texts
+    }
+
+    fn release(&self, name: &str) -> anyhow::Result<(RecordId, PathBuf)> {
+        match Client::connect(&self.global).and_then(|client| pull::here(&client, name, &self.out)) {
+            Ok(release) => releases::held(&self.global, &release.row.id.to_string()),
+            Err(error) if classify(&error).0 == Exit::NoNode => {
+                releases::tell_withdrawn(&self.global, name, &self.out);
+                releases::held(&self.global, name)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn hashed(&self, package: &Package) -> anyhow::Result<Release> {
+        Ok(releases::hashed(package)?)
+    }
+
+    fn published(&self, model: &Original) -> Option<RecordId> {
+        releases::published(&self.global, model)
+    }
+
+    fn dataset(&self, name: &str) -> anyhow::Result<Option<Registered>> {
+        let known = Client::connect(&self.global).ok().and_then(|client| client.get::<Datasets>("datasets").ok());
+        let dataset = match (known, self.home()) {
+            (Some(known), _) => known.into_read().datasets.into_iter().find(|dataset| dataset.name == name),
+            (None, Some(home)) => datasets::dataset(&RocksStore::read_only(&home.ledger_dir())?, name)?,
+            (None, None) => None,
+        };
+        Ok(dataset.as_ref().map(registered).transpose()?)
+    }
+
+    fn secret(&self) -> [u8; 32] {
+        self.home().map_or([0; 32], |home| home.dataset_secret)
+    }
+}

@@ -1,0 +1,106 @@
+//! Stores the outputs of slow requests until a run completes, so that an interrupted run resumes.
+//!
+//! An entry is named by the hash of its request, in a directory named by the hashes of the model and the dataset. It can therefore
+//! only ever stand in for the same request to the same model. A checkpoint that cannot be written or read is computed again.
+
+use std::fs::{self, DirBuilder};
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use fieldmark_tensors::{Tensor, packed};
+use tempfile::NamedTempFile;
+
+/// A faster request is cheaper to repeat than to store.
+const SLOW: Duration = Duration::from_millis(50);
+/// Larger outputs, such as hidden states, would fill the disk.
+const BYTES_MAX: usize = 1 << 20;
+
+/// The checkpoints of one model on one dataset.
+#[derive(Debug)]
+pub(crate) struct Checkpoints {
+    directory: PathBuf,
+    /// Whether an earlier run left any that may be used.
+    is_resuming: bool,
+    /// Predictions taken from them.
+    reused: AtomicUsize,
+}
+
+impl Checkpoints {
+    /// `model` and `dataset` are hashes of their contents.
+    pub(crate) fn new(root: &Path, model: &str, dataset: &str, may_resume: bool) -> Self {
+        let directory = root.join(blake3::hash(format!("{model} {dataset}").as_bytes()).to_hex());
+        Self {
+            is_resuming: may_resume && directory.is_dir(),
+            directory,
+            reused: AtomicUsize::new(0),
+        }
+    }
+
+    fn path(&self, inputs: &[Tensor]) -> PathBuf {
+        let mut hasher = blake3::Hasher::new();
+        for tensor in inputs {
+            hasher.update(format!("{:?} {:?}", tensor.name, tensor.shape).as_bytes());
+            hasher.update(blake3::hash(&tensor.elements.to_bytes()).as_bytes());
+            for text in tensor.text_elements() {
+                hasher.update(blake3::hash(text).as_bytes());
+            }
+        }
+        self.directory.join(hasher.finalize().to_hex())
+    }
+
+    /// The outputs that an earlier run got for this request of so many records.
+    pub(crate) fn load(&self, inputs: &[Tensor], records: usize) -> Option<Vec<Tensor>> {
+        let bytes = self.is_resuming.then(|| fs::read(self.path(inputs)))?.ok()?;
+        let (hash, packed) = bytes.split_first_chunk::<32>()?;
+        let outputs = (blake3::hash(packed) == *hash).then(|| packed::decode(packed.to_vec().into()))?.ok()?;
+        self.reused.fetch_add(records, Ordering::Relaxed);
+        Some(outputs)
+    }
+
+    /// Stores the outputs of a request if it was slow.
+    pub(crate) fn store(&self, inputs: &[Tensor], outputs: &[Tensor], took: Duration) {
+        let write = |packed: Vec<u8>| -> io::Result<()> {
+            DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+            let mut file = NamedTempFile::new_in(&self.directory)?;
+            file.write_all(blake3::hash(&packed).as_bytes())?;
+            file.write_all(&packed)?;
+            file.persist(self.path(inputs))?;
+            Ok(())
+        };
+        let packed = (took >= SLOW).then(|| packed::encode(outputs)).flatten();
+        if let Some(packed) = packed.filter(|packed| packed.len() <= BYTES_MAX) {
+            let _ = write(packed);
+        }
+    }
+
+    /// Removes them once the run is complete; returns the number of predictions that were reused.
+    pub(crate) fn finish(&self) -> usize {
+        let _ = fs::remove_dir_all(&self.directory);
+        self.reused.load(Ordering::Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_slow_request_to_the_same_model_is_resumed() {
+        let root = tempfile::tempdir().unwrap();
+        let open = |model, may_resume| Checkpoints::new(root.path(), model, "data", may_resume);
+        let tensors = |value| [Tensor::fp32("x", [1, 1], &[value])];
+        let first = open("a", true);
+        first.store(&tensors(1.0), &tensors(10.0), SLOW);
+        first.store(&tensors(2.0), &tensors(20.0), Duration::ZERO);
+        let second = open("a", true);
+        assert_eq!(second.load(&tensors(1.0), 7), Some(tensors(10.0).to_vec()));
+        assert_eq!(second.load(&tensors(2.0), 7), None);
+        assert_eq!(open("b", true).load(&tensors(1.0), 7), None);
+        assert_eq!(open("a", false).load(&tensors(1.0), 7), None);
+        assert_eq!(second.finish(), 7);
+        assert_eq!(open("a", true).load(&tensors(1.0), 7), None);
+    }
+}

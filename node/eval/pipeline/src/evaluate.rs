@@ -1,0 +1,256 @@
+//! One run of `fieldmark evaluate`: picks a predictor for each model, and joins their results.
+
+use std::path::PathBuf;
+
+use fieldmark_eval::{Samples, Scored, compared};
+use fieldmark_imports::PredictionsWriter;
+use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind};
+use fieldmark_providers::Kept;
+use fieldmark_results::{CommandError, Evaluated};
+use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
+
+use crate::host::{Context, Host, invalid};
+use crate::language::{self, Data};
+use crate::models::Models;
+use crate::packaged::{Run, Sink, compare};
+use crate::reading::Selection;
+
+/// The directories of cached responses and of checkpoints, in the host's cache.
+pub(crate) const RESPONSES: &str = "answers";
+const CHECKPOINTS: &str = "checkpoints";
+
+/// What to evaluate.
+#[derive(Debug, Clone, Default)]
+pub struct Request {
+    /// Releases, paths, or names of models on a server.
+    pub models: Vec<String>,
+    /// A registered dataset or a path; `None` if the task brings its own records.
+    pub dataset: Option<String>,
+    /// How a file is read.
+    pub reading: ReadOptions,
+    /// Most records to evaluate.
+    pub limit: Option<u32>,
+    /// Whether responses and checkpoints of earlier runs are ignored.
+    pub ignores_cache: bool,
+    /// Where to write the per-record results.
+    pub predictions: Option<PathBuf>,
+    /// Whether [`Outcome::samples`] is wanted even if all models are packaged.
+    pub wants_samples: bool,
+    /// Result files of other tools, to compare instead of running models.
+    pub scores: Option<(Vec<PathBuf>, fieldmark_imports::Options)>,
+    /// Settings for language models.
+    pub prompting: Prompting,
+}
+
+/// How language models are prompted.
+#[derive(Debug, Clone, Default)]
+pub struct Prompting {
+    /// Task files; without any, the task is inferred from the data.
+    pub tasks: Vec<PathBuf>,
+    /// URLs of servers; without any, local servers are looked for.
+    pub endpoints: Vec<String>,
+    /// Other hosts that may receive records.
+    pub send_data_to: Vec<String>,
+    /// The environment variable with the API key, if it is not the usual one.
+    pub api_key_variable: Option<String>,
+    /// The model that grades rubrics.
+    pub judge: Option<String>,
+    /// How often each prompt is sent; 0 counts as 1.
+    pub repeat: u32,
+    /// Concurrent requests per server.
+    pub concurrency: Option<usize>,
+    /// Prices, as `--price` takes them.
+    pub prices: Vec<String>,
+}
+
+impl Request {
+    /// The name of the dataset; empty if a task brings its own records.
+    pub(crate) fn data(&self) -> &str {
+        self.dataset.as_deref().unwrap_or_default()
+    }
+}
+
+/// The result of a run.
+#[derive(Debug, Default)]
+pub struct Outcome {
+    /// The verdict.
+    pub found: Evaluated,
+    /// Per-record results. If all models are packaged: empty, or with [`Request::wants_samples`] the rows on which they disagree.
+    pub samples: Samples,
+    /// Why a model is missing from the result.
+    pub failed: Option<anyhow::Error>,
+}
+
+/// Whether all models run in Fieldmark's runners without prompts.
+///
+/// # Errors
+/// `usage` for an option that applies to none of them.
+pub fn is_packaged(host: &dyn Host, request: &Request) -> anyhow::Result<bool> {
+    Ok(!request.models.is_empty() && language::partition(host, request)?.0.is_empty())
+}
+
+/// Evaluates the models on the same records.
+///
+/// # Errors
+/// Models or data are not found or do not fit, or no model could be evaluated.
+pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
+    let outcome = if let Some((files, options)) = &request.scores {
+        imported(&**host, files, options, request.limit)?
+    } else {
+        let (prompted, packaged) = language::partition(&**host, request)?;
+        if prompted.is_empty() {
+            return only_packaged(host, request);
+        }
+        let data = Data::read(&**host, request)?;
+        let models = language::Models::find(host, request, &prompted, data.judge(request)?)?;
+        // Classifiers go first: they are fast, and may not fit the data.
+        let classified = (!packaged.is_empty()).then(|| classified(host, request, &packaged, &data)).transpose()?;
+        language::compared(&**host, request, &data, models, classified)?
+    };
+    if let Some(path) = &request.predictions {
+        let mut writer = PredictionsWriter::create(path, &outcome.samples.metric, &outcome.samples.models)?;
+        outcome.samples.records.iter().try_for_each(|record| writer.push(record))?;
+        writer.finish()?;
+    }
+    Ok(outcome)
+}
+
+fn imported(host: &dyn Host, files: &[PathBuf], options: &fieldmark_imports::Options, limit: Option<u32>) -> anyhow::Result<Outcome> {
+    let spinner = host.spinner("reading scores");
+    let mut samples = fieldmark_imports::read(files, options)?;
+    spinner.finish_and_clear();
+    let selection = Selection::limited(limit, samples.records.len());
+    let mut places = 0..;
+    samples.records.retain(|_| places.next().is_some_and(|at| selection.contains(at)));
+    samples.notes.extend(selection.note());
+    let name = match files {
+        [only] => only.display().to_string(),
+        several => format!("{} files", several.len()),
+    };
+    Ok(Outcome {
+        found: compared(&name, &samples),
+        samples,
+        failed: None,
+    })
+}
+
+/// Finds packaged models, and opens the data for them.
+fn open(host: &Context, names: &[String], data: (&str, &ReadOptions)) -> anyhow::Result<(Models, DatasetFile, Vec<String>)> {
+    let spinner = host.spinner("loading the models");
+    let models = Models::find(host, names, &spinner)?.on_gpus();
+    spinner.set_message(format!("reading {}", data.0));
+    let (file, notes) = crate::data::open(&**host, data, &models.signatures())?;
+    spinner.finish_and_clear();
+    Ok((models, file, notes))
+}
+
+fn run(
+    host: &dyn Host,
+    request: &Request,
+    (models, file): (&Models, DatasetFile),
+    selection: Selection,
+    sink: Option<Sink<'_>>,
+) -> anyhow::Result<Evaluated> {
+    let bar = host.records_bar(&format!("evaluating on {}", request.data()));
+    bar.set_length(selection.count(usize::try_from(file.summary().records)?) as u64);
+    let run = Run {
+        secret: host.secret(),
+        selection,
+        checkpoints: host.cache().ok().map(|cache| (cache.join(CHECKPOINTS), !request.ignores_cache)),
+    };
+    let advance = |done| bar.inc(done as u64);
+    let found = models.ask(async |entrants| compare(entrants, (request.data(), file), &run, &advance, sink).await);
+    bar.finish_and_clear();
+    found
+}
+
+/// Per-record results are streamed, because there may be more than memory holds.
+fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
+    let (models, file, notes) = open(host, &request.models, (request.data(), &request.reading))?;
+    let scorer = if file.summary().target == TargetKind::Value { &ABSOLUTE_ERROR } else { &ACCURACY };
+    let mut samples = Samples {
+        models: models.signatures().iter().map(|model| model.title.clone()).collect(),
+        metric: scorer.name.to_owned(),
+        ..Samples::default()
+    };
+    let writer = request.predictions.as_ref();
+    let mut writer = writer.map(|path| PredictionsWriter::create(path, scorer.name, &samples.models)).transpose()?;
+    let wants_records = writer.is_some() || request.wants_samples;
+    let mut sink = |record: Scored| {
+        writer.as_mut().map(|writer| writer.push(&record)).transpose().map_err(invalid)?;
+        if request.wants_samples && *scorer == ACCURACY && record.is_disputed() {
+            samples.records.push(record);
+        }
+        Ok(())
+    };
+    let selection = Selection::limited(request.limit, usize::try_from(file.summary().records)?);
+    let mut found = run(&**host, request, (&models, file), selection, wants_records.then_some(&mut sink))?;
+    writer.map(PredictionsWriter::finish).transpose()?;
+    found.notes.splice(0..0, notes);
+    Ok(Outcome { found, samples, failed: None })
+}
+
+/// The results of packaged classifiers on the records that language models get, in the same order.
+fn classified(host: &Context, request: &Request, names: &[String], data: &Data) -> anyhow::Result<language::Classified> {
+    let refused = |why: &str| {
+        let model = names.first().map_or("", String::as_str);
+        CommandError::usage(format!("'{model}' is not a text-generation model, and {why}; evaluate it separately"))
+    };
+    let label = data.task.answer_column().filter(|_| !data.task.label_names().is_empty() && request.dataset.is_some());
+    let label = label.ok_or_else(|| refused("the language models' task is not to classify the rows of a table"))?;
+    let mut reading = request.reading.clone();
+    if host.dataset(request.data())?.is_none() {
+        // Slices are evaluated on the task's records.
+        (reading.label, reading.slices) = (Some(label.to_owned()), Vec::new());
+    }
+    let (models, file, mut notes) = open(host, names, (request.data(), &reading))?;
+    let summary = file.summary();
+    if summary.target != TargetKind::Class || [summary.records, summary.rows] != [data.table_rows as u64; 2] {
+        return Err(refused("it does not read each row of the table as one record with a class").into());
+    }
+    let mut marks = vec![false; data.table_rows];
+    data.rows.iter().for_each(|row| marks.get_mut(*row).into_iter().for_each(|mark| *mark = true));
+    let mut records = Vec::with_capacity(data.rows.len());
+    let mut sink = |record| {
+        records.push(record);
+        Ok(())
+    };
+    let found = run(&**host, request, (&models, file), Selection::Marked(marks.into()), Some(&mut sink))?;
+    // The results are in the order of the table.
+    let mut order: Vec<usize> = (0..data.rows.len()).collect();
+    order.sort_by_key(|at| data.rows.get(*at));
+    let mut records: Vec<(usize, Scored)> = order.into_iter().zip(records).collect();
+    records.sort_by_key(|(at, _)| *at);
+    for ((_, own), record) in records.iter().zip(&data.records) {
+        let cell = record.fields.get(label).map(|cell| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned));
+        if !own.truth.as_deref().zip(cell).is_some_and(|(truth, cell)| is_same_label(truth, &cell)) {
+            return Err(refused(&format!("it reads another label for record '{}' than the task does", record.id)).into());
+        }
+    }
+    // The joint verdict repeats the warnings.
+    notes.extend(found.notes.into_iter().filter(|note| !note.starts_with("warning:")));
+    Ok(language::Classified {
+        models: found.models,
+        records: records.into_iter().map(|(_, record)| record).collect(),
+        notes,
+    })
+}
+
+/// Whether two readers of one cell agree: one may write `1.0` as `1`, or `True` as `true`.
+fn is_same_label(one: &str, other: &str) -> bool {
+    let number = |text: &str| text.trim().replace(',', ".").parse::<f64>().ok();
+    fieldmark_node_data::alike(one, other) || number(one).is_some_and(|one| Some(one) == number(other))
+}
+
+/// Deletes all cached responses and checkpoints. Returns the number of responses and their size in bytes.
+///
+/// # Errors
+/// The cache cannot be read or deleted.
+pub fn clear_caches(host: &dyn Host) -> anyhow::Result<(u64, u64)> {
+    let cache = host.cache()?;
+    if cache.join(CHECKPOINTS).exists() {
+        std::fs::remove_dir_all(cache.join(CHECKPOINTS))?;
+    }
+    let forgotten = Kept::forget(&cache.join(RESPONSES))?;
+    Ok((forgotten.answers, forgotten.bytes))
+}

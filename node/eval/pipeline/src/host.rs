@@ -1,0 +1,137 @@
+//! What the pipeline needs from the command that runs it.
+
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use anyhow::Context as _;
+use fieldmark_node_data::{DataError, DatasetFile, ReadOptions};
+use fieldmark_package::{Original, Package, RunnerBuilder};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::release::Release;
+use fieldmark_results::CommandError;
+use indicatif::ProgressBar;
+
+/// File extensions of images.
+const IMAGES: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
+
+/// A shared [`Host`].
+pub type Context = Rc<dyn Host>;
+
+/// The data directory, the running node if there is one, and the user's terminal.
+#[expect(clippy::missing_errors_doc, reason = "errors are the host's own, and are passed on")]
+pub trait Host: std::fmt::Debug {
+    /// Shows a message next to the result.
+    fn note(&self, text: &str);
+    /// Shows that work of unknown length is under way.
+    fn spinner(&self, what: &str) -> ProgressBar;
+    /// A progress bar over records, whose length is set later.
+    fn records_bar(&self, what: &str) -> ProgressBar;
+    /// Reports the devices that were chosen for a model's runners.
+    fn placed(&self, model: &str, choices: Vec<Option<String>>);
+    /// A flag that is set when the user interrupts the command, which then no longer ends at once.
+    fn interrupted(&self) -> anyhow::Result<Arc<AtomicBool>>;
+    /// The directory for cached responses and checkpoints.
+    fn cache(&self) -> anyhow::Result<PathBuf>;
+    /// Starts runners with the user's limits.
+    fn runners(&self, spinner: &ProgressBar) -> anyhow::Result<RunnerBuilder>;
+    /// Whether a name refers to a known release.
+    fn is_release(&self, name: &str) -> bool;
+    /// Whether a release generates text, as far as that is known without downloading it.
+    fn generates_text(&self, name: &str) -> bool;
+    /// A release and the directory of its files, which are downloaded if necessary.
+    fn release(&self, name: &str) -> anyhow::Result<(RecordId, PathBuf)>;
+    /// The release that a package would become.
+    fn hashed(&self, package: &Package) -> anyhow::Result<Release>;
+    /// The release with this name, version and weights, if it is published.
+    fn published(&self, model: &Original) -> Option<RecordId>;
+    /// The registered dataset of this name.
+    fn dataset(&self, name: &str) -> anyhow::Result<Option<Registered>>;
+    /// The key of corrupted views.
+    fn secret(&self) -> [u8; 32];
+}
+
+/// A dataset that was added with `fieldmark data add`.
+#[derive(Debug, Clone)]
+pub struct Registered {
+    /// Its name.
+    pub name: String,
+    /// Its file or directory.
+    pub path: PathBuf,
+    /// The options that it was added with.
+    pub options: ReadOptions,
+    /// The hash of its content at that time.
+    pub version: String,
+}
+
+impl Registered {
+    /// Opens it with `open`, and checks that it has not changed.
+    ///
+    /// # Errors
+    /// `invalid` for a file that cannot be read, `conflict` for one that has changed.
+    pub fn open(
+        &self,
+        open: impl FnOnce(&ReadOptions) -> Result<DatasetFile, DataError>,
+    ) -> Result<DatasetFile, CommandError> {
+        let options = ReadOptions {
+            ignores_copies: true,
+            ..self.options.clone()
+        };
+        let file = open(&options).map_err(invalid)?;
+        if file.summary().version != self.version {
+            let message = format!(
+                "{} changed since it was added as dataset '{}'; add it again with `fieldmark data add`",
+                self.path.display(),
+                self.name
+            );
+            return Err(CommandError::new("conflict", message));
+        }
+        Ok(file)
+    }
+}
+
+/// An error in the user's input.
+pub(crate) fn invalid(error: impl std::fmt::Display) -> CommandError {
+    CommandError::new("invalid", error.to_string())
+}
+
+/// Whether a path is meant and no release: `.`, `..`, or what has a separator, unless it reads as `AUTHOR/NAME` and
+/// there is nothing of that path.
+#[must_use]
+pub fn is_path(named: &str) -> bool {
+    let parts: Vec<&str> = named.split(std::path::is_separator).collect();
+    match parts.as_slice() {
+        [one] => [".", ".."].contains(one),
+        [author, name] if !["", ".", ".."].contains(author) && !name.is_empty() => Path::new(named).exists(),
+        _ => true,
+    }
+}
+
+/// Whether a path has the extension of an image.
+#[must_use]
+pub fn is_image(path: &Path) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    IMAGES.iter().any(|known| extension.eq_ignore_ascii_case(known))
+}
+
+/// The absolute path of something that exists.
+///
+/// # Errors
+/// `not-found` if it does not.
+pub fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
+    if !path.exists() {
+        return Err(CommandError::not_found(format!("{}: no such file or directory", path.display())).into());
+    }
+    path.canonicalize()
+        .with_context(|| format!("{}: cannot resolve the path", path.display()))
+}
+
+/// Runs asynchronous work to its end.
+///
+/// # Errors
+/// If no threads can be started.
+pub fn block_on<T>(work: impl Future<Output = T>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    Ok(runtime.context("cannot start threads")?.block_on(work))
+}

@@ -1,0 +1,357 @@
+//! The records that language models are asked about, and the task.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use fieldmark_eval::{Samples, Scored};
+use fieldmark_node_data::predicate::Predicate;
+use fieldmark_node_data::{ReadOptions, SliceRule, TargetKind, is_gap, raw_table};
+use fieldmark_prompts::{Question, Record, Stated, Task};
+use serde_json::Value;
+use fieldmark_results::CommandError;
+
+use crate::evaluate::Request;
+use crate::host::{Host, absolute, invalid};
+use crate::reading::Selection;
+
+
+/// Names of the column that names records.
+const IDS: [&str; 5] = ["record_id", "id", "sample_id", "doc_id", "question_id"];
+
+/// Why records are left out, and which.
+type Reason = (&'static str, fn(&Task, &Record) -> bool);
+
+/// Records, and the tasks that make prompts of them.
+pub(crate) struct Data {
+    /// As the user wrote it.
+    pub(crate) name: String,
+    /// The first task. All have the same metric and targets.
+    pub(crate) task: Task,
+    /// All tasks, each with the name of its prompt.
+    pub(crate) prompts: Vec<(String, Task)>,
+    /// Those with the same id follow one another.
+    pub(crate) records: Vec<Record>,
+    /// The index of each record in the table, and the number of rows there.
+    pub(crate) rows: Vec<usize>,
+    pub(crate) table_rows: usize,
+    slices: Vec<(String, Predicate)>,
+    pub(crate) notes: Vec<String>,
+}
+
+impl Data {
+    pub(crate) fn read(host: &dyn Host, request: &Request) -> anyhow::Result<Self> {
+        let (options, files) = (&request.reading, &request.prompting.tasks);
+        let mut notes = Vec::new();
+        let (mut prompts, own) = read_tasks(files, request.dataset.is_none(), &mut notes)?;
+        refuse_others(options)?;
+        let (name, columns, mut records) = match (&request.dataset, own) {
+            (Some(name), _) => {
+                let (columns, records, told) = records(host, name, options)?;
+                notes.extend(told);
+                (name.clone(), columns, records)
+            }
+            (None, Some(records)) => {
+                let file = files.first().and_then(|path| path.file_name()).unwrap_or_default();
+                (file.to_string_lossy().into_owned(), Vec::new(), records)
+            }
+            (None, None) => {
+                return Err(CommandError::usage("the task includes no records; specify a table with --dataset").into());
+            }
+        };
+        let task = match prompts.first() {
+            Some((_, task)) => task.clone(),
+            None => {
+                let task = inferred(&columns, &mut records, options, &mut notes)?;
+                prompts.push((String::new(), task.clone()));
+                task
+            }
+        };
+        let (table_rows, selection) = (records.len(), Selection::limited(request.limit, records.len()));
+        notes.extend(selection.note());
+        let slices = slices(options, &records)?;
+        let rows = records.into_iter().enumerate().filter(|(at, _)| selection.contains(*at));
+        let (rows, records): (Vec<usize>, Vec<Record>) = usable(&prompts, rows.collect(), &mut notes).into_iter().unzip();
+        if records.is_empty() {
+            return Err(invalid(format!("{name}: no records left to evaluate; {}", notes.join("; "))).into());
+        }
+        check_comparable(&prompts, &records)?;
+        Ok(Self { name, task, prompts, records, rows, table_rows, slices, notes })
+    }
+
+    /// The model that judges responses or grades rubrics, if the tasks need one.
+    pub(crate) fn judge(&self, request: &Request) -> Result<Option<String>, CommandError> {
+        let (stated, tasks) = (request.prompting.judge.as_deref(), || self.prompts.iter().map(|(_, task)| task));
+        let has_rubrics = tasks().any(|task| self.records.iter().any(|record| task.needs_grader(record)));
+        if stated.is_some() && !has_rubrics {
+            return Err(CommandError::usage(
+                "--judge applies only to llm-rubric assertions; in a task.toml, set judge = \"MODEL\" instead",
+            ));
+        }
+        if self.task.judge().is_some() && self.prompts.len() > 1 && request.models.len() > 1 {
+            return Err(CommandError::usage(
+                "a judge compares models under one prompt, or grades one model under several; pass one model or one task",
+            ));
+        }
+        let mut judges: Vec<&str> = match has_rubrics {
+            true => tasks().filter_map(|task| stated.or(task.grader())).collect(),
+            false => tasks().filter_map(|task| Some(task.judge()?.model())).collect(),
+        };
+        judges.dedup();
+        match judges.as_slice() {
+            [] if has_rubrics => Err(CommandError::usage(
+                "the task has llm-rubric assertions, which need a model to grade them; name one with --judge MODEL",
+            )),
+            [] => Ok(None),
+            [judge] => Ok(Some((*judge).to_owned())),
+            several => Err(CommandError::usage(format!("the tasks name different judges ({}); use one", several.join(", ")))),
+        }
+    }
+
+    /// The prompts of a task for every record, each as often as it is repeated.
+    pub(super) fn questions(&self, task: &Task, repeat: u32) -> anyhow::Result<Vec<Question>> {
+        let each = self.records.iter().flat_map(|record| (0..repeat).map(move |time| (record, time)));
+        Ok(each.map(|(record, time)| task.question(record, time)).collect::<Result<_, _>>()?)
+    }
+
+    /// The records, without results.
+    pub(super) fn samples(&self) -> Samples {
+        let row = |record: &Record| Scored {
+            id: record.id.clone(),
+            text: Some(self.task.text(record).into()),
+            truth: self.task.truth(record).map(Into::into),
+            slices: self.slices_of(record),
+            ..Scored::default()
+        };
+        Samples {
+            models: Vec::new(),
+            metric: self.task.metric().to_owned(),
+            slices: self.slice_names(),
+            records: self.records.iter().map(row).collect(),
+            notes: self.notes.clone(),
+        }
+    }
+
+    pub(super) fn slice_names(&self) -> Vec<String> {
+        self.slices.iter().map(|(name, _)| name.clone()).collect()
+    }
+
+    /// By slice whether a record is in it.
+    pub(super) fn slices_of(&self, record: &Record) -> Vec<bool> {
+        let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let cells: BTreeMap<&str, String> = record
+            .fields
+            .iter()
+            .filter(|_| !self.slices.is_empty())
+            .map(|(name, value)| (name.as_str(), text(value)))
+            .collect();
+        let cell = |name: &str| cells.get(name).map(String::as_str);
+        self.slices
+            .iter()
+            .map(|(_, condition)| condition.holds(cell))
+            .collect()
+    }
+}
+
+/// Tasks, each with the name of its prompt.
+type Prompts = Vec<(String, Task)>;
+
+/// The tasks in these files, and if `needs_records` the records that they bring.
+fn read_tasks(files: &[PathBuf], needs_records: bool, notes: &mut Vec<String>) -> anyhow::Result<(Prompts, Option<Vec<Record>>)> {
+    let (mut prompts, mut records) = (Prompts::new(), None);
+    for path in files {
+        let loaded = Task::read(path)?;
+        let has_twin = files.iter().filter(|other| other.file_stem() == path.file_stem()).count() > 1;
+        let file = path.file_stem().filter(|_| !has_twin).unwrap_or(path.as_os_str()).to_string_lossy();
+        if files.iter().filter(|other| *other == path).count() > 1 {
+            return Err(CommandError::usage(format!("--task {} is given twice", path.display())).into());
+        }
+        if loaded.prompts.is_empty() {
+            prompts.push((file.to_string(), loaded.task));
+        }
+        let named = |(name, task)| (if files.len() > 1 { format!("{file}: {name}") } else { name }, task);
+        prompts.extend(loaded.prompts.into_iter().map(named));
+        notes.extend(loaded.notes);
+        match (&records, loaded.records.filter(|_| needs_records)) {
+            (Some(known), Some(own)) if *known != own => {
+                let message = format!("{}: its tests differ from those of the other task files; evaluate it separately", path.display());
+                return Err(CommandError::usage(message).into());
+            }
+            (None, own) => records = own,
+            _ => {}
+        }
+    }
+    Ok((prompts, records))
+}
+
+/// Leaves out what any of the tasks cannot score, and puts the rows of a record together.
+fn usable(prompts: &Prompts, mut rows: Vec<(usize, Record)>, notes: &mut Vec<String>) -> Vec<(usize, Record)> {
+    let reasons: [Reason; 3] = [
+        ("are missing a prompt field", |task, record| !task.is_complete(record)),
+        ("have no ground truth", |task, record| task.answer_column().is_some() && task.truth(record).is_none()),
+        ("are the task's few-shot examples", Task::is_example),
+    ];
+    for (why, is_left_out) in reasons {
+        let before = rows.len();
+        rows.retain(|(_, record)| !prompts.iter().any(|(_, task)| is_left_out(task, record)));
+        if rows.len() < before {
+            notes.push(format!("{} of {before} records {why} and were skipped", before - rows.len()));
+        }
+    }
+    let mut first = std::collections::HashMap::new();
+    for (at, record) in &rows {
+        first.entry(record.id.clone()).or_insert(*at);
+    }
+    if first.len() < rows.len() {
+        rows.sort_by_key(|(_, record)| first.get(&record.id).copied());
+    }
+    rows
+}
+
+/// Rows of one table must measure the same thing: only the prompt may differ.
+fn check_comparable(prompts: &Prompts, records: &[Record]) -> Result<(), CommandError> {
+    let Some(((first_name, first), others)) = prompts.split_first() else { return Ok(()) };
+    for (name, task) in others {
+        let why = if task.metric() != first.metric() {
+            format!("use different metrics ({} and {})", first.metric(), task.metric())
+        } else if let Some(record) = records.iter().find(|record| task.truth(record) != first.truth(record)) {
+            format!("expect different responses for record '{}'", record.id)
+        } else {
+            continue;
+        };
+        return Err(CommandError::usage(format!("the tasks '{first_name}' and '{name}' {why}; evaluate them separately")));
+    }
+    Ok(())
+}
+
+/// Conditions on columns, which must be there.
+fn slices(options: &ReadOptions, records: &[Record]) -> Result<Vec<(String, Predicate)>, CommandError> {
+    let slice = |rule: &SliceRule| {
+        let wrong =
+            |detail: String| CommandError::usage(format!("--slice '{}={}': {detail}", rule.slice, rule.condition));
+        let condition = Predicate::parse(&rule.condition).map_err(|error| wrong(error.to_string()))?;
+        let is_missing = |name: &&str| !records.iter().any(|record| record.fields.contains_key(*name));
+        if let Some(name) = condition.names().into_iter().find(is_missing) {
+            return Err(wrong(format!("column '{name}' not found")));
+        }
+        Ok((rule.slice.clone(), condition))
+    };
+    options.slices.iter().map(slice).collect()
+}
+
+/// Options that say how pictures and numbers are read mean nothing here.
+fn refuse_others(options: &ReadOptions) -> Result<(), CommandError> {
+    let others = [
+        ("--range", options.range.is_some()),
+        ("--fill", options.fill.is_some()),
+        ("--size", options.image.width.is_some()),
+        ("--channels", options.image.channels.is_some()),
+        ("--severity-of", !options.corruptions.is_empty()),
+        ("--target", options.target != TargetKind::Class),
+        ("--labels", !options.labels.is_empty()),
+        ("--attributes", !options.attributes.is_empty()),
+        ("--base", options.base.is_some()),
+    ];
+    match others.iter().find(|(_, is_stated)| *is_stated) {
+        Some((option, _)) => Err(CommandError::usage(format!(
+            "{option} does not apply to language models; use --task to define the prompt"
+        ))),
+        None => Ok(()),
+    }
+}
+
+type Records = (Vec<String>, Vec<Record>, Vec<String>);
+
+/// The rows of a dataset that was added, or of any table.
+fn records(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Result<Records> {
+    let (path, options) = match host.dataset(name)? {
+        Some(dataset) => {
+            let known = dataset.options;
+            (
+                dataset.path,
+                ReadOptions {
+                    label: known.label,
+                    text: known.text,
+                    id: known.id,
+                    encoding: known.encoding,
+                    sheet: known.sheet,
+                    ..stated.clone()
+                },
+            )
+        }
+        None => (absolute(Path::new(name))?, stated.clone()),
+    };
+    let table = raw_table(&path, &options)?;
+    let is_id = |column: &&String| match &options.id {
+        Some(id) => fieldmark_node_data::alike(column, id),
+        None => IDS.iter().any(|usual| fieldmark_node_data::alike(column, usual)),
+    };
+    let id = table.names.iter().position(|column| is_id(&column));
+    let record = |(at, row): (usize, Vec<Value>)| {
+        let named = id.and_then(|id| match row.get(id)? {
+            Value::Null => None,
+            Value::String(text) => Some(text.clone()),
+            other => Some(other.to_string()),
+        });
+        let fields = table
+            .names
+            .iter()
+            .cloned()
+            .zip(row)
+            .filter(|(_, value)| !value.is_null());
+        Record {
+            id: named.unwrap_or_else(|| (at + 1).to_string()),
+            fields: fields.collect(),
+        }
+    };
+    let records = table.rows.into_iter().enumerate().map(record).collect();
+    Ok((table.names, records, table.notes))
+}
+
+/// The task that follows from the data. Words such as `NA` are no labels.
+fn inferred(
+    columns: &[String],
+    records: &mut [Record],
+    options: &ReadOptions,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<Task> {
+    let column = |stated: &Option<String>| {
+        let stated = stated.as_ref()?;
+        let alike = columns
+            .iter()
+            .find(|column| fieldmark_node_data::alike(column, stated));
+        Some(alike.unwrap_or(stated).clone())
+    };
+    let stated = Stated {
+        label: column(&options.label),
+        text: column(&options.text),
+        text_pair: column(&options.text_pair),
+    };
+    let (mut task, mut told) = Task::infer(columns, records, &stated)?;
+    let gaps: Vec<&String> = task.label_names().iter().filter(|label| is_gap(label)).collect();
+    // Beside a single other label, such as +, a word like - is a label.
+    if let Some(answer) = task
+        .answer_column()
+        .filter(|_| !gaps.is_empty() && task.label_names().len() > gaps.len() + 1)
+    {
+        notes.push(format!(
+            "treating '{}' in '{answer}' as a missing label",
+            gaps.iter()
+                .map(|gap| gap.as_str())
+                .collect::<Vec<_>>()
+                .join("', '")
+        ));
+        for record in &mut *records {
+            if record
+                .fields
+                .get(answer)
+                .and_then(Value::as_str)
+                .is_some_and(is_gap)
+            {
+                record.fields.remove(answer);
+            }
+        }
+        (task, told) = Task::infer(columns, records, &stated)?;
+    }
+    notes.append(&mut told);
+    Ok(task)
+}

@@ -1,0 +1,347 @@
+//! A model in a runner as a predictor: how records become its inputs, and its outputs predictions.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use fieldmark_node_data::{DatasetFile, Source, TargetKind};
+use fieldmark_prediction::{
+    DatasetSchema, Decoder, Prediction, Preparation, Record, RecordError, Regressor, Request, Signature, Unfit, meant,
+};
+use fieldmark_results::CommandError;
+use fieldmark_scorers::Target;
+use fieldmark_serving::Model;
+use fieldmark_tensors::Tensor;
+use tokio::sync::mpsc;
+
+use crate::checkpoints::Checkpoints;
+use crate::host::invalid;
+
+/// Most columns whose order is told; more are pixels and the like.
+const COLUMNS_TOLD_MAX: usize = 16;
+/// Most labels whose classes are told.
+const LABELS_TOLD_MAX: usize = 8;
+
+/// A model's prediction for one view.
+#[derive(Debug, Clone)]
+pub struct Output {
+    /// The prediction.
+    pub prediction: Prediction,
+    /// The drift bin of the input, if [`Bins`] were given.
+    pub bin: Option<u16>,
+    /// Its share of the time of its request; `None` if it comes from a checkpoint.
+    pub latency: Option<Duration>,
+}
+
+/// Places inputs in the distribution of the author's data.
+pub trait Bins: std::fmt::Debug + Send + Sync {
+    /// The bin of each of the so many records of a request.
+    fn of(&self, inputs: &[Tensor], records: usize) -> Vec<Option<u16>>;
+}
+
+/// Words that stand for numbers, and that a model does not know: it is given a gap for them.
+#[derive(Debug, Default)]
+struct Unknown {
+    records: usize,
+    /// By column: how many, and one of them.
+    columns: BTreeMap<String, (usize, String)>,
+}
+
+/// Makes the inputs of a model; shared with blocking threads.
+#[derive(Debug)]
+pub struct Inputs {
+    /// How views become tensors.
+    pub preparation: Preparation,
+    unknown: Mutex<Unknown>,
+    bins: Option<Box<dyn Bins>>,
+}
+
+/// A model that fits a dataset.
+#[derive(Debug)]
+pub struct Fit {
+    /// The model's title.
+    pub name: String,
+    /// Assumptions that were made.
+    pub notes: Vec<String>,
+    /// Makes its inputs.
+    pub inputs: Arc<Inputs>,
+    /// Reads its outputs.
+    pub decoder: Decoder,
+    /// The model's spelling of labels that the data spells differently.
+    spellings: BTreeMap<String, String>,
+}
+
+impl Fit {
+    /// For results that stay with the owner of the data: its labels may be spelled differently from the model's classes.
+    /// Without `has_labels`, targets are ignored.
+    ///
+    /// # Errors
+    /// `invalid`, naming what does not fit.
+    pub fn local(signature: &Signature, (dataset, file): (&str, &DatasetFile), has_labels: bool) -> Result<Self, CommandError> {
+        let decoded = if has_labels { for_targets(signature, file) } else { Ok((Decoder::of(signature), BTreeMap::new())) };
+        let (decoder, spellings) = match decoded {
+            Ok((decoder, spellings)) => (Ok(decoder), spellings),
+            Err(error) => (Err(error), BTreeMap::new()),
+        };
+        let mut fit = Self::new(signature, decoder, None, (dataset, &DatasetSchema::of(file)))?;
+        if !spellings.is_empty() && !matches!(fit.decoder, Decoder::Labels(_)) {
+            let pairs = spellings.iter().take(LABELS_TOLD_MAX);
+            let pairs: Vec<String> = pairs.map(|(label, class)| format!("{label} → {class}")).collect();
+            let more = if spellings.len() > LABELS_TOLD_MAX { ", …" } else { "" };
+            fit.notes.push(format!("labels mapped to the classes of {}: {}{more}", fit.name, pairs.join(", ")));
+        }
+        Ok(Self { spellings, ..fit })
+    }
+
+    /// The ground truth of a record, in the model's spelling; `None` for a preference.
+    #[must_use]
+    pub fn target<'s>(&'s self, source: &'s Source) -> Option<Target<'s>> {
+        match source.target.class() {
+            Some(label) => Some(Target::Text(self.spellings.get(label).map_or(label, String::as_str))),
+            None => source.target.value().map(Target::Value),
+        }
+    }
+
+    /// The data's spelling of a class of the model.
+    pub(crate) fn label<'s>(&'s self, class: &'s str) -> &'s str {
+        let mut spellings = self.spellings.iter();
+        spellings.find(|(_, own)| *own == class).map_or(class, |(label, _)| label)
+    }
+
+    /// Scores a prediction for a record.
+    ///
+    /// # Errors
+    /// `runner` if the prediction is NaN.
+    pub fn score(&self, source: &Source, prediction: &Prediction) -> Result<f64, CommandError> {
+        let target = self.target(source).filter(|_| !prediction.is_invalid());
+        let score = target.map(|target| self.decoder.scorer().score(target, prediction));
+        score.filter(|score| score.is_finite()).ok_or_else(|| {
+            let message = format!("{}: the model returned NaN for record '{}'", self.name, source.record_id);
+            CommandError::new("runner", message)
+        })
+    }
+
+    /// Checks a model's inputs against what a dataset has. An error in finding the `decoder` is reported after those of the inputs.
+    ///
+    /// # Errors
+    /// `invalid`, naming what does not fit.
+    pub fn new(
+        signature: &Signature,
+        decoder: Result<Decoder, Unfit>,
+        bins: Option<Box<dyn Bins>>,
+        (dataset, given): (&str, &DatasetSchema),
+    ) -> Result<Self, CommandError> {
+        let name = signature.title.clone();
+        let unfit = |error: Unfit| invalid(format!("dataset '{dataset}' and {name}: {error}"));
+        let preparation = Preparation::new(signature, given).map_err(unfit)?;
+        let decoder = decoder.map_err(unfit)?;
+        let mut notes = Vec::new();
+        if let Decoder::Class(classifier) = &decoder
+            && classifier.assumed
+        {
+            let last = classifier.classes.len().saturating_sub(1);
+            notes.push(format!("{name} declares no labels: its classes are assumed to be 0 to {last}"));
+        }
+        if preparation.is_by_position() && (2..=COLUMNS_TOLD_MAX).contains(&given.columns.len()) {
+            notes.push(format!(
+                "{name} has no column names: columns are passed in the order of the data, {}",
+                given
+                    .columns
+                    .iter()
+                    .take(8)
+                    .cloned()
+                    .collect::<Vec<_>>()
+                    .join(", ")
+            ));
+        }
+        Ok(Self {
+            name,
+            notes,
+            inputs: Arc::new(Inputs {
+                preparation,
+                unknown: Mutex::default(),
+                bins,
+            }),
+            decoder,
+            spellings: BTreeMap::new(),
+        })
+    }
+
+    /// Notes on what was found while the records were prepared.
+    ///
+    /// # Errors
+    /// `invalid` for a column in which the model knows no value.
+    pub fn finish(&self) -> Result<Vec<String>, CommandError> {
+        let unknown = self.inputs.unknown.lock().unwrap_or_else(PoisonError::into_inner);
+        let note = |(column, (count, example)): (&String, &(usize, String))| {
+            let told = format!(
+                "{} does not recognise the value of column '{column}' in {count} of {} records, such as '{example}'",
+                self.name, unknown.records
+            );
+            if *count < unknown.records {
+                return Ok(format!("{told}: these are treated as missing values"));
+            }
+            let fix = "use the values listed under categories in the manifest";
+            Err(CommandError::new("invalid", format!("{told}; {fix}")))
+        };
+        unknown.columns.iter().map(note).collect()
+    }
+}
+
+/// The decoder for a dataset's targets, and the model's spelling of its labels.
+fn for_targets(signature: &Signature, file: &DatasetFile) -> Result<(Decoder, BTreeMap<String, String>), Unfit> {
+    let (decoder, labels) = (Decoder::of(signature), &file.summary().labels);
+    match (file.summary().target, &decoder) {
+        (TargetKind::Value, _) => Ok((Decoder::Value(Regressor::new(signature)?), BTreeMap::new())),
+        (TargetKind::Preference, _) => Err(Unfit::Answer(
+            "preference data has no labels to compare predictions with; use labelled data".to_owned(),
+        )),
+        (TargetKind::Class, Decoder::Text | Decoder::Word(_)) => Ok((decoder, BTreeMap::new())),
+        (TargetKind::Class, Decoder::Labels(independent)) => {
+            let sets = labels.iter().map(|label| Ok((label.clone(), independent.canonical(label)?)));
+            let sets = sets.collect::<Result<_, Unfit>>()?;
+            Ok((decoder, sets))
+        }
+        (TargetKind::Class, _) => {
+            let spellings = meant(labels, decoder.classes(), file.classes());
+            let spelled = labels.iter().map(|label| spellings.get(label).unwrap_or(label).clone());
+            Ok((Decoder::classes_for(signature, &spelled.collect::<Vec<_>>())?, spellings))
+        }
+    }
+}
+
+/// A loaded model that gets many records at once.
+#[derive(Debug)]
+pub struct Candidate {
+    /// How it fits the data.
+    pub fit: Fit,
+    model: Model,
+    pub(crate) checkpoints: Option<Checkpoints>,
+}
+
+impl Candidate {
+    /// A model that is run without checkpoints.
+    #[must_use]
+    pub fn new(fit: Fit, model: Model) -> Self {
+        Self {
+            fit,
+            model,
+            checkpoints: None,
+        }
+    }
+
+    /// Its predictions for the records of a chunk that have a view in this slice.
+    pub(crate) async fn predict(
+        &self,
+        chunk: &Arc<Vec<Source>>,
+        slice: &str,
+        advance: &(dyn Fn(usize) + Sync),
+    ) -> Result<Vec<Output>, CommandError> {
+        // The next request is made while the model works on one.
+        let (send, mut requests) = mpsc::channel(1);
+        let (inputs, chunk, slice) = (Arc::clone(&self.fit.inputs), Arc::clone(chunk), slice.to_owned());
+        let preparing = tokio::task::spawn_blocking(move || inputs.prepare(&chunk, &slice, &send));
+        let (name, mut all) = (&self.fit.name, Vec::new());
+        while let Some((mut request, bins)) = requests.recv().await {
+            let (outputs, took) = self.infer(std::mem::take(&mut request.inputs), request.records).await?;
+            let decoded = self.fit.decoder.decode(&outputs, request.rows);
+            let decoded = decoded.and_then(|decoded| request.answers(decoded));
+            let decoded = decoded.map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
+            let latency = took.map(|took| took.div_f64(request.records.max(1) as f64));
+            all.extend(decoded.into_iter().zip(bins).map(|(prediction, bin)| Output { prediction, bin, latency }));
+            advance(request.records);
+        }
+        let interrupted = |_| CommandError::new("storage", "preparing the inputs was interrupted");
+        let prepared = preparing.await.map_err(interrupted)?;
+        prepared.map_err(|(record, error)| invalid(format!("{name}, record '{record}': {error}")))?;
+        Ok(all)
+    }
+
+    /// The outputs for a request, and its duration unless they come from a checkpoint.
+    async fn infer(&self, inputs: Vec<Tensor>, records: usize) -> Result<(Vec<Tensor>, Option<Duration>), CommandError> {
+        let checkpoints = self.checkpoints.as_ref();
+        if let Some(outputs) = checkpoints.and_then(|checkpoints| checkpoints.load(&inputs, records)) {
+            return Ok((outputs, None));
+        }
+        let (kept, started) = (checkpoints.map(|checkpoints| (checkpoints, inputs.clone())), Instant::now());
+        let outputs = self.model.infer(inputs).await;
+        let outputs = outputs.map_err(|failure| CommandError::new("runner", failure.message))?;
+        let took = started.elapsed();
+        if let Some((checkpoints, inputs)) = kept {
+            checkpoints.store(&inputs, &outputs, took);
+        }
+        Ok((outputs, Some(took)))
+    }
+}
+
+impl Inputs {
+    /// Sends the requests for a slice until all are made or nobody takes them. An error comes with the id of its record.
+    fn prepare(
+        &self,
+        chunk: &[Source],
+        slice: &str,
+        send: &mpsc::Sender<(Request, Vec<Option<u16>>)>,
+    ) -> Result<(), (String, RecordError)> {
+        let viewed = chunk.iter().filter_map(|source| {
+            let view = source.views.get(slice)?;
+            let words = &source.attributes;
+            Some((source, Record { view, words }))
+        });
+        let (sources, records): (Vec<&Source>, Vec<Record<'_>>) = viewed.unzip();
+        self.count_unknown(&records);
+        for request in self.preparation.requests(&records) {
+            let request = request.map_err(|error| self.blamed(&sources, &records, error))?;
+            if send.blocking_send(self.binned(request)).is_err() {
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    /// A request with the bins of its inputs.
+    fn binned(&self, request: Request) -> (Request, Vec<Option<u16>>) {
+        let bins = self.bins.as_ref();
+        let bins = bins.map(|bins| bins.of(&request.inputs, request.records));
+        let bins = bins.filter(|bins| bins.len() == request.records);
+        let bins = bins.unwrap_or_else(|| vec![None; request.records]);
+        (request, bins)
+    }
+
+    /// The requests about one record alone, with its views in the order of `slices`; nothing where they cannot be made.
+    #[must_use]
+    pub fn alone(&self, source: &Source, slices: &[&str]) -> Option<Vec<(Request, Vec<Option<u16>>)>> {
+        let views = slices.iter().filter_map(|slice| source.views.get(*slice));
+        let words = &source.attributes;
+        let records: Vec<Record<'_>> = views.map(|view| Record { view, words }).collect();
+        let requests = self.preparation.requests_of_views(&records);
+        requests.map(|request| Some(self.binned(request.ok()?))).collect()
+    }
+
+    fn count_unknown(&self, records: &[Record<'_>]) {
+        let mut unknown = self.unknown.lock().unwrap_or_else(PoisonError::into_inner);
+        unknown.records += records.len();
+        for record in records {
+            for (column, word) in self.preparation.unknown_words(record) {
+                match unknown.columns.get_mut(column) {
+                    Some((count, _)) => *count += 1,
+                    None => {
+                        unknown.columns.insert(column.to_owned(), (1, word));
+                    }
+                }
+            }
+        }
+    }
+
+    /// The record that cannot be given to the model.
+    fn blamed(
+        &self,
+        sources: &[&Source],
+        records: &[Record<'_>],
+        error: RecordError,
+    ) -> (String, RecordError) {
+        let alone = |record: &Record<'_>| self.preparation.tensors(std::slice::from_ref(record)).err();
+        let mut found = sources.iter().zip(records);
+        let found = found.find_map(|(source, record)| Some((source.record_id.clone(), alone(record)?)));
+        found.unwrap_or_else(|| (String::new(), error))
+    }
+}
