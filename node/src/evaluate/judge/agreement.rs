@@ -1,0 +1,179 @@
+//! A property test: from the same model outputs, local evaluation and the noiseless sums of a private task give the same score.
+
+use std::fmt::Write as _;
+
+use fieldmark_eval::{Row, Scope, Verdict};
+use fieldmark_fl::schema::{EntryKind, Schema, SchemaParams, Statistics};
+use fieldmark_node_core::params::extra_params;
+use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
+use fieldmark_protocol::manifest::{self, Input, Role};
+use fieldmark_protocol::task::{Statistic, TargetRange};
+use fieldmark_tensors::{Datatype, Elements, Tensor};
+use rand_chacha::ChaCha20Rng;
+use rand_core::{Rng as _, SeedableRng as _};
+
+use super::*;
+
+const RECORDS: usize = 40;
+const RANGE: f64 = 10.0;
+
+/// A kind of model, and a task that measures it.
+#[derive(Default)]
+struct Case {
+    labels: &'static [&'static str],
+    role: Option<Role>,
+    is_language: bool,
+    /// What a record's target is drawn from.
+    targets: &'static [&'static str],
+    /// What each element of the output is drawn from: texts, or numbers of which there are few so that ties occur.
+    texts: &'static [&'static str],
+    numbers: &'static [f32],
+    extra: Extra,
+}
+
+fn strings(texts: &[&str]) -> Vec<String> {
+    texts.iter().map(|text| (*text).to_owned()).collect()
+}
+
+fn cases() -> Vec<Case> {
+    let classes = |extra| Case {
+        labels: &["b", "a", "c"],
+        role: Some(Role::Logits),
+        targets: &["a", "b", "c"],
+        numbers: &[0.0, 1.0, f32::NEG_INFINITY],
+        extra,
+        ..Case::default()
+    };
+    let words = |is_language| Case {
+        is_language,
+        targets: &["Paris", "2.5 kg", "-5", "C++"],
+        texts: &["Paris", "paris.", " Paris", "25 kg", "2.5 kg", "5", "C#", ""],
+        ..Case::default()
+    };
+    vec![
+        classes(Extra::default()),
+        classes(Extra {
+            collected: [Statistic::Confusion].into(),
+            classes: strings(&["a", "b", "c"]),
+            ..Extra::default()
+        }),
+        Case {
+            labels: &["toxic", "insult"],
+            role: Some(Role::IndependentProbabilities),
+            targets: &["toxic", "insult", "insult|toxic", "none"],
+            numbers: &[0.1, 0.5, 0.9],
+            ..Case::default()
+        },
+        words(false),
+        words(true),
+        Case {
+            role: Some(Role::Value),
+            targets: &["0", "2.5", "7", "10"],
+            numbers: &[0.0, 1.25, 7.0, 9.5],
+            extra: Extra {
+                score: ScoreKind::Closeness,
+                target_range: Some(TargetRange { low_micro: 0, high_micro: 10_000_000 }),
+                ..Extra::default()
+            },
+            ..Case::default()
+        },
+    ]
+}
+
+fn draw<T: Copy>(from: &[T], rng: &mut ChaCha20Rng) -> T {
+    from[rng.next_u32() as usize % from.len()]
+}
+
+impl Case {
+    /// A model, and its output for all records.
+    fn model(&self, rng: &mut ChaCha20Rng) -> (Signature, Tensor) {
+        let width = self.labels.len().max(1);
+        let shape = [RECORDS, width].map(|size| i64::try_from(size).unwrap());
+        let output = match self.texts {
+            [] => {
+                let numbers: Vec<f32> = (0..RECORDS * width).map(|_| draw(self.numbers, rng)).collect();
+                Tensor::fp32("y", shape, &numbers)
+            }
+            texts => Tensor {
+                name: "y".to_owned(),
+                datatype: Datatype::Bytes,
+                shape: shape.into(),
+                elements: Elements::Texts((0..RECORDS).map(|_| draw(texts, rng).into()).collect()),
+            },
+        };
+        let signature = Signature {
+            title: "model@1".to_owned(),
+            inputs: vec![Input {
+                name: "x".to_owned(),
+                datatype: "FP32".to_owned(),
+                shape: vec![-1, 1],
+                columns: Vec::new(),
+                categories: Default::default(),
+                picture: None,
+            }],
+            outputs: vec![manifest::Output {
+                name: "y".to_owned(),
+                datatype: output.datatype.name().to_owned(),
+                shape: vec![-1, shape[1]],
+                role: self.role,
+            }],
+            labels: strings(self.labels),
+            is_language: self.is_language,
+        };
+        (signature, output)
+    }
+
+    /// The mean score locally and in the private sums, and the step to which the latter are rounded.
+    fn scores(&self, rng: &mut ChaCha20Rng) -> ([f64; 2], f64) {
+        let ((signature, output), folder) = (self.model(rng), tempfile::tempdir().unwrap());
+        let (path, mut text) = (folder.path().join("data.csv"), "record_id,label,x\n".to_owned());
+        (0..RECORDS).for_each(|at| writeln!(text, "r{at},{},{at}", draw(self.targets, rng)).unwrap());
+        std::fs::write(&path, text).unwrap();
+        let is_regression = self.extra.target_range.is_some();
+        let target = if is_regression { TargetKind::Value } else { TargetKind::Class };
+        let file = open_with(&path, &ReadOptions { target, ..ReadOptions::default() }).unwrap();
+
+        let slices = file.summary().slices.clone();
+        let question = Question { slices: &slices, extra: &self.extra, version: SCORER_VERSION };
+        let private = question.fit(&signature, None, ("data", &file.summary().labels), &DatasetSchema::of(&file));
+        let (private, local) = (private.unwrap(), Fit::local(&signature, ("data", &file), true).unwrap());
+        let statistics = Statistics { extra: extra_params(&self.extra), ..Statistics::default() };
+        let schema = Schema::new(&SchemaParams { models: 1, slices: 1, cap: 100, statistics }).unwrap();
+        let mut sums = vec![0; schema.len()];
+        let mut verdict = Verdict::new(Scope {
+            metric: local.decoder.scorer().name.to_owned(),
+            models: vec![local.name.clone()],
+            ..Scope::default()
+        });
+
+        let decoded = |fit: &Fit| fit.decoder.decode(std::slice::from_ref(&output), RECORDS).unwrap();
+        let predictions = decoded(&local).into_iter().zip(decoded(&private));
+        for (at, (source, (here, there))) in file.records().unwrap().zip(predictions).enumerate() {
+            let source = source.unwrap();
+            let scores = [local.score(&source, &here).unwrap()];
+            verdict.begin_record();
+            verdict.add(&Row { target: local.target(&source), slices: &[], is_generated: false, scores: &scores });
+            let view = question.view(&source.target, &there).unwrap();
+            schema.add(at, &question.outcome(&source, &[Some(view)], &[]).unwrap(), &mut sums).unwrap();
+        }
+
+        let model = verdict.finish("data").models.remove(0);
+        let here = model.mean_absolute_error.map_or_else(|| model.score.unwrap(), |error| 1.0 - error / RANGE);
+        let sum = sums[schema.position(EntryKind::Correct { model: 0, slice: 0 }).unwrap()];
+        let steps = f64::from(schema.score_steps());
+        ([here, sum as f64 / steps / RECORDS as f64], if is_regression { 0.5 / steps } else { 0.0 })
+    }
+}
+
+#[test]
+fn evaluate_and_the_noiseless_private_sums_agree_for_every_metric() {
+    for (number, case) in cases().iter().enumerate() {
+        let mut seen = std::collections::BTreeSet::new();
+        for seed in 0..25 {
+            let ([local, private], rounding) = case.scores(&mut ChaCha20Rng::seed_from_u64(seed));
+            assert!((local - private).abs() <= rounding + 1e-12, "case {number}, seed {seed}: {local} and {private}");
+            seen.insert(local.to_bits());
+        }
+        assert!(seen.len() > 3, "case {number} always has the same score");
+    }
+}
