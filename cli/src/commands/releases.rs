@@ -123,6 +123,9 @@ pub(crate) fn held(global: &Global, reference: &str) -> anyhow::Result<(RecordId
         files.iter().map(|file| (file.hash(), file.0.path.as_str())),
     );
     claim(&folder, &files)?;
+    fs::create_dir_all(&folder).with_context(|| unwritten(&folder))?;
+    // Commands take turns, because they would share temporary file names. Some file systems cannot lock a directory.
+    let _linking = OpenFile::open(&folder).ok().filter(|open| open.lock().is_ok());
     for file in &files {
         link(&file.blob(&home, reference)?, &file.place(&folder)?)?;
     }
@@ -227,9 +230,9 @@ fn asked(client: &Client, reference: &str) -> anyhow::Result<Found> {
     })
 }
 
-/// What the ledger says, while no node has it open.
+/// Looks a release up in the ledger, when no node is running.
 fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
-    let store = RocksStore::open(&home.ledger_dir())?;
+    let store = RocksStore::read_only(&home.ledger_dir())?;
     let mut view = Overlay::new(&store);
     // What a node does at its start, which this folder may not have seen yet.
     view.apply(&held::named(&store, &home.identity.public())?);

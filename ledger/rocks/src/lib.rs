@@ -6,7 +6,8 @@
 //!
 //! One thread owns the [`RocksStore`] and commits; any number of threads read through clones of its
 //! [`RocksReader`], or through a [`RocksSnapshot`] where several reads must agree. The folder is free for
-//! another process once the store and every reader are dropped.
+//! another process once the store and every reader are dropped. Commands that only read use
+//! [`RocksStore::read_only`], which any number of processes can do at once.
 
 pub mod format;
 pub mod tuning;
@@ -23,7 +24,7 @@ use rocksdb::{ColumnFamily, DB, Direction, IteratorMode, ReadOptions, WriteBatch
 pub use open::OpenError;
 pub use owner::owner;
 
-/// The store of one node, open for writing. Only one may be open on a folder.
+/// The store of one node. Only one may be open for writing on a folder.
 ///
 /// ```
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -50,13 +51,26 @@ impl RocksStore {
     /// # Errors
     /// [`OpenError`] with what to do about it.
     pub fn open(dir: &Path) -> Result<Self, OpenError> {
-        let db = open::open(dir, &format::CURRENT)?;
-        Ok(Self {
+        open::open(dir, &format::CURRENT).map(|db| Self::new(db, dir))
+    }
+
+    /// Opens the store in `dir` as it is now, without excluding other readers or a node. Later commits are not
+    /// visible, and [`Store::commit`] fails. A missing store is created and an old one migrated first, as by
+    /// [`Self::open`].
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn read_only(dir: &Path) -> Result<Self, OpenError> {
+        open::read_only(dir, &format::CURRENT).map(|db| Self::new(db, dir))
+    }
+
+    fn new(db: DB, dir: &Path) -> Self {
+        Self {
             reader: RocksReader {
                 db: Arc::new(db),
                 dir: dir.into(),
             },
-        })
+        }
     }
 
     /// Read access for another thread: sees every commit as soon as it has returned.

@@ -1,6 +1,7 @@
 //! Opening a data folder: which families, whose lock, which version, and what is wrong with it.
 
 use std::collections::BTreeSet;
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,7 +10,10 @@ use fieldmark_protocol::machine::{Batch, Column, Read, Store, StoreError};
 use rocksdb::{ColumnFamilyDescriptor, DB, ErrorKind};
 
 use crate::format::{Format, VERSION_KEY};
-use crate::{RocksReader, RocksStore, owner, tuning};
+use crate::{RocksStore, owner, tuning};
+
+/// How often a reader tries to open a store whose files a node keeps replacing.
+const READ_ATTEMPTS_MAX: usize = 20;
 
 /// A data folder that cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -77,16 +81,84 @@ pub enum OpenError {
 
 /// Opens `dir`, brings it to the newest version of `format`, or makes a new store of that version.
 pub(crate) fn open(dir: &Path, format: &Format) -> Result<DB, OpenError> {
-    let folder = |step| {
-        move |source| OpenError::Folder {
-            dir: dir.into(),
-            step,
-            source,
+    let _opening = opening_lock(dir)?;
+    writable(dir, format)
+}
+
+/// Opens `dir` without the engine's exclusive lock.
+pub(crate) fn read_only(dir: &Path, format: &Format) -> Result<DB, OpenError> {
+    let _opening = opening_lock(dir)?;
+    if let Ok(db) = readable(dir)
+        && has_version(&db, format.version())
+    {
+        return Ok(db);
+    }
+    // Creates or migrates the store, or reports what is wrong with it.
+    drop(writable(dir, format)?);
+    readable(dir)
+}
+
+/// Creates `dir` and waits until no other process is opening it, so that a reader never sees a half-made store, and a
+/// reader that creates one never locks out a node. `None` on file systems that cannot lock a directory.
+fn opening_lock(dir: &Path) -> Result<Option<File>, OpenError> {
+    fs::create_dir_all(dir).map_err(folder_error(dir, "create"))?;
+    Ok(File::open(dir).ok().filter(|folder| folder.lock().is_ok()))
+}
+
+fn folder_error(dir: &Path, step: &'static str) -> impl Fn(io::Error) -> OpenError {
+    move |source| OpenError::Folder {
+        dir: dir.into(),
+        step,
+        source,
+    }
+}
+
+/// Opens an existing store for reading. A running node may move its log into tables meanwhile, which would hide
+/// commits from the reader, so an attempt counts only if the manifest did not change during it.
+fn readable(dir: &Path) -> Result<DB, OpenError> {
+    let mut options = tuning::database();
+    options.create_if_missing(false);
+    // Tables that are open stay readable after a node has deleted them.
+    options.set_max_open_files(-1);
+    for _ in 0..READ_ATTEMPTS_MAX {
+        let before = manifest_state(dir);
+        let opened = DB::list_cf(&options, dir)
+            .and_then(|names| DB::open_cf_descriptors_read_only(&options, dir, families(names), false));
+        if manifest_state(dir) == before {
+            return opened.map_err(|error| refused(dir, error));
         }
-    };
-    std::fs::create_dir_all(dir).map_err(folder("create"))?;
-    let exists = dir.join("CURRENT").try_exists().map_err(folder("inspect"))?;
-    if !exists && let Some(file) = remains(dir).map_err(folder("inspect"))? {
+    }
+    Err(OpenError::Locked { dir: dir.into() })
+}
+
+/// Name and length of the manifest, to which the engine appends before it deletes any file.
+fn manifest_state(dir: &Path) -> Option<(String, u64)> {
+    let name = fs::read_to_string(dir.join("CURRENT")).ok()?;
+    let length = fs::metadata(dir.join(name.trim_end())).ok()?.len();
+    Some((name, length))
+}
+
+fn has_version(db: &DB, version: u32) -> bool {
+    let meta = db.cf_handle(Column::Meta.name());
+    let stored = meta.and_then(|meta| db.get_cf(meta, VERSION_KEY).ok()?);
+    stored.is_some_and(|stored| stored == version.to_be_bytes())
+}
+
+/// Every [`Column`], and the `stored` families too, so that the version of a newer store can be read.
+fn families(stored: Vec<String>) -> impl Iterator<Item = ColumnFamilyDescriptor> {
+    let known = Column::ALL.iter().map(|column| column.name());
+    let known = known.chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
+    let names: BTreeSet<String> = known.map(str::to_owned).chain(stored).collect();
+    let cache = tuning::cache();
+    names
+        .into_iter()
+        .map(move |name| ColumnFamilyDescriptor::new(name, tuning::column(&cache)))
+}
+
+fn writable(dir: &Path, format: &Format) -> Result<DB, OpenError> {
+    let uninspected = folder_error(dir, "inspect");
+    let exists = dir.join("CURRENT").try_exists().map_err(&uninspected)?;
+    if !exists && let Some(file) = remains(dir).map_err(&uninspected)? {
         let detail = format!("it contains {file} but no CURRENT file");
         return Err(OpenError::Damaged {
             dir: dir.into(),
@@ -94,27 +166,18 @@ pub(crate) fn open(dir: &Path, format: &Format) -> Result<DB, OpenError> {
         });
     }
     let options = tuning::database();
-    // Families of a newer version are opened as well, so that its version can be read.
-    let mut names: BTreeSet<String> = Column::ALL
-        .iter()
-        .map(|column| column.name().to_owned())
-        .collect();
-    names.insert(rocksdb::DEFAULT_COLUMN_FAMILY_NAME.to_owned());
-    if exists {
-        names.extend(DB::list_cf(&options, dir).map_err(|error| refused(dir, error))?);
-    }
-    let cache = tuning::cache();
-    let families = names
-        .into_iter()
-        .map(|name| ColumnFamilyDescriptor::new(name, tuning::column(&cache)));
-    let db = DB::open_cf_descriptors(&options, dir, families).map_err(|error| refused(dir, error))?;
+    let stored = match exists {
+        true => DB::list_cf(&options, dir).map_err(|error| refused(dir, error))?,
+        false => Vec::new(),
+    };
+    let db = DB::open_cf_descriptors(&options, dir, families(stored)).map_err(|error| refused(dir, error))?;
     settle(dir, db, format)
 }
 
 /// A file that only a used store leaves behind. A store that was never written to may have lost its
 /// CURRENT to a crash while it was being made; it is simply made again.
 fn remains(dir: &Path) -> io::Result<Option<String>> {
-    for entry in std::fs::read_dir(dir)? {
+    for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.ends_with(".sst") || (name.ends_with(".log") && entry.metadata()?.len() > 0) {
@@ -149,12 +212,7 @@ fn settle(dir: &Path, db: DB, format: &Format) -> Result<DB, OpenError> {
             source,
         }
     };
-    let mut store = RocksStore {
-        reader: RocksReader {
-            db: Arc::new(db),
-            dir: dir.into(),
-        },
-    };
+    let mut store = RocksStore::new(db, dir);
     let known = format.version();
     let mut version = match store
         .get(Column::Meta, VERSION_KEY)

@@ -115,6 +115,57 @@ fn a_second_process_on_a_folder_is_told_about_the_first() {
     drop(store);
 }
 
+#[test]
+fn readers_exclude_neither_each_other_nor_a_node() {
+    let dir = tempfile::tempdir().unwrap();
+    write(
+        &mut RocksStore::open(dir.path()).unwrap(),
+        Column::Views,
+        b"k",
+        b"1",
+    );
+    let mut first = RocksStore::read_only(dir.path()).unwrap();
+    let second = RocksStore::read_only(dir.path()).unwrap();
+    let mut node = RocksStore::open(dir.path()).unwrap();
+    write(&mut node, Column::Views, b"k", b"2");
+    let later = RocksStore::read_only(dir.path()).unwrap();
+    for (store, expected) in [(&first, b"1"), (&second, b"1"), (&later, b"2")] {
+        assert_eq!(store.get(Column::Views, b"k").unwrap().unwrap(), expected);
+        assert_eq!(store.snapshot().scan_all(Column::Views, &[]).unwrap().len(), 1);
+    }
+    let mut batch = Batch::new();
+    batch.put(Column::Views, *b"k", *b"3");
+    assert!(first.commit(&batch).is_err());
+}
+
+#[test]
+fn readers_that_start_together_on_a_missing_store_all_find_it_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ledger, start) = (dir.path().join("ledger"), std::sync::Barrier::new(6));
+    std::thread::scope(|scope| {
+        for _ in 0..6 {
+            scope.spawn(|| {
+                start.wait();
+                let store = RocksStore::read_only(&ledger).unwrap();
+                assert!(store.scan_all(Column::Records, &[]).unwrap().is_empty());
+            });
+        }
+    });
+}
+
+#[test]
+fn a_reader_keeps_its_view_after_a_node_has_replaced_the_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let reopen_and_write = |value: u8| {
+        let mut node = RocksStore::open(dir.path()).unwrap();
+        write(&mut node, Column::Views, &[value], &[value]);
+    };
+    (0..2).for_each(reopen_and_write);
+    let reader = RocksStore::read_only(dir.path()).unwrap();
+    (2..10).for_each(reopen_and_write);
+    assert_eq!(reader.scan_all(Column::Views, &[]).unwrap().len(), 2);
+}
+
 /// The directory that the parent process gave, if this is the second run of a test.
 fn in_child() -> Option<std::path::PathBuf> {
     std::env::var_os("FIELDMARK_TEST_DIR").map(Into::into)
@@ -208,6 +259,8 @@ fn a_damaged_folder_is_refused_with_what_to_do() {
                 .success()
         );
         deed(dir.path());
+        let error = RocksStore::read_only(dir.path()).expect_err(name);
+        assert!(matches!(error, OpenError::Damaged { .. }), "{name}: {error:?}");
         let error = RocksStore::open(dir.path()).expect_err(name);
         assert!(matches!(error, OpenError::Damaged { .. }), "{name}: {error:?}");
         assert!(

@@ -1,6 +1,7 @@
 //! Tests of `open`: what a caller notices.
 
 use super::*;
+use crate::RocksReader;
 use crate::format::CURRENT;
 
 fn version_of(dir: &Path, format: &Format) -> u32 {
@@ -111,4 +112,16 @@ fn data_without_a_version_is_not_taken_for_a_new_store() {
         open(dir.path(), &CURRENT),
         Err(OpenError::Damaged { .. })
     ));
+}
+
+#[test]
+fn a_reader_migrates_an_old_store_and_refuses_a_newer_one() {
+    const NEXT: Format = Format {
+        steps: &[|_| Ok(Batch::new())],
+    };
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path(), &CURRENT).unwrap());
+    assert!(has_version(&read_only(dir.path(), &NEXT).unwrap(), 2));
+    let refused = read_only(dir.path(), &CURRENT);
+    assert!(matches!(refused, Err(OpenError::Newer { found: 2, .. })));
 }
