@@ -18,4 +18,5 @@ mod language_models;
 )]
 #[path = "../../../node/eval/providers/tests/faults/server.rs"]
 mod server;
+mod side_by_side;
 mod simulate;

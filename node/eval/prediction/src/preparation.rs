@@ -9,7 +9,7 @@ use fieldmark_tensors::{Datatype, Elements, Tensor};
 
 use crate::error::FIXED_BYTES_MAX;
 use crate::picture::Pixels;
-use crate::schema::Rows;
+use crate::schema::{PADDED_TEXT_BYTES_MAX, Rows};
 use crate::table::Columns;
 use crate::{DatasetSchema, Record, RecordError, Signature, Unfit};
 
@@ -52,15 +52,31 @@ enum Feed {
     Pixels(Pixels),
 }
 
+/// Limits of one request. A single record is a request even if it exceeds them.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Limits {
+    rows_max: usize,
+    /// Limit on rows × bytes of the longest text.
+    padded_text_bytes_max: usize,
+}
+
+impl Limits {
+    fn rows(rows_max: usize) -> Self {
+        Self {
+            rows_max,
+            padded_text_bytes_max: usize::MAX,
+        }
+    }
+}
+
 /// How records of one dataset become the inputs of one model.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Preparation {
     inputs: Vec<(String, Datatype, Feed)>,
     rows: Rows,
-    /// Most records of a request.
-    rows_max: usize,
-    /// The same where they are the views of one record.
-    views_max: usize,
+    limits: Limits,
+    /// The limits for the views of one record, which do not depend on the length of its texts.
+    view_limits: Limits,
 }
 
 impl Preparation {
@@ -84,15 +100,20 @@ impl Preparation {
             return Err(Unfit::Rows(shapes.collect::<Vec<_>>().join(", ")));
         }
         let most = rows.most(given.kind);
+        let limits = match rows {
+            // Language models read each text separately, without padding.
+            _ if signature.is_language => Limits::rows(most.min(WRITTEN_MAX)),
+            Rows::Free => Limits {
+                rows_max: most,
+                padded_text_bytes_max: PADDED_TEXT_BYTES_MAX,
+            },
+            Rows::Fixed(_) | Rows::One => Limits::rows(most),
+        };
         Ok(Self {
             inputs,
             rows,
-            rows_max: if signature.is_language {
-                most.min(WRITTEN_MAX)
-            } else {
-                most
-            },
-            views_max: most,
+            limits,
+            view_limits: Limits::rows(most),
         })
     }
 
@@ -149,26 +170,34 @@ impl Preparation {
     /// How many of the first records make one request: as many as the model takes, of one size, and not too large.
     #[must_use]
     pub fn together(&self, records: &[Record<'_>]) -> usize {
-        self.fitting(records, self.rows_max)
+        self.fitting(records, self.limits)
     }
 
-    fn fitting(&self, records: &[Record<'_>], most: usize) -> usize {
+    fn fitting(&self, records: &[Record<'_>], limits: Limits) -> usize {
         let Some(first) = records.first() else { return 1 };
-        let mut all = 0_usize;
-        let fits = records.iter().take(most).take_while(|record| {
-            let mut alike = true;
-            for (_, _, feed) in &self.inputs {
-                let bytes = match (feed, record.view, first.view) {
-                    (Feed::Pixels(pixels), View::Picture(picture), View::Picture(first)) => {
-                        alike &= pixels.size_of(picture) == pixels.size_of(first);
-                        pixels.bytes_of(picture)
-                    }
-                    _ => record.view.bytes(),
-                };
-                all = all.saturating_add(bytes);
-            }
-            alike && all <= BYTES_MAX
-        });
+        let (mut all, mut longest) = (0_usize, 0_usize);
+        let fits = records
+            .iter()
+            .zip(1..=limits.rows_max)
+            .take_while(|(record, rows)| {
+                let (mut alike, mut text_bytes) = (true, 0_usize);
+                for (_, _, feed) in &self.inputs {
+                    let bytes = match (feed, record.view, first.view) {
+                        (Feed::Pixels(pixels), View::Picture(picture), View::Picture(first)) => {
+                            alike &= pixels.size_of(picture) == pixels.size_of(first);
+                            pixels.bytes_of(picture)
+                        }
+                        (Feed::Columns(columns), ..) => {
+                            text_bytes = text_bytes.saturating_add(columns.text_bytes(record));
+                            record.view.bytes()
+                        }
+                        (Feed::Pixels(_), ..) => record.view.bytes(),
+                    };
+                    all = all.saturating_add(bytes);
+                }
+                longest = longest.max(text_bytes);
+                alike && all <= BYTES_MAX && longest.saturating_mul(*rows) <= limits.padded_text_bytes_max
+            });
         fits.count().max(1)
     }
 
@@ -177,7 +206,7 @@ impl Preparation {
         &'r self,
         records: &'r [Record<'r>],
     ) -> impl Iterator<Item = Result<Request, RecordError>> + 'r {
-        self.divided(records, self.rows_max)
+        self.divided(records, self.limits)
     }
 
     /// The same for the views of one record, which are as few requests as the model allows: private tasks plan their time by that.
@@ -185,20 +214,20 @@ impl Preparation {
         &'r self,
         views: &'r [Record<'r>],
     ) -> impl Iterator<Item = Result<Request, RecordError>> + 'r {
-        self.divided(views, self.views_max)
+        self.divided(views, self.view_limits)
     }
 
     fn divided<'r>(
         &'r self,
         records: &'r [Record<'r>],
-        most: usize,
+        limits: Limits,
     ) -> impl Iterator<Item = Result<Request, RecordError>> + 'r {
         let mut left = records;
         std::iter::from_fn(move || {
             if left.is_empty() {
                 return None;
             }
-            let (now, later) = left.split_at(self.fitting(left, most));
+            let (now, later) = left.split_at(self.fitting(left, limits));
             left = later;
             let rows = match self.rows {
                 Rows::Fixed(rows) => rows,
@@ -286,3 +315,6 @@ fn feed(input: &Input, given: &DatasetSchema, inputs: &[Input]) -> Result<(Datat
     let (columns, rows) = Columns::new(input, datatype, given, inputs)?;
     Ok((datatype, Feed::Columns(columns), rows))
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,6 +8,9 @@ use fieldmark_node_data::{DataKind, DatasetFile, View};
 const ROWS_MAX: usize = 4096;
 /// Most texts of one request to a model that takes them as tokens: each is filled up to the longest, and takes long.
 const TEXTS_MAX: usize = 32;
+/// Limit on rows × UTF-8 bytes of the longest text of one request. Tokenizers produce at most about one token per byte
+/// in any script, so this bounds the padded tokens. Texts of up to 512 bytes still fill a request.
+pub(crate) const PADDED_TEXT_BYTES_MAX: usize = TEXTS_MAX * 512;
 
 /// What pixels are scaled to where the manifest does not say: black and white.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -33,6 +33,8 @@ struct Column {
     source: ValueSource,
     /// Words that stand for 0, 1, …
     categories: Vec<String>,
+    /// Whether its strings are free text, which a model tokenizes, rather than categories.
+    is_text: bool,
 }
 
 /// How columns become an input.
@@ -73,8 +75,11 @@ impl Columns {
                 column: name.clone(),
                 found: listed(&given.names()),
             })?;
+            let is_only = inputs.len() == 1 && names.len() == 1;
+            let is_text = source == ValueSource::Text || is_only || given.is_text(own);
             Ok(Column {
                 name: own.to_owned(),
+                is_text,
                 source,
                 categories: input.categories.get(name).cloned().unwrap_or_default(),
             })
@@ -98,6 +103,19 @@ impl Columns {
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         self.columns.iter().map(|column| &column.name)
+    }
+
+    /// UTF-8 bytes of the free text that the input takes from a record.
+    pub(crate) fn text_bytes(&self, record: &Record<'_>) -> usize {
+        if self.datatype != Datatype::Bytes {
+            return 0;
+        }
+        let bytes = |column: &Column| match (&column.source, record.view) {
+            (ValueSource::Text, View::Text(text)) => text.len(),
+            _ => record.words.get(&column.name).map_or(0, String::len),
+        };
+        let texts = self.columns.iter().filter(|column| column.is_text);
+        texts.map(bytes).sum()
     }
 
     /// The elements of some records.
@@ -247,6 +265,12 @@ impl<'s> Index<'s> {
 }
 
 impl DatasetSchema {
+    /// Whether a column was selected or detected as text.
+    fn is_text(&self, name: &str) -> bool {
+        let mut texts = self.prose.iter().chain(self.pair.iter().flatten());
+        texts.any(|text| text == name)
+    }
+
     /// Columns that fill an input, with those that hold something else than numbers.
     fn describe(&self, names: &[String]) -> String {
         let others = self.words.iter().filter(|word| !names.contains(word));

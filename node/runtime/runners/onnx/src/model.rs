@@ -1,11 +1,12 @@
-//! A loaded model: inputs in by name, one run, outputs out by name.
+//! A loaded model: inputs in by name, outputs out by name. Texts are run in batches of a limited number of tokens.
 
-use crate::tensor::{from_onnx, to_onnx};
+use crate::batches;
+use crate::tensor::{concatenated_shape, from_onnx, to_onnx};
 use crate::thrown;
 use crate::tokens::Tokens;
 use fieldmark_sandbox::{Failure, FailureCode, Input, Model, OUTPUTS_MAX, Outputs, in_order};
 use ort::session::{Session, SessionInputValue};
-use ort::value::{Outlet, ValueType};
+use ort::value::{DynValue, Outlet, ValueType};
 use std::time::{Duration, Instant};
 
 /// One model, ready to run.
@@ -16,6 +17,8 @@ pub(crate) struct OnnxModel {
     outputs: Vec<String>,
     /// Makes the inputs out of texts.
     tokens: Option<Tokens>,
+    /// Whether the graph's shapes allow a request to be run in several batches.
+    is_batchable: bool,
 }
 
 impl OnnxModel {
@@ -43,7 +46,7 @@ impl OnnxModel {
             ));
         }
         check("output", outputs, &mut session.outputs().iter().map(Outlet::name))?;
-        let outputs = match outputs {
+        let outputs: Vec<String> = match outputs {
             [] => session
                 .outputs()
                 .iter()
@@ -60,7 +63,11 @@ impl OnnxModel {
                 ),
             ));
         }
+        let returned = session.outputs().iter();
+        let returned = returned.filter(|output| outputs.iter().any(|name| name == output.name()));
+        let mut tensors = session.inputs().iter().chain(returned);
         Ok(Self {
+            is_batchable: tensors.all(|tensor| batches::has_batch_axis(tensor.dtype())),
             session,
             inputs: found,
             outputs,
@@ -100,25 +107,69 @@ fn check(what: &str, named: &[String], found: &mut dyn Iterator<Item = &str>) ->
     }
 }
 
+/// The results of the forward passes of one request.
+struct Passes {
+    /// For each output, its value in each pass.
+    values: Vec<Vec<DynValue>>,
+    elapsed: Duration,
+}
+
+impl Passes {
+    /// Runs one forward pass for each batch of inputs.
+    fn run<'v>(
+        session: &mut Session,
+        outputs: &[String],
+        batches: impl IntoIterator<Item = Result<Vec<(&'v str, SessionInputValue<'v>)>, Failure>>,
+    ) -> Result<Self, Failure> {
+        let mut values: Vec<Vec<DynValue>> = outputs.iter().map(|_| Vec::new()).collect();
+        let mut elapsed = Duration::ZERO;
+        for inputs in batches {
+            let (inputs, started) = (inputs?, Instant::now());
+            let results = session.run(inputs);
+            let mut results = results.map_err(|error| thrown(FailureCode::Model, &error))?;
+            elapsed += started.elapsed();
+            for (name, values) in outputs.iter().zip(&mut values) {
+                let missing = || Failure::output(format!("the model did not return output {name:?}"));
+                values.push(results.remove(name).ok_or_else(missing)?);
+            }
+        }
+        Ok(Self { values, elapsed })
+    }
+
+    /// Whether every output has one row for each of `rows` texts once its values are concatenated.
+    fn has_rows(&self, rows: usize) -> bool {
+        let rows_of = |values: &[DynValue]| usize::try_from(*concatenated_shape(values)?.first()?).ok();
+        self.values.iter().all(|values| rows_of(values) == Some(rows))
+    }
+}
+
+impl OnnxModel {
+    fn passes(&mut self, inputs: &[Input<'_>]) -> Result<Passes, Failure> {
+        let (session, outputs) = (&mut self.session, &self.outputs);
+        let Some(tokens) = &self.tokens else {
+            return Passes::run(session, outputs, [given(&self.inputs, inputs)]);
+        };
+        let encoded = tokens.encode(inputs, &self.inputs)?;
+        // Every batch is padded to the same length, so that outputs with a token axis can be concatenated.
+        let batch = |rows| tokens.inputs(rows, encoded.length, &self.inputs);
+        let rows_max = batches::rows_max(encoded.length);
+        if self.is_batchable && encoded.rows.len() > rows_max {
+            let passes = Passes::run(session, outputs, encoded.rows.chunks(rows_max).map(batch))?;
+            if passes.has_rows(encoded.rows.len()) {
+                return Ok(passes);
+            }
+        }
+        Passes::run(session, outputs, [batch(&encoded.rows)])
+    }
+}
+
 impl Model for OnnxModel {
     fn run(&mut self, inputs: &[Input<'_>], outputs: &mut Outputs<'_>) -> Result<Duration, Failure> {
-        let values = match &self.tokens {
-            Some(tokens) => tokens.inputs(inputs, &self.inputs)?,
-            None => given(&self.inputs, inputs)?,
-        };
-        let started = Instant::now();
-        let results = self
-            .session
-            .run(values)
-            .map_err(|error| thrown(FailureCode::Model, &error))?;
-        let forward = started.elapsed();
-        for name in &self.outputs {
-            let value = results
-                .get(name)
-                .ok_or_else(|| Failure::output(format!("the model did not return output {name:?}")))?;
-            from_onnx(name.clone(), value, outputs)?;
+        let passes = self.passes(inputs)?;
+        for (name, values) in self.outputs.iter().zip(&passes.values) {
+            from_onnx(name.clone(), values, outputs)?;
         }
-        Ok(forward)
+        Ok(passes.elapsed)
     }
 }
 
@@ -175,6 +226,81 @@ mod tests {
             shape: vec![rows, rows],
             data: values.iter().flat_map(|value| value.to_le_bytes()).collect(),
             ..Tensor::default()
+        }
+    }
+
+    /// A model of texts whose output is an operator applied to `input_ids`. `rows` and `length` are the axes of that.
+    fn of_texts(operator: &[u8], rows: &[u8], length: &[u8]) -> OnnxModel {
+        let shape = field(2, &[field(1, rows), field(1, length)].concat());
+        let kind = |shape: Vec<u8>| field(2, &field(1, &[number(1, 7), shape].concat()));
+        let node = [field(1, b"input_ids"), field(2, b"y"), field(4, operator)].concat();
+        let graph = [
+            field(1, &node),
+            field(2, b"g"),
+            field(11, &[field(1, b"input_ids"), kind(shape)].concat()),
+            field(12, &[field(1, b"y"), kind(Vec::new())].concat()),
+        ];
+        let bytes = [number(1, 8), field(7, &graph.concat()), field(8, &number(2, 16))].concat();
+        let session = session(environment(), &Settings::default(), &bytes).unwrap();
+        let tokens = Tokens::new(crate::tokens::tests::FILE.as_bytes(), 0, "").unwrap();
+        OnnxModel::new(session, Some(tokens), &["text".to_owned()], &[]).unwrap()
+    }
+
+    /// Texts of so many tokens; the first word is "soup" in every third one, and "good" in the others.
+    fn texts(count: usize, tokens: usize) -> Vec<bytes::Bytes> {
+        let word = |at| if at % 3 == 0 { "soup " } else { "good " };
+        (0..count).map(|at| word(at).repeat(tokens - 2).into()).collect()
+    }
+
+    /// The number of forward passes, and the output.
+    fn run_texts(model: &mut OnnxModel, texts: Vec<bytes::Bytes>) -> (usize, Tensor) {
+        let shape = vec![i64::try_from(texts.len()).unwrap()];
+        let input = Input {
+            name: "text",
+            shape: &shape,
+            content: fieldmark_sandbox::Content::Texts(&texts),
+        };
+        let passes = model.passes(&[input]).unwrap().values[0].len();
+        let request = Tensor {
+            name: "text".into(),
+            datatype: "BYTES".into(),
+            shape,
+            texts,
+            ..Tensor::default()
+        };
+        (
+            passes,
+            testing::run(model, &[request], 1 << 20).unwrap().remove(0),
+        )
+    }
+
+    #[test]
+    fn long_texts_run_in_several_batches_and_keep_their_order() {
+        let mut model = of_texts(b"Identity", &field(2, b"n"), &field(2, b"m"));
+        assert_eq!(run_texts(&mut model, texts(32, 128)).0, 1);
+        let (passes, output) = run_texts(&mut model, texts(10, 600));
+        assert_eq!((passes, &output.shape[..]), (3, &[10, 512][..]));
+        let first_words: Vec<u8> = output.data.chunks(512 * 8).map(|row| row[8]).collect();
+        assert_eq!(first_words, [5, 4, 4, 5, 4, 4, 5, 4, 4, 5]);
+    }
+
+    #[test]
+    fn short_texts_count_with_the_length_that_the_graph_fixes() {
+        let mut model = of_texts(b"Identity", &field(2, b"n"), &number(1, 100));
+        let (passes, output) = run_texts(&mut model, texts(100, 3));
+        assert_eq!((passes, &output.shape[..]), (3, &[100, 100][..]));
+    }
+
+    #[test]
+    fn a_graph_without_a_free_batch_axis_runs_in_one_pass() {
+        for (operator, rows, shape) in [
+            (&b"Identity"[..], number(1, 8), &[8, 512][..]),
+            (b"Transpose", field(2, b"n"), &[512, 8]),
+            (b"ReduceMax", field(2, b"n"), &[1, 1]),
+        ] {
+            let mut model = of_texts(operator, &rows, &field(2, b"m"));
+            let (passes, output) = run_texts(&mut model, texts(8, 512));
+            assert_eq!((passes, &output.shape[..]), (1, shape));
         }
     }
 

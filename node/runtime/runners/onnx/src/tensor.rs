@@ -15,6 +15,7 @@ use ort::session::SessionInputValue;
 use ort::value::{
     DynTensor, DynTensorValueType, DynValue, Shape, Tensor, TensorElementType, TensorRefMut, ValueType,
 };
+use std::io::Write as _;
 
 /// What ONNX Runtime's element types are called in the protocol.
 const ELEMENTS: [(Datatype, TensorElementType); 14] = [
@@ -137,35 +138,63 @@ fn filled(dense: &Dense<'_>, shape: &[i64]) -> ort::Result<DynTensor> {
     Ok(tensor)
 }
 
-/// Checks an output and passes it on.
-pub(crate) fn from_onnx(name: String, value: &DynValue, outputs: &mut Outputs<'_>) -> Result<(), Failure> {
+/// The shape of tensors concatenated along their first axis; `None` unless they agree in everything else.
+pub(crate) fn concatenated_shape(values: &[DynValue]) -> Option<Vec<i64>> {
+    let (first, others) = values.split_first()?;
+    let mut all = first.dtype().tensor_shape()?.to_vec();
+    for value in others {
+        let (rows, sizes) = value.dtype().tensor_shape()?.split_first()?;
+        let (total, expected) = all.split_first_mut()?;
+        if sizes != expected || value.dtype().tensor_type() != first.dtype().tensor_type() {
+            return None;
+        }
+        *total = total.checked_add(*rows)?;
+    }
+    Some(all)
+}
+
+/// Checks an output and passes it on. `values` are its parts along the first axis, usually one.
+pub(crate) fn from_onnx(name: String, values: &[DynValue], outputs: &mut Outputs<'_>) -> Result<(), Failure> {
     let fault = |error: ort::Error| thrown(FailureCode::Output, &error);
-    let ValueType::Tensor { ty, shape, .. } = value.dtype() else {
+    let element = values.first().and_then(|value| value.dtype().tensor_type());
+    let Some((ty, shape)) = element.zip(concatenated_shape(values)) else {
         return Err(Failure::output(format!(
             "output {name:?} is not a tensor; export scikit-learn classifiers with options={{'zipmap': False}}"
         )));
     };
-    let shape: Vec<i64> = shape.iter().copied().collect();
-    if *ty == TensorElementType::String {
-        let (_, texts) = value.try_extract_strings().map_err(fault)?;
-        return outputs.texts(name, shape, texts.into_iter().map(String::into_bytes).collect());
+    if ty == TensorElementType::String {
+        let mut texts = Vec::new();
+        for value in values {
+            let (_, part) = value.try_extract_strings().map_err(fault)?;
+            texts.extend(part.into_iter().map(String::into_bytes));
+        }
+        return outputs.texts(name, shape, texts);
     }
-    let Some((datatype, _)) = ELEMENTS.iter().find(|(_, known)| known == ty) else {
+    let Some((datatype, _)) = ELEMENTS.iter().find(|(_, known)| *known == ty) else {
         return Err(Failure::output(format!(
             "output {name:?} has element type {ty}, which the protocol does not support"
         )));
     };
-    let tensor = value.view().downcast::<DynTensorValueType>().map_err(fault)?;
+    let parts = values.iter().map(|value| dense_bytes(&name, value, *datatype));
+    let parts: Vec<&[u8]> = parts.collect::<Result<_, _>>()?;
+    outputs.dense(name, *datatype, shape, |mut target| {
+        let copied = parts.iter().try_for_each(|part| target.write_all(part));
+        copied.map_err(|_| Failure::output("an output is larger than its shape"))
+    })
+}
+
+/// The elements of a tensor of numbers.
+fn dense_bytes<'v>(name: &str, value: &'v DynValue, datatype: Datatype) -> Result<&'v [u8], Failure> {
+    let tensor = value.view().downcast::<DynTensorValueType>();
+    let tensor = tensor.map_err(|error| thrown(FailureCode::Output, &error))?;
     if !tensor.memory_info().is_cpu_accessible() {
         return Err(Failure::output(format!("output {name:?} is not in host memory")));
     }
     let start = tensor.data_ptr().cast::<u8>();
-    outputs.dense(name, *datatype, shape, |target| {
-        if !target.is_empty() && !start.is_null() {
-            // SAFETY: a dense tensor of this shape and element type has exactly these bytes, and lives until
-            // after the copy; the target is other memory.
-            unsafe { std::ptr::copy_nonoverlapping(start, target.as_mut_ptr(), target.len()) };
-        }
-        Ok(())
-    })
+    let bytes = tensor.shape().num_elements() * datatype.width().unwrap_or(0);
+    if bytes == 0 || start.is_null() {
+        return Ok(&[]);
+    }
+    // SAFETY: a dense tensor of this shape and element type has exactly these bytes, which live as long as `value`.
+    Ok(unsafe { std::slice::from_raw_parts(start, bytes) })
 }

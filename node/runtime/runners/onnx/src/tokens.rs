@@ -17,6 +17,13 @@ const TOKENS_LIMIT: usize = 1 << 16;
 /// What fills a text up, in the words of the usual vocabularies.
 const PADDING: [&str; 4] = ["[PAD]", "<pad>", "<|endoftext|>", "</s>"];
 
+/// The texts of a request as tokens.
+pub(crate) struct Encoded {
+    pub(crate) rows: Vec<Encoding>,
+    /// Tokens of every row after padding.
+    pub(crate) length: usize,
+}
+
 /// What a graph takes of each token.
 #[derive(Clone, Copy)]
 enum TokenInput {
@@ -101,12 +108,12 @@ impl Tokens {
         })
     }
 
-    /// The graph's inputs for the texts of a request.
-    pub(crate) fn inputs<'v>(
+    /// Tokenizes the texts of a request for a graph with these inputs.
+    pub(crate) fn encode(
         &self,
         given: &[Input<'_>],
-        expected: &'v [(String, ValueType)],
-    ) -> Result<Vec<(&'v str, SessionInputValue<'v>)>, Failure> {
+        expected: &[(String, ValueType)],
+    ) -> Result<Encoded, Failure> {
         let encoded = self.encoded(given)?;
         let longest = encoded
             .iter()
@@ -122,8 +129,22 @@ impl Tokens {
                  the manifest's [[input]]",
             ));
         }
+        let fixed = expected.iter().filter_map(|(_, kind)| fixed_length(kind)).max();
+        Ok(Encoded {
+            rows: encoded,
+            length: fixed.filter(|_| !is_free).unwrap_or(longest),
+        })
+    }
+
+    /// The graph's inputs for some rows, padded to `length` unless an input has a fixed one.
+    pub(crate) fn inputs<'v>(
+        &self,
+        encoded: &[Encoding],
+        length: usize,
+        expected: &'v [(String, ValueType)],
+    ) -> Result<Vec<(&'v str, SessionInputValue<'v>)>, Failure> {
         let input = |(name, kind): &'v (String, ValueType)| {
-            let length = fixed_length(kind).unwrap_or(longest);
+            let length = fixed_length(kind).unwrap_or(length);
             let input = token_input(name).unwrap_or(TokenInput::Id);
             let values: Vec<i64> = encoded
                 .iter()
@@ -239,11 +260,11 @@ fn fixed_length(kind: &ValueType) -> Option<usize> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Words of a small vocabulary, between the marks that BERT puts around a text.
-    const FILE: &str = r#"{
+    pub(crate) const FILE: &str = r#"{
         "version": "1.0", "truncation": null, "padding": null, "added_tokens": [],
         "normalizer": {"type": "Lowercase"}, "pre_tokenizer": {"type": "Whitespace"},
         "post_processor": {"type": "BertProcessing", "sep": ["[SEP]", 2], "cls": ["[CLS]", 1]}, "decoder": null,
