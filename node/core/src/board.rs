@@ -16,6 +16,7 @@ use crate::io::phase_name;
 use crate::params::{noises, schema_params};
 use crate::reveal;
 
+mod calibration;
 mod groups;
 mod in_use;
 mod metrics;
@@ -261,6 +262,7 @@ fn rows(
             strength: strengths.get(at).copied(),
             calibration_gap: scored
                 .and_then(|r| r.calibration)
+                .filter(|_| calibration::applies(inputs, id))
                 .map(|c| estimate(c.value, c.noise)),
             metrics: metrics.get_mut(at).map(std::mem::take).unwrap_or_default(),
             without_groups: without.get(at).cloned(),

@@ -147,6 +147,30 @@ impl Field {
         self.released(name, task, &outcomes)
     }
 
+    /// A challenge of one slice that measures calibration: every prediction has confidence 1, and `percent` are correct.
+    pub(crate) fn calibration(&mut self, name: &str, releases: &[RecordId], percent: usize) -> RecordId {
+        let mut task = self.task(releases, &["clean"]);
+        task.statistics.calibration = true;
+        task.statistics.extra = Extra {
+            collected: [Statistic::CalibrationBins].into(),
+            bins: 5,
+            ..Extra::default()
+        };
+        let outcome = |record: usize| {
+            let view = ViewOutcome {
+                correct: record % 100 < percent,
+                confidence: 1.0,
+                ..ViewOutcome::default()
+            };
+            RecordOutcome::detailed(Details {
+                views: vec![vec![Some(view)]; releases.len()],
+                ..Details::default()
+            })
+        };
+        let outcomes: Vec<_> = (0..2_000).map(outcome).collect();
+        self.released(name, task, &outcomes)
+    }
+
     /// A window that waits for reports, of one slice.
     pub(crate) fn open(&mut self, name: &str, previous: Option<RecordId>, releases: &[RecordId]) -> RecordId {
         self.previous = previous;

@@ -562,3 +562,16 @@ fn a_board_with_groups_shows_every_model_without_each_and_another_shows_nothing_
     }
     assert!(!shown(&sample::board()).contains("Leave-one-group-out analysis"));
 }
+
+#[test]
+fn a_model_without_probabilities_has_no_calibration_gap() {
+    let mut board = sample::board();
+    assert!(!shown(&board).contains("no probabilities"));
+    board.models[0].calibration_gap = None;
+    assert_eq!(shown(&board).matches("no probabilities").count(), 1);
+    for row in &mut board.models {
+        row.calibration_gap = None;
+    }
+    let page = shown(&board);
+    assert!(!page.contains("Calibration gap") && !page.contains("no probabilities"));
+}

@@ -1,14 +1,14 @@
 //! Metrics beyond scores on a board: names for the numbers that `fieldmark_fl::metrics` gives.
 
 use fieldmark_fl::interval::{Micro, Release};
-use fieldmark_fl::metrics::{self, Context, Measured, MetricValue};
+use fieldmark_fl::metrics::{self, Context, Measured, Metric, MetricValue};
 use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::board::BoardInputs;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::Release as ReleaseManifest;
 use fieldmark_protocol::task::Task;
 
-use super::{MetricCell, fixed};
+use super::{MetricCell, calibration, fixed};
 
 /// The metrics of every model, in the order of the task's releases; none if the sum cannot be read,
 /// which the table of scores then says.
@@ -21,7 +21,13 @@ pub(super) fn of_models(inputs: &BoardInputs, schema: &Schema, sum: &[i128]) -> 
     let context = context(inputs);
     let cells = |model| {
         let found = metrics::metrics(&release, model, &context);
-        found.iter().map(|measured| cell(measured, task)).collect()
+        let id = task.statistics.releases.get(usize::from(model));
+        let has_probabilities = id.is_none_or(|id| calibration::applies(inputs, id));
+        let shown = |measured: &Measured| match measured.metric {
+            Metric::Ece if !has_probabilities => calibration::not_applicable(cell(measured, task)),
+            _ => cell(measured, task),
+        };
+        found.iter().map(shown).collect()
     };
     (0..schema.params().models).map(cells).collect()
 }

@@ -173,7 +173,8 @@ impl Maker<'_> {
                 cell.noise_variance = cell.noise_variance / groups * (groups - 1);
                 cells.push(cell);
             }
-            if self.schema.position(EntryKind::Confidence { model }).is_some() {
+            let has_confidence = self.schema.position(EntryKind::Confidence { model }).is_some();
+            if has_confidence && super::calibration::applies(self.inputs, release) {
                 let gap = |kind| own(kind) || kind == EntryKind::Confidence { model };
                 let column = "calibration_gap".to_owned();
                 cells.push(self.cell(Some(release), column, "calibration-gap", gap));

@@ -140,8 +140,9 @@ impl Table<'_> {
     }
 
     fn gap(&self, gap: Option<&Estimate>) -> Markup {
+        // The column is shown only if another model has a gap, so there are enough records.
         let Some(gap) = gap else {
-            return html! { span.none { "not estimable" } };
+            return html! { span.none { "no probabilities" } };
         };
         let (lo, hi) = (text::float(gap.lo), text::float(gap.hi));
         let words = if lo > 0.0 {
