@@ -356,6 +356,32 @@ fn a_method_that_fails_is_a_row_and_python_is_shown_the_way() -> Result<()> {
 }
 
 #[test]
+fn a_method_that_does_not_apply_names_the_reason() -> Result<()> {
+    let desk = Desk::new()?;
+    for (fixture, methods, reason) in [
+        ("boosted", "int8-dynamic,fp16", "the model is a tree ensemble"),
+        (
+            "pipeline",
+            "int4",
+            "the model's parameters are stored in scikit-learn operators (LinearClassifier",
+        ),
+        ("regression", "int4", "the weights are float64"),
+    ] {
+        let folder = format!("PROJECT/tests/fixtures/frameworks/{fixture}");
+        let line =
+            format!("model compress {folder}/model.onnx --dataset {folder}/data.csv --method {methods}");
+        let done = desk.run(&line)?;
+        let named = done.stdout.matches(&format!("not applicable: {reason}")).count();
+        assert_eq!(
+            (done.code, named),
+            (Some(1), methods.split(',').count()),
+            "{done:?}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn gguf_goes_through_llama_quantize() -> Result<()> {
     let (desk, Some(weights)) = (Desk::new()?, gguf(TINY)) else {
         return Ok(());
@@ -379,6 +405,11 @@ fn gguf_goes_through_llama_quantize() -> Result<()> {
     assert!(
         found["records"] == 2 && number(&found, "/variants/0/difference/lo")? < -50.0,
         "{found}"
+    );
+    let again = desk.run("model compress ./tiny-q8_0 --dataset asked.csv --method q8_0 --out again")?;
+    assert!(
+        again.stdout.contains("not applicable: the weights already use"),
+        "{again:?}"
     );
     Ok(())
 }

@@ -25,6 +25,12 @@ pub enum ConvertError {
         /// Its own words, without control characters.
         cause: String,
     },
+    /// The method cannot make this model smaller.
+    #[error("not applicable: {reason}")]
+    NotApplicable {
+        /// What in the model prevents it, without control characters.
+        reason: String,
+    },
     /// The export does not answer as the original does.
     #[error(
         "{title} was exported to ONNX, but {problem}; export it from its source code with torch.onnx.export, and import that file"

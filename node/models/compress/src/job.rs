@@ -128,6 +128,12 @@ impl<'b> Job<'b> {
             .map_err(ConvertError::io(&path))
     }
 
+    /// The size of a file that the tool wrote, as a fraction of all files that it was given.
+    pub(crate) fn relative_size(&self, name: &str) -> Option<f64> {
+        let written = fs::symlink_metadata(self.work().join(name)).ok()?;
+        Some(written.len() as f64 / self.given_bytes as f64)
+    }
+
     /// Copies what the tool, which is gone, has written. A link is not followed.
     pub(crate) fn take(&self, name: &str, to: &Path) -> Result<(), ConvertError> {
         let made = self.work().join(name);

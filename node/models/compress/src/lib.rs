@@ -33,6 +33,8 @@ use script::ONNX_TOOLS;
 pub const ONNX_RUNTIME: &str = "1.23.2";
 
 const QUANTIZE: &str = "llama-quantize";
+/// A result must be smaller than the original by this fraction, as in `tools/applicability.py`.
+const SAVING_MIN: f64 = 0.02;
 
 /// Runs the tools.
 #[derive(Debug, Clone)]
@@ -81,7 +83,8 @@ impl Converter {
     /// `calibration` is requests to the package, which [`Method::Int8`] alone reads.
     ///
     /// # Errors
-    /// [`ConvertError::Tool`] with the tool's words, and those of [`Self::prepare`].
+    /// [`ConvertError::NotApplicable`] if the method cannot make the model smaller, [`ConvertError::Tool`] with the tool's
+    /// words, and those of [`Self::prepare`].
     pub async fn compress(
         &self,
         (package, model): (&Package, &Path),
@@ -154,5 +157,15 @@ async fn quantize(mut job: Job<'_>, model: &Path, kind: &str, file: &Path) -> Re
     ];
     job.run(QUANTIZE, &fieldmark_supervisor::Runtime::Gguf, &arguments)
         .await?;
+    if job
+        .relative_size("model.gguf")
+        .is_some_and(|size| size >= 1.0 - SAVING_MIN)
+    {
+        let reason = format!(
+            "the weights already use no more bits than {kind} would; choose a method with fewer bits, or compress the \
+             original model"
+        );
+        return Err(ConvertError::NotApplicable { reason });
+    }
     job.take("model.gguf", file)
 }

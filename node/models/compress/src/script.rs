@@ -14,6 +14,9 @@ use crate::job::{Job, option};
 /// Versions of Python for which every locked package has a wheel.
 const PYTHONS: [&str; 4] = ["3.10", "3.11", "3.12", "3.13"];
 
+/// Prefix of the reason with which `applicability.py` exits.
+const NOT_APPLICABLE: &str = "not applicable: ";
+
 /// Quantization, half precision, and the format for phones.
 pub(crate) const ONNX_TOOLS: Script = Script {
     title: "ONNX Runtime's tools",
@@ -72,14 +75,27 @@ impl Script {
         let (interpreter, environment) = self.environment(job.builder).await?;
         job.write("tool.py", self.source.as_bytes())?;
         job.write("given.py", include_bytes!("tools/given.py"))?;
+        job.write("applicability.py", include_bytes!("tools/applicability.py"))?;
         job.write("order.json", order.to_string().as_bytes())?;
         let arguments = [
             "--entry=tool.py".into(),
             option("interpreter", &interpreter.executable),
             option("environment", &environment),
         ];
-        Box::pin(job.run(self.title, &Runtime::Python, &arguments)).await
+        let ended = Box::pin(job.run(self.title, &Runtime::Python, &arguments)).await;
+        ended.map_err(classified)
     }
+}
+
+/// Tells a method that does not apply from a tool that failed.
+fn classified(error: ConvertError) -> ConvertError {
+    if let ConvertError::Tool { cause, .. } = &error
+        && let Some(reason) = cause.strip_prefix(NOT_APPLICABLE)
+    {
+        let reason = reason.to_owned();
+        return ConvertError::NotApplicable { reason };
+    }
+    error
 }
 
 /// Requests as `given.py` reads them: numbers in files of the job, all else in what is returned.
@@ -103,6 +119,18 @@ pub(crate) fn requests(job: &Job<'_>, requests: &[Vec<Tensor>]) -> Result<Value,
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_method_that_does_not_apply_is_not_reported_as_a_failure_of_the_tool() {
+        let message = |cause: &str| {
+            let cause = cause.to_owned();
+            classified(ConvertError::Tool { tool: "tool", cause }).to_string()
+        };
+        assert_eq!(message("not applicable: trees"), "not applicable: trees");
+        assert_eq!(message("ValueError: no"), "tool: ValueError: no");
+        let script = include_str!("tools/applicability.py");
+        assert!(script.contains(&format!("PREFIX = {NOT_APPLICABLE:?}")));
+    }
 
     #[test]
     fn the_locks_are_read_and_have_the_versions_of_the_runners() {

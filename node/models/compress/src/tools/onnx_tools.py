@@ -5,6 +5,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import applicability
 import numpy as np
 import onnx
 from given import FOLDER, ORDER, RESULT, array, run
@@ -31,6 +32,10 @@ def prepared() -> onnx.ModelProto:
     """The model with constants and normalisations folded into its weights, and with a set of operators that is new enough."""
     quantization.quant_pre_process(MODEL, "prepared.onnx", skip_symbolic_shape=True)
     model = onnx.load("prepared.onnx")
+    # skl2onnx imports the default operator set twice, which the quantizers reject.
+    imports = {found.domain: found.version for found in model.opset_import}
+    del model.opset_import[:]
+    model.opset_import.extend(onnx.helper.make_opsetid(*found) for found in imports.items())
     # The quantizers transpose weights, and then stumble over what some exporters note of their shapes.
     weights = {tensor.name for tensor in model.graph.initializer}
     notes = [note for note in model.graph.value_info if note.name not in weights]
@@ -115,7 +120,15 @@ def int8_dynamic() -> None:
     # ConvInteger takes unsigned weights only; their sums do not overflow.
     is_signed = operators(model)["Conv"] == 0
     weights = quantization.QuantType.QInt8 if is_signed else quantization.QuantType.QUInt8
-    quantization.quantize_dynamic(model, RESULT, per_channel=is_signed, reduce_range=is_signed, weight_type=weights)
+    quantization.quantize_dynamic(
+        model,
+        RESULT,
+        per_channel=is_signed,
+        reduce_range=is_signed,
+        weight_type=weights,
+        # Shape inference finds no types after scikit-learn's operators.
+        extra_options={"DefaultTensorType": onnx.TensorProto.FLOAT},
+    )
 
 
 def int4() -> None:
@@ -130,9 +143,11 @@ def int4() -> None:
 
 
 def fp16() -> None:
-    from onnxruntime.transformers.float16 import convert_float_to_float16
+    from onnxruntime.transformers.float16 import DEFAULT_OP_BLOCK_LIST, convert_float_to_float16
 
-    ONNXModel(convert_float_to_float16(onnx.load(MODEL), keep_io_types=True)).save_model_to_file(RESULT)
+    float32_only = [*DEFAULT_OP_BLOCK_LIST, "TfIdfVectorizer"]
+    model = convert_float_to_float16(onnx.load(MODEL), keep_io_types=True, op_block_list=float32_only)
+    ONNXModel(model).save_model_to_file(RESULT)
 
 
 def ort() -> None:
@@ -141,4 +156,9 @@ def ort() -> None:
     convert_onnx_models_to_ort(MODEL, Path.cwd(), [OptimizationStyle.Fixed], target_platform="arm")
 
 
-run({"int8": int8, "int8-dynamic": int8_dynamic, "int4": int4, "fp16": fp16, "ort": ort}[ORDER["do"]])
+def compress() -> None:
+    methods = {"int8": int8, "int8-dynamic": int8_dynamic, "int4": int4, "fp16": fp16}
+    applicability.compress(ORDER["do"], methods[ORDER["do"]], MODEL, Path(RESULT))
+
+
+run(ort if ORDER["do"] == "ort" else compress)
