@@ -7,12 +7,14 @@ model             overall  lo      hi      metric    records  score   slice:clea
 digits-mlp@1.0.0  0.9...   0.8...  0.9...  accuracy  ...      0.9...  0.9...
 """
 
+from fieldmark.evaluation import Evaluation
 from fieldmark.node import Node
 from fieldmark.program import FieldmarkError
 from fieldmark.simulation import Study, simulate
 from fieldmark.table import Table
 
 __all__ = [
+    "Evaluation",
     "FieldmarkError",
     "Node",
     "Study",

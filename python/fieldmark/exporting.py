@@ -2,7 +2,7 @@
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -33,8 +33,15 @@ def table(data: Any, folder: Path, name: str = "data") -> str:
         return table(data.to_pandas(), folder, name)
     else:
         kinds = "a pandas or Polars DataFrame, an Arrow table, a file, or the name of a dataset"
-        raise FieldmarkError(f"data must be {kinds}, not {type(data).__name__}", "usage")
+        raise FieldmarkError(f"{name} must be {kinds}, not {type(data).__name__}", "usage")
     return str(file)
+
+
+def tables(data: Any, folder: Path, name: str) -> list[str]:
+    """Like `table`, for one table or file or an iterable of them."""
+    if isinstance(data, str | os.PathLike) or hasattr(data, "columns") or not isinstance(data, Iterable):
+        return [table(data, folder, name)]
+    return [table(one, folder, f"{name}_{at}") for at, one in enumerate(data)]
 
 
 def request(data: Any, folder: Path) -> str:

@@ -1,8 +1,8 @@
 """Keeps a node that Python started running for as long as any Python process uses it.
 
 Each process holds a shared lock on a file in the data directory, and the node exits once it acquires that lock exclusively
-(`fieldmark node run --exit-when-unused`). The kernel releases locks however a process exits, so a killed process does not leave a
-node behind.
+(`fieldmark node run --exit-when-unused`). The kernel releases locks however a process exits, so a killed process does not
+leave a node behind.
 """
 
 import fcntl

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from fieldmark import exporting, lifetime, packages
+from fieldmark.evaluation import Evaluation
 from fieldmark.program import FieldmarkError, ask, several
 from fieldmark.table import Row, Table
 
@@ -16,7 +17,7 @@ if TYPE_CHECKING:
 StrPath: TypeAlias = str | os.PathLike[str]
 Data: TypeAlias = "StrPath | pandas.DataFrame"
 # What is told of a language model's answers.
-_ANSWERING = ("answers_per_second", "half_within", "unread", "engine", "quantization")
+_ANSWERING = ("answers_per_second", "half_within", "unread", "truncated", "reused", "engine", "quantization")
 
 
 class Node:
@@ -85,8 +86,8 @@ class Node:
 
     def evaluate(
         self,
-        data: Data,
-        models: StrPath | Iterable[StrPath],
+        data: "Data | None" = None,
+        models: StrPath | Iterable[StrPath] = (),
         *,
         label: str | None = None,
         id: str | None = None,
@@ -103,12 +104,18 @@ class Node:
         channels: int | None = None,
         encoding: str | None = None,
         decimal: str | None = None,
-        task: StrPath | None = None,
+        sheet: str | None = None,
+        task: StrPath | Iterable[StrPath] | None = None,
+        judge: StrPath | None = None,
         endpoint: str | Iterable[str] = (),
         send_data_to: str | Iterable[str] = (),
         key_from: str | None = None,
         repeat: int = 1,
-    ) -> Table:
+        limit: int | None = None,
+        predictions: bool | StrPath = False,
+        scores: "Data | Iterable[Data] | None" = None,
+        metric: str | None = None,
+    ) -> Evaluation:
         """Evaluates models on private data, without spending privacy budget.
 
         The data stays on this machine unless you pass `send_data_to`.
@@ -117,16 +124,25 @@ class Node:
         model files or directories such as "./risk.onnx" (which need no node), or language models on a local server such as
         "qwen3:8b". GGUF files and releases are language models that Fieldmark runs itself.
 
-        For language models, `task` is a task file with the prompt, `endpoint` lists server URLs, `send_data_to` lists other
-        hosts that may receive the data, `key_from` names the environment variable that holds the API key, and `repeat` is the
-        number of times to send each prompt.
+        For language models, `task` is a task file with the prompt, or a list of them: each model and prompt is then a row.
+        `judge` is the model that grades responses for an LLM-judge score. `endpoint` lists server URLs, `send_data_to` lists
+        other hosts that may receive the data, `key_from` names the environment variable that holds the API key, and `repeat`
+        is the number of times to send each prompt.
+
+        `limit` evaluates on that many evenly spaced records. With `predictions=True`, the result's `predictions` is a
+        DataFrame with one row per record and model; a path (.csv, .parquet or .jsonl) also saves them to that file.
+
+        `scores` compares saved results instead of running `models` on `data`. It takes such a DataFrame or file, another
+        tool's results, or a list of these. `metric` selects one of their metrics.
 
         The remaining arguments control how the data is read, like the options of `fieldmark data check`: `label` is the label
         column, `attributes` are columns to exclude from the features, `fill` replaces missing values (`"nan"` passes them to
-        the model), `slices` maps slice names to conditions, and `severity_of` defines slices of corrupted records.
+        the model), `slices` maps slice names to conditions, `severity_of` defines slices of corrupted records, and `sheet`
+        names the sheet of an Excel workbook.
 
         In the result, `overall` is the score over all unmodified records, `lo` and `hi` are the bounds of its 95% confidence
-        interval, and `score` is the mean over the slices.
+        interval, and `score` is the mean over the slices. For language models, `truncated` counts the responses that were
+        cut off, and `reused` those that came from the response cache.
 
         >>> scores = fieldmark.evaluate("till-7.csv", ["digits-cnn", "digits-mlp"], range=(0, 16), severity_of={"blur": 2})
         >>> scores[["model", "overall", "score"]]
@@ -134,6 +150,11 @@ class Node:
         0  digits-cnn@1.0.0  0.9...    0...
         1  digits-mlp@1.0.0  0.9...    0...
         """
+        models = several(models)
+        if scores is None and (not models or (data is None and task is None)):
+            raise FieldmarkError("evaluate requires data and models, or scores=", "usage")
+        if scores is not None and (data is not None or models):
+            raise FieldmarkError("scores= compares saved results; omit data and models", "usage")
         reading = [
             *_option("label", label),
             *_option("id", id),
@@ -150,16 +171,23 @@ class Node:
             *_option("channels", channels),
             *_option("encoding", encoding),
             *_option("decimal", decimal),
-            *_option("task", task),
+            *_option("sheet", sheet),
+            *(word for file in several(task or ()) for word in _option("task", file)),
+            *_option("judge", judge),
             *(word for url in several(endpoint) for word in _option("endpoint", url)),
             *(word for host in several(send_data_to) for word in _option("send-data-to", host)),
             *_option("api-key-env", key_from),
             *_option("repeat", None if repeat == 1 else repeat),
+            *_option("limit", limit),
+            *_option("metric", metric),
         ]
         with exporting.scratch() as folder:
-            file = exporting.table(data, folder)
-            scores = self._ask_about(several(models), "evaluate", f"--dataset={file}", *reading)
-        return Table(_scores(model) for model in scores["models"])
+            dataset = None if data is None else exporting.table(data, folder)
+            saved = [] if scores is None else exporting.tables(scores, folder, "scores")
+            written = folder / "predictions.jsonl" if predictions is True else Path(predictions) if predictions else None
+            files = [*_option("dataset", dataset), *(f"--scores={file}" for file in saved), *_option("predictions", written)]
+            result = self._ask_about(models, "evaluate", *files, *reading)
+            return Evaluation((_scores(model) for model in result["models"]), written)
 
     def publish(
         self,

@@ -15,7 +15,7 @@ from typing import Any, NoReturn
 BESIDE = Path(__file__).resolve().parent / "bin"
 # What begins the names of temporary folders, which no message repeats.
 SCRATCH = "fieldmark-"
-_ARGUMENTS = {"slice": "slices", "dataset": "data", "columns-of": "sample"}
+_ARGUMENTS = {"slice": "slices", "dataset": "data", "columns-of": "sample", "api-key-env": "key_from"}
 
 
 class FieldmarkError(Exception):

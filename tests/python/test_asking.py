@@ -52,6 +52,7 @@ class Asking(unittest.TestCase):
         self.assertEqual(found["model"].tolist(), ["smol", "smol-q4"])
         self.assertEqual(found["overall"].tolist(), [1.0, 0.5])
         self.assertGreater(found[0]["answers_per_second"], 0)
+        self.assertEqual((found[0]["truncated"], found[0]["reused"]), (0, 0))
         self.assertIn("<td>smol-q4</td>", found._repr_html_())
         self.assertEqual(list(Path().iterdir()), [])
 

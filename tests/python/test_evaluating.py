@@ -72,6 +72,38 @@ class Evaluating(unittest.TestCase):
         self.assertEqual([row["model"] for row in scores[1:]], ["again"])
         self.assertEqual(len(scores), 2)
 
+    def test_predictions_are_a_frame_that_scores_takes_back(self) -> None:
+        Path("other.onnx").write_bytes(Path("risk.onnx").read_bytes())
+        rows = self.rows.assign(id=[f"{at:05}" for at in range(len(self.rows))])
+        runs = [fieldmark.evaluate(rows, model, label="outcome", predictions=True) for model in ("./risk.onnx", "./other.onnx")]
+        frame = runs[0].predictions
+        self.assertEqual(list(frame)[:6], ["id", "model", "prediction", "score", "latency", "error"])
+        self.assertEqual(frame["id"].tolist(), rows["id"].tolist())
+        self.assertEqual(frame["prediction"].tolist(), self.model.predict(rows[["age", "y"]]).tolist())
+        self.assertAlmostEqual(frame["score"].mean(), runs[0][0]["overall"])
+        frames = [run.predictions for run in runs]
+        for scores in (frames, pandas.concat(frames)):
+            joined = fieldmark.evaluate(scores=scores)
+            self.assertEqual(sorted(joined["model"]), ["other", "risk"])
+            self.assertAlmostEqual(joined[0]["overall"], runs[0][0]["overall"])
+
+    def test_predictions_of_a_limited_run_are_kept_in_a_file(self) -> None:
+        for file in ("kept.csv", Path("kept.jsonl")):
+            found = fieldmark.evaluate(self.rows, "./risk.onnx", label="outcome", limit=50, predictions=file)
+            self.assertEqual((found[0]["records"], len(found.predictions)), (50, 50))
+            self.assertAlmostEqual(found.predictions["score"].mean(), found[0]["overall"])
+            self.assertAlmostEqual(fieldmark.evaluate(scores=file)[0]["overall"], found[0]["overall"])
+
+    def test_missing_and_conflicting_arguments_are_named(self) -> None:
+        for call, expected in [
+            (lambda: fieldmark.evaluate(self.rows, "./risk.onnx", label="outcome").predictions, "predictions=True"),
+            (lambda: fieldmark.evaluate(self.rows), "requires data and models"),
+            (lambda: fieldmark.evaluate(self.rows, "./risk.onnx", scores="kept.csv"), "omit data and models"),
+            (lambda: fieldmark.evaluate(scores=7), "scores must be a pandas"),
+        ]:
+            with self.assertRaisesRegex(fieldmark.FieldmarkError, expected):
+                call()
+
     def test_answers_are_in_the_rows_of_the_data(self) -> None:
         old = self.rows[self.rows.age > 60].copy()
         old["guess"] = fieldmark.predict(old[["age", "y"]], "./risk.onnx")["label"]
