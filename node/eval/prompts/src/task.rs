@@ -3,6 +3,7 @@
 pub(crate) mod compile;
 pub(crate) mod definition;
 pub(crate) mod file;
+pub(crate) mod lm_eval;
 pub(crate) mod made;
 mod score;
 
@@ -53,6 +54,7 @@ pub struct Task {
     pattern: Option<Regex>,
     schema: Option<(Value, Validator)>,
     judge: Option<Judge>,
+    lm_eval: Option<lm_eval::Rules>,
     /// Questions and answers before the question.
     examples: Vec<Message>,
     /// Columns that the question shows.
@@ -103,7 +105,6 @@ impl Task {
             detail,
         };
         self.check_answer(record).map_err(wrong)?;
-        let values = self.values(record);
         let mut messages = Vec::with_capacity(self.messages.len() + self.examples.len());
         for (place, (role, template)) in self.messages.iter().enumerate() {
             if place + 1 == self.messages.len() {
@@ -111,7 +112,7 @@ impl Task {
             }
             messages.push(Message {
                 role: *role,
-                content: template.render(&values).map_err(wrong)?,
+                content: self.render(template, record).map_err(wrong)?,
             });
         }
         if let Some(column) = self.conversation_column() {
@@ -122,6 +123,7 @@ impl Task {
             })?;
             messages.extend(conversation.asked);
         }
+        messages.extend(self.prefix(record).map_err(wrong)?);
         let mut parameters = self.definition.parameters.clone();
         // The same seed would give the same answer again wherever the temperature is not 0.
         parameters.seed = parameters.seed.wrapping_add(u64::from(repetition));
@@ -146,6 +148,9 @@ impl Task {
                 .ok()
                 .map(|checks| checks.to_string());
         }
+        if self.lm_eval.is_some() {
+            return self.lm_eval_truth(record);
+        }
         let answers = self.references(record);
         let answer = answers.first()?;
         if self.definition.metric != Metric::Accuracy {
@@ -168,6 +173,13 @@ impl Task {
     /// Whether a record has something in every column that the question cannot do without. One that has not is to be left out.
     #[must_use]
     pub fn is_complete(&self, record: &Record) -> bool {
+        if self.lm_eval.is_some() {
+            let is_absent =
+                |name: &String| !GIVEN.contains(&name.as_str()) && !record.fields.contains_key(name);
+            return self.messages.iter().all(|(_, template)| {
+                !template.variables.iter().any(is_absent) || self.render(template, record).is_ok()
+            });
+        }
         let mut filled = record.clone();
         // promptfoo's tests may leave a variable empty on purpose.
         if self.definition.metric != Metric::Checks {
@@ -211,7 +223,7 @@ impl Task {
         let answer = self.definition.answer.as_deref().unwrap_or_else(|| self.metric());
         let answer = match self.conversation_column() {
             Some(_) => "last message",
-            None if answer.contains("{{") => "answer",
+            None if template::is_template(answer) => "answer",
             None => answer,
         };
         match (self.definition.labels.len(), self.is_multiple_choice()) {
@@ -234,7 +246,7 @@ impl Task {
         self.definition
             .answer
             .as_deref()
-            .filter(|answer| !answer.contains("{{"))
+            .filter(|answer| !template::is_template(answer))
     }
 
     /// Tokens that an answer takes without reasoning.
@@ -280,6 +292,39 @@ impl Task {
         self.judge.as_ref()
     }
 
+    /// A few-shot example: the record's prompt and a correct response.
+    pub(crate) fn example(&self, record: &Record) -> Result<Vec<Message>, String> {
+        self.check_answer(record)?;
+        let Some((role, question)) = self.messages.last() else {
+            return Ok(Vec::new());
+        };
+        let answer = match self.definition.metric {
+            Metric::Accuracy if self.lm_eval.is_none() => self.truth(record),
+            _ => self.references(record).into_iter().next(),
+        };
+        let answer = answer.ok_or("it has no ground truth")?;
+        let mut response = self
+            .prefix(record)?
+            .map(|prefix| prefix.content)
+            .unwrap_or_default();
+        if response.ends_with(|last: char| !last.is_whitespace()) && !answer.starts_with(char::is_whitespace)
+        {
+            response.push(' ');
+        }
+        let messages = [
+            (*role, self.render(question, record)?),
+            (Role::Assistant, response + &answer),
+        ];
+        Ok(messages.map(|(role, content)| Message { role, content }).into())
+    }
+
+    fn render(&self, template: &Template, record: &Record) -> Result<String, String> {
+        match self.lm_eval {
+            Some(_) => self.lm_eval_render(template, record),
+            None => template.render(&self.values(record)),
+        }
+    }
+
     /// The column with conversations, where those are asked.
     fn conversation_column(&self) -> Option<&str> {
         match &self.definition.prompt {
@@ -288,12 +333,17 @@ impl Task {
         }
     }
 
+    /// Whether the model picks a lettered choice. In lm-eval's generation tasks, choices only map targets to texts.
     fn is_multiple_choice(&self) -> bool {
         !self.definition.choices.is_empty()
+            && (self.lm_eval.is_none() || self.definition.metric == Metric::Accuracy)
     }
 
     /// The choices of a record.
     fn choices_of(&self, record: &Record) -> Vec<String> {
+        if self.lm_eval.is_some() {
+            return self.lm_eval_choices(record);
+        }
         let Some(template) = &self.choices else {
             return choices::of(record, &self.definition.choices);
         };
@@ -307,7 +357,12 @@ impl Task {
 
     /// What templates can read: the columns, and what the task adds.
     fn values(&self, record: &Record) -> Filled {
-        let mut values = columns(record);
+        Filled::from_pairs(columns(record).into_iter().chain(self.added_values(record)))
+    }
+
+    /// The variables that the task adds to the columns.
+    fn added_values(&self, record: &Record) -> Vec<(&'static str, Filled)> {
+        let mut values = Vec::new();
         if self.is_multiple_choice() {
             let choices = choices::lettered(&self.choices_of(record));
             values.push(("lettered_choices", Filled::from(choices)));
@@ -317,7 +372,7 @@ impl Task {
         if let Some(schema) = &self.definition.schema {
             values.push(("json_schema", Filled::from(schema.trim())));
         }
-        Filled::from_pairs(values)
+        values
     }
 
     /// Right answers as the data has them.
@@ -325,6 +380,9 @@ impl Task {
         if let Some(column) = self.conversation_column() {
             let answer = conversation::of(record, column).map(|conversation| conversation.answer);
             return answer.into_iter().collect();
+        }
+        if self.lm_eval.is_some() {
+            return self.lm_eval_targets(record).unwrap_or_default();
         }
         match (&self.answer, &self.definition.answer) {
             (Some(template), _) => {
@@ -350,6 +408,9 @@ impl Task {
     fn check_answer(&self, record: &Record) -> Result<(), String> {
         if self.definition.metric == Metric::Checks {
             return checks(&self.definition, record).map(drop);
+        }
+        if self.lm_eval.is_some() {
+            return self.lm_eval_targets(record).map(drop);
         }
         let needs_answer = self.definition.metric != Metric::Judge;
         let truth = match (self.truth(record), &self.definition.answer) {

@@ -12,6 +12,8 @@ use minijinja::{
 use minijinja_contrib::pycompat::unknown_method_callback;
 use serde::Serialize;
 
+use crate::task::lm_eval::python::Pattern;
+
 /// Steps of a template, of which each also pays for 64 bytes of text.
 const STEPS_MAX: u64 = 2_000_000;
 /// The name that each template has in its own environment.
@@ -21,6 +23,7 @@ const NAME: &str = "template";
 #[derive(Clone)]
 pub(crate) struct Template {
     environment: Arc<Environment<'static>>,
+    source: Arc<str>,
     /// The variables it reads.
     pub(crate) variables: BTreeSet<String>,
 }
@@ -40,6 +43,26 @@ impl Template {
     /// What is wrong, with its line in the template.
     pub(crate) fn new(source: &str) -> Result<Self, String> {
         let mut environment = Environment::new();
+        environment.add_filter("regex_replace", regex_replace);
+        Self::with_environment(environment, source)
+    }
+
+    /// Reads a template of lm-eval, in which `regex_replace` is Python's `re.sub`.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub(crate) fn python(source: &str) -> Result<Self, String> {
+        let mut environment = Environment::new();
+        environment.add_filter("regex_replace", python_regex_replace);
+        Self::with_environment(environment, source)
+    }
+
+    /// The text that the template was read from.
+    pub(crate) fn source(&self) -> &str {
+        &self.source
+    }
+
+    fn with_environment(mut environment: Environment<'static>, source: &str) -> Result<Self, String> {
         environment.set_auto_escape_callback(|_| AutoEscape::None);
         environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
         let syntax = SyntaxConfig::builder().keep_trailing_newline(true).build();
@@ -47,7 +70,6 @@ impl Template {
         environment.set_fuel(Some(STEPS_MAX));
         environment.set_unknown_method_callback(method);
         environment.add_filter("dump", dump);
-        environment.add_filter("regex_replace", regex_replace);
         environment
             .add_template_owned(NAME, source.to_owned())
             .map_err(|error| told(&error))?;
@@ -57,6 +79,7 @@ impl Template {
             .map_err(|error| told(&error))?;
         Ok(Self {
             environment: Arc::new(environment),
+            source: source.into(),
             variables,
         })
     }
@@ -100,6 +123,15 @@ impl Template {
 /// Whether a text is a template, and no column.
 pub(crate) fn is_template(text: &str) -> bool {
     text.contains("{{") || text.contains("{%")
+}
+
+/// A template that renders as this text.
+pub(crate) fn escaped(text: &str) -> String {
+    if is_template(text) || text.contains("{#") {
+        text.replace('{', "{{ '{' }}")
+    } else {
+        text.to_owned()
+    }
 }
 
 /// What a template can read of any value.
@@ -177,6 +209,20 @@ fn dump(value: &Value) -> Result<String, Error> {
 }
 
 /// The filter that lm-eval adds to Jinja's.
+fn python_regex_replace(
+    text: &str,
+    pattern: &str,
+    replacement: &str,
+    count: Option<usize>,
+) -> Result<String, Error> {
+    let invalid = |detail: String| Error::new(ErrorKind::InvalidOperation, detail);
+    let replaced = Pattern::new(pattern)
+        .map_err(invalid)?
+        .substitute(text, replacement, count.unwrap_or(0));
+    replaced.ok_or_else(|| invalid(format!("'{pattern}' exceeds the backtracking limit")))
+}
+
+/// Replaces every match, in the syntax of the `regex` crate.
 fn regex_replace(text: &str, pattern: &str, replacement: &str) -> Result<String, Error> {
     let pattern = regex::Regex::new(pattern)
         .map_err(|error| Error::new(ErrorKind::InvalidOperation, error.to_string()))?;

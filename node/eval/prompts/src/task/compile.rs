@@ -6,6 +6,7 @@ use super::{
     Definition, GIVEN, Labels, Message, Metric, Prompt, Read, Record, Role, Task, choices,
     definition::{AnswerIs, Ignore},
     json,
+    lm_eval::Rules,
     template::{self, Template},
 };
 use crate::{DefinitionError, Judge, Parameters};
@@ -28,6 +29,7 @@ pub(crate) fn definition(metric: Metric, answer: &str, prompt: String) -> Defini
         judge: None,
         rubric: None,
         ignore: Ignore::default(),
+        lm_eval: None,
         system: None,
         prompt: Prompt::Text(prompt),
         parameters: Parameters {
@@ -58,7 +60,7 @@ fn prepared(definition: Definition, is_checked: bool) -> Result<Task, Definition
         .answer
         .as_ref()
         .filter(|answer| template::is_template(answer));
-    let answer = answer.map(|source| Template::new(source)).transpose();
+    let answer = answer.map(|source| compiled(&definition, source)).transpose();
     let pattern = definition
         .pattern
         .as_ref()
@@ -67,19 +69,24 @@ fn prepared(definition: Definition, is_checked: bool) -> Result<Task, Definition
         .ignore
         .patterns
         .iter()
+        .filter(|_| definition.lm_eval.is_none())
         .map(|pattern| RegexBuilder::new(pattern).size_limit(1 << 20).build());
     let ignored = ignored.collect::<Result<Vec<_>, _>>();
     let choices = definition
         .choices
         .first()
         .filter(|choices| template::is_template(choices))
-        .map(|choices| Template::new(choices));
+        .map(|choices| compiled(&definition, choices));
     let schema = definition.schema.as_deref().map(json::schema).transpose();
     let labels = if definition.choices.is_empty() {
         definition.labels.clone()
     } else {
         (0..choices::CHOICES_MAX).map(choices::letter).collect()
     };
+    let rules = definition
+        .lm_eval
+        .as_ref()
+        .map(|settings| Rules::new(&definition, settings));
     let mut task = Task {
         messages,
         answer: answer.map_err(|detail| DefinitionError::new("answer", detail))?,
@@ -96,12 +103,20 @@ fn prepared(definition: Definition, is_checked: bool) -> Result<Task, Definition
             .judge
             .clone()
             .map(|model| Judge::new(model, definition.rubric.clone())),
+        lm_eval: rules.transpose()?,
         examples: Vec::new(),
         inputs,
         definition,
     };
     task.examples = examples(&task)?;
     Ok(task)
+}
+
+fn compiled(definition: &Definition, source: &str) -> Result<Template, String> {
+    match definition.lm_eval {
+        Some(_) => Template::python(source),
+        None => Template::new(source),
+    }
 }
 
 type Messages = Vec<(Role, Template)>;
@@ -115,7 +130,8 @@ fn messages(definition: &Definition) -> Result<(Messages, Vec<String>), Definiti
         inputs.push(messages.clone());
     }
     for (role, source) in sources {
-        let template = Template::new(&source).map_err(|detail| DefinitionError::new("prompt", detail))?;
+        let template =
+            compiled(definition, &source).map_err(|detail| DefinitionError::new("prompt", detail))?;
         let variables = template.variables.iter();
         let mut columns: Vec<String> = variables
             .filter(|name| !GIVEN.contains(&name.as_str()))
@@ -225,22 +241,7 @@ fn examples(task: &Task) -> Result<Vec<Message>, DefinitionError> {
             fields: fields.clone(),
         };
         let wrong = |detail| DefinitionError::new("examples", format!("example {}: {detail}", place + 1));
-        task.check_answer(&record).map_err(wrong)?;
-        let Some((role, question)) = task.messages.last() else {
-            continue;
-        };
-        messages.push(Message {
-            role: *role,
-            content: question.render(&task.values(&record)).map_err(wrong)?,
-        });
-        let answer = match task.definition.metric {
-            Metric::Accuracy => task.truth(&record),
-            _ => task.references(&record).into_iter().next(),
-        };
-        messages.push(Message {
-            role: Role::Assistant,
-            content: answer.ok_or_else(|| wrong("it has no ground truth".to_owned()))?,
-        });
+        messages.extend(task.example(&record).map_err(wrong)?);
     }
     Ok(messages)
 }

@@ -4,6 +4,7 @@ use fieldmark_scorers::{Kind, Scorer};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::lm_eval::Settings;
 use crate::{Message, Parameters};
 
 /// A task as its file has it.
@@ -37,6 +38,9 @@ pub(crate) struct Definition {
     pub(crate) prompt: Prompt,
     #[serde(default, skip_serializing_if = "Ignore::is_nothing")]
     pub(crate) ignore: Ignore,
+    /// Present in tasks that follow lm-eval's rules.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) lm_eval: Option<Settings>,
     #[serde(default)]
     pub(crate) parameters: Parameters,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -93,7 +97,8 @@ impl Metric {
         matches!(self, Self::Text(scorer) if scorer.kind == Kind::ShortText)
     }
 
-    fn all() -> impl Iterator<Item = Self> {
+    /// Every metric that a task file can name.
+    pub(crate) fn all() -> impl Iterator<Item = Self> {
         let is_text = |scorer: &&Scorer| matches!(scorer.kind, Kind::ShortText | Kind::LongText);
         let texts = fieldmark_scorers::ALL
             .iter()

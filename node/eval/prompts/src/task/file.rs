@@ -4,19 +4,18 @@ use std::path::Path;
 
 use toml_edit::DocumentMut;
 
-use super::{Definition, Task};
+use super::{Definition, Metric, Task};
 use crate::{DefinitionError, Record, TaskError};
 
 /// Largest file of a task.
 const BYTES_MAX: u64 = 16 << 20;
 
+/// The first comment of the file.
+const HEADER: &str =
+    "Defines how a record becomes a prompt for a language model, and how the response is scored.";
+
 /// What stands above the keys that a person may want to change.
 const COMMENTS: [(&str, &str); 15] = [
-    (
-        "metric",
-        "Defines how a record becomes a prompt for a language model, and how the response is scored.\n# accuracy, exact_match, \
-         f1, rouge_l, chrf, json, equal, tests_passed or judge",
-    ),
     ("answer", "The column with the ground truth."),
     (
         "answer_is",
@@ -50,6 +49,10 @@ const COMMENTS: [(&str, &str); 15] = [
     (
         "ignore",
         "What the equal metric removes from both texts before comparing them.",
+    ),
+    (
+        "lm_eval",
+        "Targets, choices and regular expressions follow lm-eval's rules. gen_prefix starts the response; filters extract the prediction.",
     ),
     ("parameters", "Generation parameters."),
     (
@@ -88,7 +91,11 @@ impl Task {
         let is_yaml = path
             .extension()
             .is_some_and(|extension| extension == "yaml" || extension == "yml");
-        let is_other_tools = |line: &str| line.starts_with("prompts:") || line.starts_with("doc_to_text:");
+        let is_other_tools = |line: &str| {
+            ["prompts:", "doc_to_text:", "include:"]
+                .iter()
+                .any(|key| line.starts_with(key))
+        };
         if is_yaml || (text.lines().any(is_other_tools) && toml_edit::Document::parse(text.as_str()).is_err())
         {
             return crate::imported::read(path, &text);
@@ -108,7 +115,9 @@ impl Task {
         let Ok(mut document) = text.parse::<DocumentMut>() else {
             return text;
         };
-        for (key, comment) in COMMENTS {
+        let metrics: Vec<&str> = Metric::all().map(Metric::name).collect();
+        let header = format!("{HEADER}\n# One of: {}", metrics.join(", "));
+        for (key, comment) in [("metric", header.as_str())].into_iter().chain(COMMENTS) {
             let above = format!("# {comment}\n");
             let Some((mut name, item)) = document.get_key_value_mut(key) else {
                 continue;

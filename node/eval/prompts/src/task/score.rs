@@ -4,7 +4,7 @@ use fieldmark_scorers::{ACCURACY, Scorer};
 use serde_json::Value;
 
 use super::definition::{Metric, Read};
-use super::{Scored, Task, checks};
+use super::{Scored, Task, checks, lm_eval::filters::is_invalid};
 use crate::answer::{Unread, final_answer};
 use crate::{Record, Reply, choices, json};
 
@@ -12,9 +12,19 @@ impl Task {
     /// What an answer is worth. Any text has a score. With the metric `judge` it is 0 until the judge's grade takes its place.
     #[must_use]
     pub fn score(&self, record: &Record, reply: &Reply) -> Scored {
-        match self.read_answer(record, reply) {
-            Ok(read) => Scored {
-                score: self.compare(record, &read).clamp(0.0, 1.0),
+        let scored = self.read_answer(record, reply).and_then(|read| {
+            let score = self.compare(record, &read).clamp(0.0, 1.0);
+            // lm-eval scores the placeholder of a filter like any other prediction.
+            let is_unparsed = self.lm_eval.is_some() && score == 0.0 && is_invalid(&read);
+            if is_unparsed {
+                Err(Unread::NoMatch)
+            } else {
+                Ok((score, read))
+            }
+        });
+        match scored {
+            Ok((score, read)) => Scored {
+                score,
                 read: Some(read),
                 unread: None,
             },
@@ -44,7 +54,12 @@ impl Task {
         if self.definition.read == Read::Likeliest {
             return self.labels.likeliest(reply).and_then(label);
         }
-        let mut answer = final_answer(reply)?;
+        let filtered = self
+            .lm_eval
+            .as_ref()
+            .map(|rules| self.filtered(rules, record, reply));
+        let filtered = filtered.transpose()?;
+        let mut answer = filtered.as_deref().map_or_else(|| final_answer(reply), Ok)?;
         if self.pattern.is_some() {
             answer = self.found(answer).ok_or(Unread::NoMatch)?;
         }
@@ -69,14 +84,14 @@ impl Task {
 
     fn compare(&self, record: &Record, read: &str) -> f64 {
         match self.definition.metric {
+            Metric::Accuracy if self.lm_eval.is_some() => ACCURACY.best(&self.references(record), read),
             Metric::Accuracy => ACCURACY.best(self.truth(record).as_slice(), read),
             Metric::Json => self.compare_json(record, read),
             Metric::Checks => checks(&self.definition, record).map_or(0.0, |checks| checks.score(read)),
             Metric::Equal => {
-                let references = self.references(record);
-                let references: Vec<String> =
-                    references.iter().map(|text| self.without_ignored(text)).collect();
-                ACCURACY.best(&references, &self.without_ignored(read))
+                let prediction = self.without_ignored(read);
+                let is_equal = |reference: &String| self.without_ignored(reference) == prediction;
+                f64::from(self.references(record).iter().any(is_equal))
             }
             Metric::Text(scorer) => scorer.best(&self.references(record), read),
             Metric::Judge => 0.0,
@@ -89,6 +104,14 @@ impl Task {
         let mut text = self.ignored.iter().fold(text.to_owned(), |text, pattern| {
             pattern.replace_all(&text, "").into_owned()
         });
+        if let Some(rules) = &self.lm_eval {
+            text = rules
+                .ignored
+                .iter()
+                .fold(text.trim().to_owned(), |text, pattern| {
+                    pattern.substitute(&text, "", 0).unwrap_or(text)
+                });
+        }
         if ignore.case {
             text = text.to_lowercase();
         }
@@ -96,7 +119,12 @@ impl Task {
             !(ignore.punctuation && character.is_ascii_punctuation()
                 || ignore.numbers && character.is_ascii_digit())
         });
-        text.trim().to_owned()
+        // lm-eval keeps the whitespace that removing something exposes.
+        if self.lm_eval.is_some() {
+            text
+        } else {
+            text.trim().to_owned()
+        }
     }
 
     fn compare_json(&self, record: &Record, read: &str) -> f64 {

@@ -56,6 +56,10 @@ fn a_saved_task_is_read_again() {
     let text = every_task()[0].to_toml();
     assert!(text.starts_with("# Defines how a record becomes"), "{text}");
     assert!(
+        Metric::all().all(|metric| text.lines().nth(1).unwrap().contains(metric.name())),
+        "{text}"
+    );
+    assert!(
         text.contains("\n# The labels that the model chooses from.\nlabels = ["),
         "{text}"
     );
@@ -110,7 +114,7 @@ fn mistakes_in_a_file_are_named_by_their_lines() {
         "{unknown}"
     );
     assert!(
-        changed("\"accuracy\"", "\"acuracy\"").starts_with("task.toml, line 2: unknown variant 'acuracy'")
+        changed("\"accuracy\"", "\"acuracy\"").starts_with("task.toml, line 2: unknown metric 'acuracy'")
     );
     assert!(changed("{{ text }}", "{{ text").starts_with("task.toml, line 6: prompt: "));
     assert_eq!(
