@@ -9,16 +9,16 @@ use std::path::Path;
 use crate::{Loaded, TaskError};
 use yaml::Source;
 
-/// Top-level keys that identify a file of lm-eval.
-const LM_EVAL_KEYS: [&str; 5] = ["doc_to_text", "include", "task", "output_type", "dataset_path"];
-
 /// Reads a YAML file, and tells by its keys which tool's it is.
 pub(crate) fn read(path: &Path, text: &str) -> Result<Loaded, TaskError> {
-    let source = Source::new(path, text)?;
+    let source = match Source::new(path, text) {
+        Err(_) if lm_eval::is_task(path, text) => return lm_eval::read(path, text),
+        source => source?,
+    };
     if source.root.get("prompts").is_some() {
         promptfoo::read(&source)
-    } else if LM_EVAL_KEYS.iter().any(|key| source.root.get(key).is_some()) {
-        lm_eval::read(source, text)
+    } else if lm_eval::is_task(path, text) {
+        lm_eval::read(path, text)
     } else {
         let detail =
             "expected a promptfoo configuration (with prompts) or an lm-eval task (with doc_to_text)";

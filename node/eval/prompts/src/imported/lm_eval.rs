@@ -7,11 +7,13 @@
 mod config;
 mod fewshot;
 mod generation;
+mod pyyaml;
 mod scoring;
+
+use std::path::Path;
 
 use serde_json::Value;
 
-use super::yaml::Source;
 use crate::{
     Loaded, Message, Role, Task, TaskError,
     task::{
@@ -74,9 +76,15 @@ struct Format<'a> {
     prefix: Option<Entry<'a>>,
 }
 
+/// Whether a file has a top-level key that is typical of lm-eval.
+pub(super) fn is_task(path: &Path, text: &str) -> bool {
+    let keys = ["doc_to_text", "include", "task", "output_type", "dataset_path"];
+    config::parse(path, text).is_ok_and(|source| keys.iter().any(|key| source.root.get(key).is_some()))
+}
+
 /// Reads a task, whose file has the contents `text`. Its data comes from the command's dataset.
-pub(super) fn read(source: Source, text: &str) -> Result<Loaded, TaskError> {
-    let config = Config::new(source, text)?;
+pub(super) fn read(path: &Path, text: &str) -> Result<Loaded, TaskError> {
+    let config = Config::new(path, text)?;
     check_keys(&config)?;
     let format = Format::new(&config)?;
     let mut notes = vec!["the dataset given on the command line is used".to_owned()];

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
+use super::pyyaml;
 use crate::{
     TaskError,
     imported::yaml::{Node, Source},
@@ -37,11 +38,16 @@ pub(super) struct Entry<'a> {
     is_item: bool,
 }
 
+/// Parses YAML as lm-eval does.
+pub(super) fn parse(path: &Path, text: &str) -> Result<Source, TaskError> {
+    Source::new(path, &pyyaml::normalized(text))
+}
+
 impl Config {
-    /// Reads the files that `source` includes, recursively.
-    pub(super) fn new(source: Source, text: &str) -> Result<Self, TaskError> {
+    /// Reads the files that a task file includes, recursively.
+    pub(super) fn new(path: &Path, text: &str) -> Result<Self, TaskError> {
         let root = File {
-            source,
+            source: parse(path, text)?,
             text: text.to_owned(),
             is_included: false,
         };
@@ -98,7 +104,7 @@ impl File {
             }
             let text = include.read(&path)?;
             let file = Self {
-                source: Source::new(&path, &text)?,
+                source: parse(&path, &text)?,
                 text,
                 is_included: true,
             };
@@ -182,6 +188,8 @@ impl<'a> Entry<'a> {
         match self.text()?.to_lowercase().as_str() {
             "true" | "yes" | "on" | "1" => Ok(true),
             "false" | "no" | "off" | "0" => Ok(false),
+            // Stray lines below `true` make it a string, which is true in Python.
+            text if text.starts_with("true ") => Ok(true),
             _ => Err(self.invalid(&format!("{} must be true or false", self.key))),
         }
     }

@@ -424,3 +424,36 @@ fn what_is_not_supported_is_refused_by_its_line() {
         "{group}"
     );
 }
+
+#[test]
+fn files_that_only_pyyaml_accepts_are_read() {
+    let text = r#"doc_to_target:
+  - é
+doc_to_text: "\"One\"
+
+{{question}}"
+num_fewshot: 1
+fewshot_config:
+  samples: [
+    {question: a, question: b, answer: c}
+  ]
+  doc_to_text: 'it''s
+ {{question}}'
+doc_to_target: answer
+metric_list:
+  - metric: bleu
+    metric: exact_match
+    ignore_punctuation: true
+      - "."
+"#;
+    let task = read(text).unwrap().task;
+    let fields = json!({"question": "?", "answer": "x"});
+    let sent: Vec<String> = messages(&task, &fields)
+        .into_iter()
+        .map(|(_, content)| content)
+        .collect();
+    assert_eq!(sent, ["it's b", "c", "\"One\"\n?"]);
+    assert_eq!(scores(&task, &fields, ["x!", "é"]), [1.0, 0.0]);
+    let error = read(&format!("{text}other: 1")).unwrap_err();
+    assert!(error.starts_with("task.yaml, line 19: the key other"), "{error}");
+}
