@@ -11,11 +11,14 @@ use yaml::Source;
 
 /// Reads a YAML file, and tells by its keys which tool's it is.
 pub(crate) fn read(path: &Path, text: &str) -> Result<Loaded, TaskError> {
-    let source = Source::new(path, text)?;
+    let source = match Source::new(path, text) {
+        Err(_) if lm_eval::is_task(path, text) => return lm_eval::read(path, text),
+        source => source?,
+    };
     if source.root.get("prompts").is_some() {
         promptfoo::read(&source)
-    } else if source.root.get("doc_to_text").is_some() || source.root.get("include").is_some() {
-        lm_eval::read(&source)
+    } else if lm_eval::is_task(path, text) {
+        lm_eval::read(path, text)
     } else {
         let detail =
             "expected a promptfoo configuration (with prompts) or an lm-eval task (with doc_to_text)";
