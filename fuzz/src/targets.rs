@@ -289,6 +289,18 @@ pub const TARGETS: &[Target] = &[
         held_max: BYTES_MAX + (2 << 30),
         ..named("parquet", "a Parquet dataset", files::parquet, files::parquets)
     },
+    named(
+        "xlsx",
+        "one sheet of an Excel workbook",
+        files::xlsx,
+        files::xlsxs,
+    ),
+    named(
+        "ods",
+        "the content of an OpenDocument workbook",
+        files::ods,
+        files::odss,
+    ),
     named("npz", "an NPZ dataset as a file", files::npz, files::npzs),
     named("npy", "one array of an NPZ dataset", files::npy, files::npys),
     named(

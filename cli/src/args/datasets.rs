@@ -70,6 +70,9 @@ pub(crate) struct Reading {
     /// Allowed label values [default: any]
     #[arg(long, value_name = "LABEL", value_delimiter = ',', hide_short_help = true)]
     pub(crate) labels: Vec<String>,
+    /// Sheet of an Excel or OpenDocument workbook [default: the only visible sheet with values]
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
+    pub(crate) sheet: Option<String>,
     /// Text file encoding, such as windows-1252 [default: UTF-8, or UTF-16 if detected]
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub(crate) encoding: Option<String>,
@@ -111,7 +114,7 @@ pub(crate) struct Reading {
 
 #[derive(Debug, Args)]
 pub(crate) struct DatasetAdd {
-    /// CSV, Parquet or NPZ file with IDs, labels and features, or an image directory
+    /// CSV, Excel, Parquet or NPZ file with IDs, labels and features, or an image directory
     pub(crate) file: PathBuf,
     /// Dataset name
     #[arg(long)]
@@ -134,7 +137,7 @@ pub(crate) struct DatasetAdd {
 
 #[derive(Debug, Args)]
 pub(crate) struct DatasetCheck {
-    /// CSV, Parquet or NPZ file with IDs, labels and features, or an image directory
+    /// CSV, Excel, Parquet or NPZ file with IDs, labels and features, or an image directory
     pub(crate) file: PathBuf,
     #[command(flatten)]
     pub(crate) reading: Reading,

@@ -194,6 +194,61 @@ pub(super) fn parquets() -> Vec<Vec<u8>> {
     table.into_iter().collect()
 }
 
+/// The bytes are a sheet, in a workbook that is otherwise sound.
+pub(super) fn xlsx(bytes: &[u8]) {
+    let link = |kind: &str, target: &str| {
+        let kind = format!("http://schemas.openxmlformats.org/officeDocument/2006/relationships/{kind}");
+        format!(r#"<Relationships><Relationship Id="a" Type="{kind}" Target="{target}"/></Relationships>"#)
+    };
+    let (root, sheet) = (
+        link("officeDocument", "xl/workbook.xml"),
+        link("worksheet", "worksheets/a.xml"),
+    );
+    let workbook = r#"<workbook xmlns:r="r"><sheets><sheet name="a" r:id="a"/></sheets></workbook>"#;
+    let entries = [
+        ("_rels/.rels", root.as_bytes()),
+        ("xl/workbook.xml", workbook.as_bytes()),
+        ("xl/_rels/workbook.xml.rels", sheet.as_bytes()),
+        ("xl/worksheets/a.xml", bytes),
+    ];
+    if let Some(archive) = zipped(&entries) {
+        dataset("data.xlsx", &archive);
+    }
+}
+
+pub(super) fn xlsxs() -> Vec<Vec<u8>> {
+    let sheet = r#"<worksheet><sheetData>
+        <row r="1"><c r="A1" t="str"><v>id</v></c><c t="str"><v>y</v></c><c t="str"><v>a</v></c></row>
+        <row r="2"><c r="A2"><v>1</v></c><c t="b"><v>1</v></c><c><v>0.5</v></c></row>
+        <row r="3"><c r="A3"><v>2</v></c><c r="C3"><f>C2*2</f><v>1</v></c><c t="e"><v>#N/A</v></c></row>
+        <row r="4"><c r="C4"><f>SUM(C2:C3)</f></c></row>
+        </sheetData><mergeCells><mergeCell ref="B2:B3"/></mergeCells></worksheet>"#;
+    vec![sheet.into()]
+}
+
+/// The bytes are `content.xml`, in a workbook that is otherwise sound.
+pub(super) fn ods(bytes: &[u8]) {
+    let entries = [
+        (
+            "mimetype",
+            b"application/vnd.oasis.opendocument.spreadsheet".as_slice(),
+        ),
+        ("META-INF/manifest.xml", b"<manifest:manifest/>".as_slice()),
+        ("content.xml", bytes),
+    ];
+    if let Some(archive) = zipped(&entries) {
+        dataset("data.ods", &archive);
+    }
+}
+
+pub(super) fn odss() -> Vec<Vec<u8>> {
+    let content = r#"<table:table table:name="a"><table:table-row><table:table-cell office:string-value="id"/>
+        <table:table-cell office:string-value="y"/><table:table-cell office:string-value="text"/></table:table-row>
+        <table:table-row><table:table-cell office:value="1"/><table:table-cell office:date-value="2026-12-20"
+        table:number-rows-spanned="2"/><table:table-cell office:time-value="PT08H30M00S"/></table:table-row></table:table>"#;
+    vec![content.into()]
+}
+
 pub(super) fn npz(bytes: &[u8]) {
     dataset("data.npz", bytes);
 }
@@ -235,14 +290,18 @@ fn archive(features: &[u8]) -> Option<Vec<u8>> {
     let ids = array("<U2", "(2,)", b"r\0\0\x001\0\0\0r\0\0\x002\0\0\0");
     let slices = array("<U1", "(2,)", b"c\0\0\0c\0\0\0");
     let labels = array("<i8", "(2,)", &[0; 16]);
+    zipped(&[
+        ("record_id.npy", ids.as_slice()),
+        ("slice.npy", slices.as_slice()),
+        ("label.npy", labels.as_slice()),
+        ("features.npy", features),
+    ])
+}
+
+fn zipped(entries: &[(&str, &[u8])]) -> Option<Vec<u8>> {
     let mut writer = zip::ZipWriter::new(Cursor::new(Vec::new()));
     let stored = zip::write::SimpleFileOptions::default().compression_method(zip::CompressionMethod::Stored);
-    for (name, bytes) in [
-        ("record_id.npy", ids.as_slice()),
-        ("slice.npy", &slices),
-        ("label.npy", &labels),
-        ("features.npy", features),
-    ] {
+    for &(name, bytes) in entries {
         writer.start_file(name, stored).ok()?;
         writer.write_all(bytes).ok()?;
     }

@@ -1,14 +1,16 @@
 //! CSV files: which sign separates their values, which line is the header, and their rows.
 //!
 //! The header is the first of the first rows that names the id and the label, so a title above it is skipped. Where no
-//! row does, the first is taken, and the error about the missing column lists what was found.
+//! row does, the first that is not a title is taken, and the error about the missing column lists what was found.
 
 mod records;
 mod source;
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use crate::error::{DataError, Location, io_error};
+use crate::header::{self, HEADER_ROWS};
 use crate::options::ReadOptions;
 use crate::table::{Cell, Cells, Declared, Table};
 use records::{Broken, Records};
@@ -16,8 +18,6 @@ use source::{Source, is_utf8};
 
 /// Signs between values.
 const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
-/// Most rows above a header, itself included.
-const HEADER_ROWS: usize = 12;
 
 /// The rows of a file.
 pub(crate) struct CsvTable {
@@ -26,6 +26,40 @@ pub(crate) struct CsvTable {
     names: Vec<String>,
     separator: char,
     skipped: Vec<String>,
+}
+
+/// How well a delimiter splits the first rows of a file; greater is better.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Fit {
+    /// Whether the header has several columns, and the rows below it have as many.
+    is_regular: bool,
+    title_rows: Reverse<usize>,
+    columns: usize,
+}
+
+impl Fit {
+    fn of(rows: &[Vec<String>]) -> Option<Self> {
+        // Excel's `sep=;` and a Markdown fence are not split like the rest.
+        let is_remark = |row: &&Vec<String>| {
+            row.first()
+                .is_some_and(|cell| cell.starts_with("sep=") || cell.starts_with("```"))
+        };
+        let remarks = rows.iter().take_while(is_remark).count();
+        let title_rows = remarks + header::below_title(rows.get(remarks..)?, |_| false);
+        let mut table = rows
+            .iter()
+            .skip(title_rows)
+            .filter(|row| !is_remark(row))
+            .map(Vec::len);
+        let columns = table.next().unwrap_or(0);
+        let is_regular = columns > 1 && rows.len() > title_rows + 1 && table.all(|found| found == columns);
+        let title_rows = if is_regular { title_rows } else { 0 };
+        Some(Self {
+            is_regular,
+            title_rows: Reverse(title_rows),
+            columns: rows.get(title_rows)?.len(),
+        })
+    }
 }
 
 impl CsvTable {
@@ -47,13 +81,14 @@ impl CsvTable {
         } else {
             (SEPARATORS.as_slice(), HEADER_ROWS)
         };
-        let (mut best, mut open): (Option<(usize, char)>, _) = (None, None);
+        let (mut best, mut open): (Option<(Fit, char, bool)>, _) = (None, None);
         let manners = separators
             .iter()
             .flat_map(|separator| [(*separator, false), (*separator, true)]);
         for (separator, spaced) in manners {
             let mut table = Self::start(path, encoding, separator, spaced)?;
-            for at in 0..rows {
+            let mut first = Vec::new();
+            for _ in 0..rows {
                 match table.next_names() {
                     Ok(true) => {}
                     Ok(false) => break,
@@ -64,10 +99,7 @@ impl CsvTable {
                     }
                     Err(error) => return Err(table.broken(error)),
                 }
-                let wide = table.names.len();
-                if at == 0 && best.is_none_or(|(most, _)| wide > most) {
-                    best = Some((wide, separator));
-                }
+                first.push(table.names.clone());
                 // Where a space follows each separator, quotes stand behind it.
                 if !options.is_released() && !spaced && table.records.is_spaced() {
                     break;
@@ -76,16 +108,19 @@ impl CsvTable {
                     return Ok(table);
                 }
             }
+            if let Some(fit) = Fit::of(&first).filter(|fit| best.is_none_or(|(best, ..)| *fit > best)) {
+                best = Some((fit, separator, spaced && fit.is_regular));
+            }
         }
-        let Some((_, separator)) = best else {
+        let Some((fit, separator, spaced)) = best else {
             let path = path.to_owned();
             return Err(open.unwrap_or(DataError::Empty { path }));
         };
-        let mut table = Self::start(path, encoding, separator, false)?;
-        match table.next_names() {
-            Ok(_) => Ok(table),
-            Err(error) => Err(table.broken(error)),
+        let mut table = Self::start(path, encoding, separator, spaced)?;
+        for _ in 0..=fit.title_rows.0 {
+            table.next_names().map_err(|error| table.broken(error))?;
         }
+        Ok(table)
     }
 
     fn start(path: &Path, encoding: Option<&str>, separator: char, spaced: bool) -> Result<Self, DataError> {

@@ -1,7 +1,9 @@
 //! Dates and times: their spellings in tables, and the one form in which attributes and conditions have them:
-//! `2026-12-20`, or `2026-12-20T08:30:00` where there is a time of day. That form sorts as the moments do.
+//! `2026-12-20`, or `2026-12-20T08:30:00` where there is a time of day, or `2026-12-20T08:30:00+01:00` in a time zone other
+//! than UTC.
 //!
-//! A moment with an offset becomes the same moment in UTC. The calendar is the Gregorian one, for every year.
+//! A date in a condition is compared with the local time of each value, unless it has an offset of its own. The calendar is the
+//! Gregorian one, for every year.
 
 use std::cmp::Ordering;
 
@@ -29,6 +31,16 @@ pub(crate) struct Moment {
     /// Seconds since 1970, UTC.
     pub(crate) seconds: i64,
     pub(crate) nanoseconds: u32,
+    /// Seconds by which local time is ahead of UTC, in whole minutes; `None` where no time zone is stated.
+    offset: Option<i32>,
+}
+
+/// A date as a condition has it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Literal {
+    pub(crate) moment: Moment,
+    /// Whether it names a day, without a time.
+    is_day: bool,
 }
 
 /// What a text is as a date.
@@ -66,7 +78,22 @@ fn is_date(year: i64, month: i64, day: i64) -> bool {
 
 impl Moment {
     pub(crate) fn new(seconds: i64, nanoseconds: u32) -> Self {
-        Self { seconds, nanoseconds }
+        Self {
+            seconds,
+            nanoseconds,
+            offset: None,
+        }
+    }
+
+    /// The same instant where local time is `offset` seconds ahead of UTC.
+    pub(crate) fn at_offset(self, offset: i32) -> Self {
+        let offset = Some(offset - offset % 60);
+        Self { offset, ..self }
+    }
+
+    /// Seconds since 1970 on the local clock.
+    fn local_seconds(self) -> i64 {
+        self.seconds.saturating_add(self.offset.unwrap_or(0).into())
     }
 
     /// From units of which there are `per_second`, since 1970.
@@ -82,10 +109,10 @@ impl Moment {
 
     /// The form that attributes have.
     pub(crate) fn text(self) -> String {
-        let (year, month, day) = civil(self.seconds.div_euclid(DAY));
-        let time = self.seconds.rem_euclid(DAY);
+        let (year, month, day) = civil(self.local_seconds().div_euclid(DAY));
+        let (time, offset) = (self.local_seconds().rem_euclid(DAY), self.offset.unwrap_or(0));
         let mut text = format!("{year:04}-{month:02}-{day:02}");
-        if time == 0 && self.nanoseconds == 0 {
+        if time == 0 && self.nanoseconds == 0 && offset == 0 {
             return text;
         }
         text.push_str(&format!(
@@ -97,6 +124,10 @@ impl Moment {
         if self.nanoseconds > 0 {
             let fraction = format!(".{:09}", self.nanoseconds);
             text.push_str(fraction.trim_end_matches('0'));
+        }
+        if offset != 0 {
+            let (sign, minutes) = (if offset < 0 { '-' } else { '+' }, offset.abs() / 60);
+            text.push_str(&format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60));
         }
         text
     }
@@ -130,19 +161,32 @@ fn parts(text: &str) -> Option<([i64; 3], char, &str)> {
     (known && numbers.next().is_none()).then_some((parts, sign, rest))
 }
 
-/// Seconds and nanoseconds of a time of day, less its offset from UTC: ` 08:30`, `T08:30:00.5Z`, `T08:30:00+02:00`.
-fn time(text: &str) -> Option<(i64, u32)> {
+/// A number of two digits.
+fn two(text: &str) -> Option<i32> {
+    let digits = text.len() == 2 && text.bytes().all(|b| b.is_ascii_digit());
+    digits.then(|| text.parse().ok()).flatten()
+}
+
+/// Seconds ahead of UTC of `+02:00`, `-0530`, `+02`, `Z` or `UTC`.
+pub(crate) fn offset(text: &str) -> Option<i32> {
+    if ["Z", "z", "UTC"].contains(&text) {
+        return Some(0);
+    }
+    let sign = if text.starts_with('-') { -1 } else { 1 };
+    let digits = text.strip_prefix(['+', '-'])?.replace(':', "");
+    let minutes = digits.get(2..).filter(|rest| !rest.is_empty());
+    Some(sign * (two(digits.get(..2)?)? * 3600 + minutes.map_or(Some(0), two)? * 60))
+}
+
+/// A time of day as a moment of 1970-01-01: ` 08:30`, `T08:30:00.5Z`, `T08:30:00+02:00`, `T08:30:00+02:00[Europe/Berlin]`.
+fn time(text: &str) -> Option<Moment> {
     let text = text.trim_start_matches([' ', 'T']);
     if text.is_empty() {
-        return Some((0, 0));
+        return Some(Moment::new(0, 0));
     }
-    let (clock, offset) = match text.find(['Z', 'z', '+', '-']) {
-        Some(at) => text.split_at(at),
-        None => (text, ""),
-    };
-    let two = |text: &str| {
-        let digits = text.len() == 2 && text.bytes().all(|b| b.is_ascii_digit());
-        digits.then(|| text.parse::<i64>().ok()).flatten()
+    let (clock, offset) = match text.find(['Z', 'z', 'U', '+', '-']) {
+        Some(at) => (text.get(..at)?, Some(offset(text.get(at..)?.split('[').next()?)?)),
+        None => (text, None),
     };
     let mut parts = clock.trim_end().splitn(3, ':');
     let (hour, minute) = (two(parts.next()?)?, two(parts.next()?)?);
@@ -155,20 +199,12 @@ fn time(text: &str) -> Option<(i64, u32)> {
         return None;
     }
     let nanoseconds = format!("{fraction:0<9}").parse().ok()?;
-    let offset = match offset {
-        "" | "Z" | "z" => 0,
-        offset => {
-            let (sign, rest) = offset.split_at_checked(1)?;
-            let digits: String = rest.chars().filter(|c| *c != ':').collect();
-            let hours = two(digits.get(..2)?)?;
-            let minutes = digits
-                .get(2..)
-                .filter(|rest| !rest.is_empty())
-                .map_or(Some(0), two)?;
-            (hours * 3600 + minutes * 60) * if sign == "-" { -1 } else { 1 }
-        }
-    };
-    Some((hour * 3600 + minute * 60 + second - offset, nanoseconds))
+    let seconds = (hour * 3600 + minute * 60 + second - offset.unwrap_or(0)).into();
+    Some(Moment {
+        seconds,
+        nanoseconds,
+        offset,
+    })
 }
 
 /// What a text is as a date; `None`: it is none.
@@ -199,23 +235,30 @@ pub(crate) fn moment(text: &str, order: Option<Order>) -> Option<Moment> {
         (_, None) if first == second => (third, first, second),
         (_, None) => return None,
     };
-    let (seconds, nanoseconds) = time(rest)?;
-    Some(Moment::new(days(year, month, day)? * DAY + seconds, nanoseconds))
+    let time = time(rest)?;
+    let seconds = days(year, month, day)? * DAY + time.seconds;
+    Some(Moment { seconds, ..time })
 }
 
-/// A date as a condition has it: the one form, and whether it names a day only.
-pub(crate) fn literal(text: &str) -> Option<(String, bool)> {
+/// The date that a text in a condition is, if it starts with the year.
+pub(crate) fn literal(text: &str) -> Option<Literal> {
     let year_first = text.as_bytes().get(..5).is_some_and(|head| head.ends_with(b"-"));
     let moment = moment(text, None).filter(|_| year_first)?;
-    let day = text.len() <= 10;
-    Some((moment.text(), day))
+    let is_day = text.len() <= 10;
+    Some(Literal { moment, is_day })
 }
 
-/// How a value stands to a date; a day is compared with the day of the value. `None`: the value is no date.
-pub(crate) fn compared(value: &str, literal: &str, day: bool) -> Option<Ordering> {
-    let value = moment(value, None)?.text();
-    let value = if day { value.get(..10)? } else { value.as_str() };
-    Some(value.cmp(literal))
+/// How a value stands to a date; a day is compared with the local day of the value. `None`: the value is no date.
+pub(crate) fn compared(value: &str, to: Literal) -> Option<Ordering> {
+    let value = moment(value, None)?;
+    let seconds = match to.moment.offset {
+        Some(_) => value.seconds,
+        None => value.local_seconds(),
+    };
+    Some(match to.is_day {
+        true => seconds.div_euclid(DAY).cmp(&to.moment.seconds.div_euclid(DAY)),
+        false => (seconds, value.nanoseconds).cmp(&(to.moment.seconds, to.moment.nanoseconds)),
+    })
 }
 
 #[cfg(test)]
@@ -236,7 +279,14 @@ mod tests {
             ("2026-12-20 08:30", None, "2026-12-20T08:30:00"),
             ("2026-12-20T08:30:00.250", None, "2026-12-20T08:30:00.25"),
             ("2026-12-20T08:30:00Z", None, "2026-12-20T08:30:00"),
-            ("2026-12-20T00:30:00+02:00", None, "2026-12-19T22:30:00"),
+            ("2026-12-20T00:30:00+02:00", None, "2026-12-20T00:30:00+02:00"),
+            ("2026-12-20 00:00:00 -0530", None, "2026-12-20T00:00:00-05:30"),
+            (
+                "2026-12-20T00:30+01:00[Europe/Berlin]",
+                None,
+                "2026-12-20T00:30:00+01:00",
+            ),
+            ("2026-12-20 08:30:00 UTC", None, "2026-12-20T08:30:00"),
             ("2026-12-20 00:00:00", None, "2026-12-20"),
             ("1969-12-31T23:59:59", None, "1969-12-31T23:59:59"),
             ("1600-02-29", None, "1600-02-29"),
@@ -278,12 +328,30 @@ mod tests {
         }
     }
 
+    fn stands(value: &str, to: &str) -> Option<Ordering> {
+        compared(value, literal(to).unwrap())
+    }
+
+    #[test]
+    fn dates_are_compared_in_local_time_unless_the_condition_has_an_offset() {
+        for (value, to, expected) in [
+            ("2026-03-29T00:30:00+01:00", "2026-03-29", Ordering::Equal),
+            ("2026-03-28T23:30:00-08:00", "2026-03-29", Ordering::Less),
+            ("2026-03-29T08:30:00+02:00", "2026-03-29 08:00", Ordering::Greater),
+            ("2026-03-29T08:30:00+02:00", "2026-03-29 08:00Z", Ordering::Less),
+            (
+                "2026-03-29T08:30:00+02:00",
+                "2026-03-29T07:30+01:00",
+                Ordering::Equal,
+            ),
+            ("2026-03-29T06:30:00", "2026-03-29T08:30+02:00", Ordering::Equal),
+        ] {
+            assert_eq!(stands(value, to), Some(expected), "{value} and {to}");
+        }
+    }
+
     #[test]
     fn a_day_is_compared_with_the_day_of_a_moment() {
-        let stands = |value: &str, to: &str| {
-            let (literal, day) = literal(to).unwrap();
-            compared(value, &literal, day)
-        };
         assert_eq!(stands("2026-12-20T08:30:00", "2026-12-20"), Some(Ordering::Equal));
         assert_eq!(
             stands("2026-12-20T08:30:00", "2026-12-20 08:00"),

@@ -11,7 +11,7 @@ use fieldmark_fl::corrupt::CorruptError;
 pub enum Location {
     /// A line of a CSV file; the header is line 1.
     Line(u64),
-    /// A row of an array; the first is row 0, as in Python.
+    /// A row of an array; the first is row 0, as in Python. In a workbook, the number that the spreadsheet shows.
     Row(u64),
 }
 
@@ -71,7 +71,7 @@ fn converted(path: &Path) -> String {
     let (reader, more) = match ending.as_deref().unwrap_or_default() {
         "json" => ("json", ""),
         "jsonl" | "ndjson" => ("json", ", lines=True"),
-        "xls" | "xlsx" | "xlsm" | "ods" => ("excel", ""),
+        "xlsb" | "numbers" => return "save it as .xlsx".to_owned(),
         "feather" | "arrow" | "ipc" => ("feather", ""),
         "orc" => ("orc", ""),
         "h5" | "hdf5" => ("hdf", ""),
@@ -107,12 +107,38 @@ pub enum DataError {
     /// A file to be written is there already.
     #[error("{}: the file already exists and will not be overwritten; remove it or choose another --out", path.display())]
     Taken { path: PathBuf },
-    /// The name ends in none of `.csv`, `.parquet` and `.npz`, and it is no folder.
-    #[error("{}: a dataset must be a .csv, .parquet or .npz file or a directory of images; {}", path.display(), converted(path))]
+    /// The file has no known extension, and is not a directory.
+    #[error("{}: a dataset must be a .csv, .xlsx, .parquet or .npz file or a directory of images; {}", path.display(), converted(path))]
     Format { path: PathBuf },
     /// No data rows.
     #[error("{}: the file has no rows; expected a header and at least one row of data", path.display())]
     Empty { path: PathBuf },
+    /// The first row is a record, not a header.
+    #[error("{}: the file has no header: its first row ({}) looks like a record; add a first row with the column names",
+        path.display(), first.join(", "))]
+    NoHeader {
+        path: PathBuf,
+        /// The first values of that row.
+        first: Vec<String>,
+    },
+    /// A needed column is stored in a form that cannot be read.
+    #[error("{}: column {column} is needed but cannot be read; save it as strings or numbers, or select other columns with \
+     --label and --text", path.display())]
+    Unread {
+        path: PathBuf,
+        /// Its name and what it holds: `label (nested)`.
+        column: String,
+    },
+    /// Two columns could be the label.
+    #[error("{}: ambiguous label column: '{first}' and '{second}' both look like labels, and they differ in {location}; select \
+     one with --label '{first}' or --label '{second}'", path.display())]
+    AmbiguousLabel {
+        path: PathBuf,
+        first: Box<str>,
+        second: Box<str>,
+        /// The first row in which they differ.
+        location: Location,
+    },
     /// A needed column or array is missing.
     #[error("{}: {what} '{name}' not found (available: {}); {fix}",
         path.display(), found.join(", "))]

@@ -21,13 +21,19 @@ use crate::several;
 use crate::source::Source;
 use crate::spool;
 use crate::summary::Summary;
+use crate::truth;
 
 /// Rows of a table that mostly tell how the others are written.
 const START_ROWS: usize = 4096;
 
 /// Reads a dataset, to its end whatever is wrong with its rows, and gives the options with all that was found.
 pub(crate) fn examine(path: &Path, options: &ReadOptions) -> Result<(Scanned, ReadOptions), DataError> {
-    read(path, options).map_err(|error| several::proposed(path, options, error))
+    let explained = |error| several::proposed(path, options, truth::headerless(path, options, error));
+    let (scanned, found) = read(path, options).map_err(explained)?;
+    if options.label.is_none() && options.layout.is_none() {
+        truth::check_unambiguous(path, &found)?;
+    }
+    Ok((scanned, found))
 }
 
 fn read(path: &Path, options: &ReadOptions) -> Result<(Scanned, ReadOptions), DataError> {

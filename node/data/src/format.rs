@@ -14,12 +14,14 @@ use crate::npz::NpzTable;
 use crate::options::ReadOptions;
 use crate::parquet_file::ParquetTable;
 use crate::parts::Parts;
-use crate::roles::is_header;
+use crate::raw;
+use crate::roles::{LABEL, alike, is_header, position};
 use crate::row::Row;
 use crate::rows::{Rows, TableRows};
 use crate::several::{self, Several};
 use crate::survey;
 use crate::table::Table;
+use crate::workbook::{self, WorkbookTable};
 
 /// The options with all that is found out about a dataset, if they lack it; of a table, from its first `rows_max`
 /// rows.
@@ -28,9 +30,12 @@ pub(crate) fn completed(
     options: &ReadOptions,
     rows_max: usize,
 ) -> Result<ReadOptions, DataError> {
-    match open_path(path, options, true)? {
+    match open_path(path, options, Purpose::Dataset)? {
         Opened::Pictures(folder) => ImageRows::completed(&folder.path, options),
         Opened::Table(mut table) => {
+            if !options.is_complete() {
+                check_needed(path, &*table, options)?;
+            }
             let pictures = table.has_pictures();
             let completed = survey::completed(path, &mut *table, options, pictures, rows_max);
             completed.map_err(|error| error.beside(table.left_out()))
@@ -40,7 +45,7 @@ pub(crate) fn completed(
 
 /// Opens a dataset with options that [`completed`] gave.
 pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Rows>, DataError> {
-    let table = match open_path(path, options, true)? {
+    let table = match open_path(path, options, Purpose::Dataset)? {
         Opened::Pictures(folder) => return Ok(Box::new(ImageRows::open(folder, options)?)),
         Opened::Table(table) => table,
     };
@@ -54,25 +59,70 @@ pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Rows>, 
     Ok(Box::new(rows))
 }
 
-/// The rows of a table; `is_dataset` says whether its header is known by the names of a dataset's columns.
+/// Who reads a table, which decides how its header is recognised.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// The header names the id and the label.
+    Dataset,
+    /// No column names are known.
+    Inspection,
+    /// [`crate::raw_table`], which also reads nested columns.
+    Raw,
+}
+
+impl Purpose {
+    fn is_header(self, names: &[String], options: &ReadOptions) -> bool {
+        match self {
+            Self::Dataset => is_header(names, options, false),
+            Self::Inspection => false,
+            Self::Raw => raw::is_header(names, options),
+        }
+    }
+}
+
+/// The rows of a table.
 pub(crate) fn table(
     path: &Path,
     options: &ReadOptions,
-    is_dataset: bool,
+    purpose: Purpose,
 ) -> Result<Box<dyn Table>, DataError> {
-    match open_path(path, options, is_dataset)? {
+    match open_path(path, options, purpose)? {
         Opened::Table(table) => Ok(table),
         Opened::Pictures(folder) => Err(DataError::Format { path: folder.path }),
     }
 }
 
-/// The rows of a table whose header `is_header` knows.
-pub(crate) fn table_with(
+/// Refuses a table in which the label, or a column that is asked for, cannot be read: another would take its place.
+fn check_needed(path: &Path, table: &dyn Table, options: &ReadOptions) -> Result<(), DataError> {
+    let stated = [&options.id, &options.label, &options.text, &options.text_pair];
+    let stated = stated.into_iter().flatten().chain(&options.features);
+    let labels = LABEL
+        .into_iter()
+        .take_while(|name| position(table.names(), name).is_none());
+    let labels = labels.filter(|_| options.label.is_none() && !options.may_lack_label);
+    check_read(path, table, stated.map(String::as_str).chain(labels))
+}
+
+/// Refuses a table in which one of the `needed` columns cannot be read.
+pub(crate) fn check_read<'n>(
     path: &Path,
-    options: &ReadOptions,
-    is_header: &dyn Fn(&[String]) -> bool,
-) -> Result<Box<dyn Table>, DataError> {
-    file(path, options, is_header)
+    table: &dyn Table,
+    needed: impl Iterator<Item = &'n str>,
+) -> Result<(), DataError> {
+    for needed in needed {
+        let is_it = |column: &&String| {
+            column
+                .rsplit_once(" (")
+                .is_some_and(|(name, _)| alike(name, needed))
+        };
+        if let Some(column) = table.left_out().iter().find(is_it)
+            && position(table.names(), needed).is_none()
+        {
+            let (path, column) = (path.to_owned(), column.clone());
+            return Err(DataError::Unread { path, column });
+        }
+    }
+    Ok(())
 }
 
 enum Opened {
@@ -80,12 +130,12 @@ enum Opened {
     Pictures(Folder),
 }
 
-fn open_path(path: &Path, options: &ReadOptions, is_dataset: bool) -> Result<Opened, DataError> {
-    let opened = find(path, options, is_dataset)?;
+fn open_path(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, DataError> {
+    let opened = find(path, options, purpose)?;
     let (Opened::Table(table), Some(label)) = (&opened, &options.label) else {
         return Ok(opened);
     };
-    let several = several::columns(table.names(), label);
+    let several = several::columns(table.names(), label).filter(|_| purpose != Purpose::Raw);
     Ok(match (opened, several) {
         (Opened::Table(table), Some(places)) => {
             Opened::Table(Box::new(Several::new(path, table, &places, label)))
@@ -94,12 +144,10 @@ fn open_path(path: &Path, options: &ReadOptions, is_dataset: bool) -> Result<Ope
     })
 }
 
-fn find(path: &Path, options: &ReadOptions, is_dataset: bool) -> Result<Opened, DataError> {
+fn find(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, DataError> {
     let found = std::fs::metadata(path).map_err(|error| io_error(path, "open", error))?;
-    let header =
-        move |names: &[String], options: &ReadOptions| is_dataset && is_header(names, options, false);
     if !found.is_dir() {
-        return file(path, options, |names| header(names, options)).map(Opened::Table);
+        return file(path, options, purpose, |names| purpose.is_header(names, options)).map(Opened::Table);
     }
     let folder = Folder::find(path)?;
     if folder.parts.is_empty() {
@@ -107,9 +155,9 @@ fn find(path: &Path, options: &ReadOptions, is_dataset: bool) -> Result<Opened, 
     }
     let options = options.clone();
     let open = move |path: &Path, first: Option<&[String]>| {
-        file(path, &options, |names| match first {
+        file(path, &options, purpose, |names| match first {
             Some(first) => names.len() == first.len() && names.iter().all(|name| first.contains(name)),
-            None => header(names, &options),
+            None => purpose.is_header(names, &options),
         })
     };
     Ok(Opened::Table(Box::new(Parts::new(folder, Box::new(open))?)))
@@ -119,6 +167,7 @@ fn find(path: &Path, options: &ReadOptions, is_dataset: bool) -> Result<Opened, 
 fn file(
     path: &Path,
     options: &ReadOptions,
+    purpose: Purpose,
     header: impl Fn(&[String]) -> bool,
 ) -> Result<Box<dyn Table>, DataError> {
     let extension = path.extension().map(|e| e.to_ascii_lowercase());
@@ -128,6 +177,12 @@ fn file(
     match extension {
         _ if text => Ok(Box::new(CsvTable::open(path, options, header)?)),
         "npz" => Ok(Box::new(NpzTable::open(path)?)),
+        _ if workbook::EXTENSIONS.contains(&extension) => Ok(Box::new(WorkbookTable::open(
+            path,
+            options.sheet.as_deref(),
+            header,
+        )?)),
+        "parquet" | "pq" if purpose == Purpose::Raw => Ok(Box::new(ParquetTable::open_nested(path)?)),
         "parquet" | "pq" => Ok(Box::new(ParquetTable::open(path)?)),
         _ => Err(DataError::Format {
             path: path.to_owned(),
@@ -151,7 +206,7 @@ fn refuse_others(path: &Path, text: bool) -> Result<(), DataError> {
     } else if text && start.starts_with(b"PK\x03\x04") {
         (
             "a workbook or another ZIP archive, not text",
-            "save the sheet as CSV",
+            "rename a workbook with the extension .xlsx, or save its sheet as CSV",
         )
     } else if text && start.starts_with(b"\x1f\x8b") {
         ("compressed", "decompress it with gunzip")

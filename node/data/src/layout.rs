@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::date::Order;
+use crate::error::shortened;
 use crate::value::Decimal;
 
 /// Most columns whose kinds are all kept; of wider tables only those that are no numbers are.
@@ -42,6 +43,9 @@ pub struct Layout {
     pub(crate) encoding: Option<String>,
     /// The sign between the values of a text file.
     pub(crate) separator: Option<char>,
+    /// The sheet of a workbook.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) sheet: Option<String>,
     /// The sign before decimals in texts.
     pub(crate) decimal: Option<Decimal>,
     /// The column that names the source record.
@@ -116,6 +120,11 @@ impl Layout {
     /// In a few words: `UTF-8, ';' between values, decimal comma; id 'Record ID', label 'target'`.
     pub(crate) fn describe(&self) -> String {
         let mut parts = Vec::new();
+        parts.extend(
+            self.sheet
+                .as_ref()
+                .map(|sheet| format!("sheet '{}'", shortened(sheet))),
+        );
         parts.extend(self.encoding.clone());
         parts.extend(self.separator.map(|sign| match sign {
             '\t' => "tab delimiter".to_owned(),

@@ -1,4 +1,4 @@
-//! Readers of private datasets: Parquet, CSV and NPZ files with one row per view of a source record, and
+//! Readers of private datasets: Parquet, CSV and NPZ files and workbooks with one row per view of a source record, and
 //! folders of images.
 //!
 //! [`open`] reads a dataset once and checks every value; [`check`] does the same and tells everything
@@ -13,7 +13,7 @@
 //! What columns mean is in `columns.rs`, the formats and their limits in `docs/guides/datasets.md`.
 //!
 //! Memory is bounded whatever the number of rows: what has to be compared over the whole file is sorted in
-//! unlinked temporary files.
+//! unlinked temporary files. Only a workbook's sheet is held in memory, up to a fixed number of cells.
 //!
 //! ```no_run
 //! let file = fieldmark_node_data::open("digits.csv")?;
@@ -34,6 +34,7 @@ mod file;
 mod folder;
 mod form;
 mod format;
+mod header;
 mod images;
 mod layout;
 mod limits;
@@ -63,6 +64,7 @@ mod texts;
 mod truth;
 mod value;
 pub mod views;
+mod workbook;
 
 pub use error::{ALSO_MAX, DataError, Location};
 pub use fieldmark_images::Picture;

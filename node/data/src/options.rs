@@ -92,6 +92,9 @@ pub struct ReadOptions {
     pub image: ImageShape,
     /// Encoding of a text file without a byte order mark, such as `windows-1252`; `None`: UTF-8.
     pub encoding: Option<String>,
+    /// The sheet of a workbook; `None`: the only visible one with values. Other formats ignore it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sheet: Option<String>,
     /// The sign before decimals; `None`: found in the file.
     pub decimal: Option<Decimal>,
     /// The slice of which others are made; by default `clean`, or the only one.

@@ -1,26 +1,31 @@
 //! Parquet files of flat columns, read in batches by the crate's column readers.
 //!
 //! Memory holds one batch and one page of each column. Of nested columns only pictures are read, `{bytes, path}` as Hugging Face's
-//! datasets save them; the others are left out, brotli is refused. The crate reserves, without touching it, what a page's header
-//! announces: up to 2 GiB of addresses, no memory.
+//! datasets save them; the others are left out, except for [`crate::raw_table`]. Brotli is refused. The crate reserves, without
+//! touching it, what a page's header announces: up to 2 GiB of addresses, no memory.
 
 use std::fs::File;
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
 
-use parquet::basic::Compression;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use parquet::basic::{Compression, Type};
 use parquet::column::reader::ColumnReader;
 use parquet::errors::ParquetError;
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
+use serde_json::Value;
 
 use crate::error::{DataError, Location, io_error, shortened};
 use crate::npz::hash;
 use crate::table::{Cell, Cells, Declared, Table};
 use columns::{Column, Columns, FILE};
+use nested::Nested;
 use notes::Notes;
 use values::{Meaning, Values};
 
 mod columns;
+mod nested;
 mod notes;
 mod values;
 
@@ -43,6 +48,10 @@ pub(crate) struct ParquetTable {
     columns: Vec<Column>,
     pictures: bool,
     notes: Notes,
+    /// The time zones of the flat columns that state a known one.
+    zones: Vec<Option<TimeZone>>,
+    /// Where nested columns are read: they follow the flat ones in `names`.
+    nested: Option<Nested>,
     /// Columns that are not read, with what they hold.
     left_out: Vec<String>,
     /// What a picture without a name is called.
@@ -122,6 +131,22 @@ impl ParquetTable {
         guarded(path, || Self::open_unguarded(path))
     }
 
+    /// Opens a file with its lists, structs and maps, and without pictures.
+    pub(crate) fn open_nested(path: &Path) -> Result<Self, DataError> {
+        let mut table = Self::open(path)?;
+        if std::mem::take(&mut table.pictures) {
+            table.columns.pop();
+        }
+        let file = File::open(path).map_err(|e| io_error(path, "open", e))?;
+        let (nested, unread) = guarded(path, || Nested::open(file).map_err(|e| table.damaged(&e)))?;
+        table.left_out.retain(|column| !column.ends_with(" (nested)"));
+        let described = |(name, what): &(String, &str)| format!("{} ({what})", shortened(name));
+        table.left_out.extend(unread.iter().map(described));
+        table.names.extend(nested.names());
+        table.nested = Some(nested);
+        Ok(table)
+    }
+
     fn open_unguarded(path: &Path) -> Result<Self, DataError> {
         let file = File::open(path).map_err(|e| io_error(path, "open", e))?;
         let file_bytes = file.metadata().map_err(|e| io_error(path, "read", e))?.len();
@@ -141,6 +166,8 @@ impl ParquetTable {
             names: found.names,
             columns: found.read.into_iter().chain(found.pictures).collect(),
             notes,
+            zones: Vec::new(),
+            nested: None,
             left_out: found.left_out,
             unnamed: String::new(),
             reader,
@@ -154,6 +181,8 @@ impl ParquetTable {
             failed: false,
         };
         table.leave_bytes()?;
+        let zone = |name: &String| notes::time_zone(table.notes.zones.get(name)?);
+        table.zones = table.names.iter().map(zone).collect();
         Ok(table)
     }
 
@@ -223,6 +252,29 @@ impl ParquetTable {
         Ok(true)
     }
 
+    /// Makes the next row available; false at the end.
+    fn next_row(&mut self) -> Result<bool, DataError> {
+        if self.at >= self.batch_rows && !self.next_batch()? {
+            return Ok(false);
+        }
+        let advanced = self.nested.as_mut().map_or(Ok(()), Nested::advance);
+        advanced.map(|()| true).map_err(|e| self.damaged(&e))
+    }
+
+    /// Names the columns whose time zone is not in the database.
+    fn unknown_zones(&self) -> impl Iterator<Item = String> {
+        let zones = self.notes.zones.iter();
+        zones
+            .filter(|(_, zone)| notes::time_zone(zone).is_none())
+            .map(|(column, zone)| {
+                format!(
+                    "column '{}' has the unknown time zone '{}', so its times are read in UTC",
+                    shortened(column),
+                    shortened(zone)
+                )
+            })
+    }
+
     fn open_group(&mut self) -> Result<(), ParquetError> {
         let group = self.reader.get_row_group(self.group)?;
         self.group += 1;
@@ -253,6 +305,15 @@ impl Cells for ParquetTable {
         let is_name = || self.names.get(column).is_some_and(|name| name == FILE);
         match cell {
             Cell::Missing if self.pictures && is_name() => Cell::Text(&self.unnamed),
+            Cell::Moment(moment, raw) => {
+                let zone = self.zones.get(column).and_then(Option::as_ref);
+                let offset =
+                    zone.and_then(|zone| Some(zone.to_offset(Timestamp::from_second(moment.seconds).ok()?)));
+                Cell::Moment(
+                    offset.map_or(moment, |offset| moment.at_offset(offset.seconds())),
+                    raw,
+                )
+            }
             cell => cell,
         }
     }
@@ -287,6 +348,30 @@ impl Table for ParquetTable {
         noted.map_or(&[], Vec::as_slice)
     }
 
+    fn json(&self, column: usize) -> Option<Value> {
+        let Some(flat) = self.columns.get(column) else {
+            return self
+                .nested
+                .as_ref()?
+                .values
+                .get(column - self.columns.len())
+                .cloned();
+        };
+        let schema = self.reader.metadata().file_metadata().schema_descr();
+        match (
+            self.cell(column),
+            schema.columns().get(flat.place)?.physical_type(),
+        ) {
+            (Cell::Integer(flag), Type::BOOLEAN) => Some((flag != 0).into()),
+            (Cell::Integer(number), _) => serde_json::Number::from_i128(number).map(Value::Number),
+            #[expect(clippy::cast_possible_truncation, reason = "it was widened from 32 bits")]
+            (Cell::Number(number), Type::FLOAT) if !number.is_nan() => {
+                Some((number as f32).to_string().into())
+            }
+            _ => None,
+        }
+    }
+
     fn picture(&self) -> Option<&[u8]> {
         let pictures = self.batch.last().filter(|_| self.pictures)?;
         Some(pictures.bytes(self.at.saturating_sub(1)))
@@ -300,9 +385,9 @@ impl Table for ParquetTable {
         if self.failed {
             return None;
         }
-        if self.at >= self.batch_rows {
+        if self.at >= self.batch_rows || self.nested.is_some() {
             let path = self.path.clone();
-            match guarded(&path, || self.next_batch()) {
+            match guarded(&path, || self.next_row()) {
                 Ok(true) => {}
                 Ok(false) => return None,
                 Err(error) => {
@@ -348,6 +433,7 @@ impl Table for ParquetTable {
         told.into_iter()
             .filter(|(_, none)| !none)
             .map(|(told, _)| told)
+            .chain(self.unknown_zones())
             .collect()
     }
 

@@ -142,6 +142,10 @@ impl Table for Parts {
         self.part.written()
     }
 
+    fn json(&self, column: usize) -> Option<serde_json::Value> {
+        self.part.json(*self.places.get(column)?)
+    }
+
     fn skipped(&self) -> Vec<String> {
         self.notes.clone()
     }

@@ -13,9 +13,9 @@
 //!
 //! Names are `label`, `group`, `slice` and the attributes of the dataset. Next to a number a value is
 //! compared as a number, next to a date (`'2026-12-20'`, `'2026-12-20 08:30'`) as a date, next to any other text as
-//! text, byte by byte. A date without a time is compared with the day of the value. A value that is missing, or that
-//! is no number or date where one is asked for, makes its comparison false, `!=` and `not in` too; only `is missing`
-//! tells it. A condition has at most 4,096 bytes, 256 comparisons and 32 levels.
+//! text, byte by byte. A date without a time is compared with the day of the value, and one without an offset with its
+//! local time. A value that is missing, or that is no number or date where one is asked for, makes its comparison false, `!=` and
+//! `not in` too; only `is missing` tells it. A condition has at most 4,096 bytes, 256 comparisons and 32 levels.
 //!
 //! Nothing here knows a file: what a name stands for comes from the caller.
 
@@ -82,8 +82,7 @@ enum Comparison {
 enum Literal {
     Number(f64),
     Text(String),
-    /// In the form that attributes have, and whether it is a day without a time.
-    Date(String, bool),
+    Date(crate::date::Literal),
 }
 
 impl Predicate {
@@ -200,7 +199,7 @@ impl Literal {
     fn compared(&self, found: &str) -> Option<std::cmp::Ordering> {
         match self {
             Self::Text(text) => Some(found.cmp(text.as_str())),
-            Self::Date(date, day) => crate::date::compared(found, date, *day),
+            Self::Date(date) => crate::date::compared(found, *date),
             Self::Number(number) => found.trim().parse::<f64>().ok()?.partial_cmp(number),
         }
     }

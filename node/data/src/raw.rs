@@ -1,25 +1,34 @@
 //! Tables as they stand, for readers who know themselves what the columns mean: what language models are asked about, and scores
 //! that other tools saved.
 
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use crate::error::{DataError, io_error};
-use crate::format;
+use crate::error::{DataError, Location, io_error, shortened};
+use crate::format::{self, Purpose};
+use crate::header::{self, SAMPLE_ROWS};
 use crate::options::ReadOptions;
-use crate::roles::{is_total, position};
-use crate::table::{Cell, Table};
-use crate::value::trimmed;
+use crate::roles::{alike, is_total, position};
+use crate::table::Cell;
+use crate::value::{Shape, is_gap, shape, trimmed};
 
 /// Most rows that are held in memory.
 const ROWS_MAX: usize = 2_000_000;
 /// Most bytes of a file that is one JSON array.
 const ARRAY_BYTES_MAX: u64 = 1 << 30;
-/// Most rows between a title and the header.
-const TITLE_ROWS: usize = 12;
+/// The byte order mark of UTF-8.
+const BOM: &[u8] = b"\xef\xbb\xbf";
+/// Names of ids.
+const IDS: [&str; 4] = ["id", "record_id", "sample_id", "doc_id"];
+/// Names of columns that a prompt needs, beside the usual ones.
+const PROMPT_PARTS: [&str; 5] = ["choices", "options", "messages", "conversations", "passage"];
+/// What labels a row of means in a table of scores, beside the words for totals.
+const MEANS: [&str; 3] = ["mean", "avg", "overall"];
 /// Names that tell a header from a title above it, where two are in one row.
 const USUAL: [&str; 22] = [
     "id",
@@ -51,14 +60,18 @@ const USUAL: [&str; 22] = [
 pub struct RawTable {
     /// Of the columns.
     pub names: Vec<String>,
-    /// The values of each row, as many as there are columns. Those of tables are texts, what is missing is null, and lines of JSON
-    /// may hold anything.
+    /// The values of each row, as many as there are columns; null where one is missing. Those of CSV files and workbooks are
+    /// strings. Parquet has booleans, integers, arrays and objects too, and JSON may hold anything.
     pub rows: Vec<Vec<Value>>,
+    /// The class names of columns that hold class indices, where the file has them (`ClassLabel` of Hugging Face Datasets).
+    pub classes: BTreeMap<String, Vec<String>>,
+    /// Columns that could not be read, each with what it holds: `image (bytes)`.
+    pub unread: Vec<String>,
     /// What was done without being asked.
     pub notes: Vec<String>,
 }
 
-/// Reads a CSV or Parquet file, or records in JSON: one to a line, or all in an array.
+/// Reads a CSV or Parquet file, a directory of their shards, a workbook, or records in JSON: one to a line, or all in an array.
 ///
 /// # Errors
 /// [`DataError`] naming the file and the line.
@@ -73,7 +86,7 @@ pub fn raw_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataErr
             path: path.to_owned(),
         });
     }
-    for stated in [&options.id, &options.label, &options.text].into_iter().flatten() {
+    for stated in stated(options) {
         if position(&found.names, stated).is_none() {
             let detail = format!(
                 "column '{stated}' not found (available: {})",
@@ -96,81 +109,166 @@ fn too_long(path: &Path) -> DataError {
     )
 }
 
-fn of_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
+/// The columns that the options name.
+fn stated(options: &ReadOptions) -> impl Iterator<Item = &str> {
     let stated = [&options.id, &options.label, &options.text];
-    let stated: Vec<&String> = stated.into_iter().flatten().collect();
-    let is_header = |names: &[String]| {
-        let usual = USUAL
-            .iter()
-            .filter(|name| position(names, name).is_some())
-            .count();
-        match stated.is_empty() {
-            true => usual >= 2,
-            false => stated.iter().all(|name| position(names, name).is_some()),
-        }
+    stated.into_iter().flatten().map(String::as_str)
+}
+
+/// Whether evaluation data often has a column of this name.
+pub(crate) fn is_usual(name: &str) -> bool {
+    USUAL.iter().any(|usual| alike(name, usual))
+}
+
+/// Whether a row names all stated columns, or else two usual ones.
+pub(crate) fn is_header(names: &[String], options: &ReadOptions) -> bool {
+    let has = |name: &str| position(names, name).is_some();
+    match stated(options).next() {
+        Some(_) => stated(options).all(has),
+        None => USUAL.into_iter().filter(|name| has(name)).count() >= 2,
+    }
+}
+
+fn of_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
+    let mut table = format::table(path, options, Purpose::Raw)?;
+    let usual = USUAL
+        .into_iter()
+        .filter(|name| !IDS.contains(name))
+        .chain(PROMPT_PARTS);
+    let is_chosen = options.label.is_some() && options.text.is_some();
+    format::check_read(path, &*table, stated(options).chain(usual.filter(|_| !is_chosen)))?;
+    let mut found = RawTable {
+        names: table.names().to_vec(),
+        unread: table.left_out().to_vec(),
+        notes: table.skipped(),
+        ..RawTable::default()
     };
-    let mut table = format::table_with(path, options, &is_header)?;
-    let (names, mut rows, mut aside) = (table.names().to_vec(), Vec::new(), Vec::new());
+    let (columns, mut locations) = (0..found.names.len(), Vec::new());
     while let Some(location) = table.advance() {
-        let location = location?;
-        if rows.len() == ROWS_MAX {
+        locations.push(location?);
+        if found.rows.len() == ROWS_MAX {
             return Err(too_long(path));
         }
-        match is_aside(&*table, &names) {
-            Some(what) => aside.push(format!("{location} {what} and was skipped")),
-            None => rows.push((0..names.len()).map(|column| value(table.cell(column))).collect()),
-        }
+        let value = |column| table.json(column).unwrap_or_else(|| value(table.cell(column)));
+        found.rows.push(columns.clone().map(value).collect());
     }
-    let (mut names, mut notes) = (names, table.skipped());
-    if let Some(at) = below_a_title(&names, &rows) {
-        names = rows
-            .drain(..=at)
-            .next_back()
-            .unwrap_or_default()
-            .iter()
-            .map(|name| name.as_str().unwrap_or_default().to_owned())
-            .collect();
-        notes.push(format!(
-            "using the row with {} as the header; the rows above it were skipped as a title",
-            names.join(", ")
-        ));
-    }
-    notes.append(&mut aside);
-    if !table.left_out().is_empty() {
-        notes.push(format!("ignored: {}", table.left_out().join(", ")));
-    }
-    Ok(RawTable { names, rows, notes })
-}
-
-/// Where the header is, if the first row names one column at most: it is a title then, and the first row that is complete has the names.
-fn below_a_title(names: &[String], rows: &[Vec<Value>]) -> Option<usize> {
-    let is_title = names.len() > 1 && names.iter().filter(|name| !name.trim().is_empty()).count() < 2;
-    let is_complete = |row: &Vec<Value>| row.iter().all(Value::is_string);
-    rows.iter()
-        .take(TITLE_ROWS)
-        .position(is_complete)
-        .filter(|_| is_title)
-}
-
-/// What the current row is if it is no record.
-fn is_aside(table: &dyn Table, names: &[String]) -> Option<&'static str> {
-    let text = |column| match table.cell(column) {
-        Cell::Text(text) => Some(trimmed(text)),
-        _ => None,
-    };
-    let mut cells = names
+    let classes = found
+        .names
         .iter()
         .enumerate()
-        .map(|(column, name)| (name, text(column)));
-    if cells
-        .clone()
-        .all(|(name, text)| text.unwrap_or_default() == name.trim())
-    {
-        return Some("repeats the header");
+        .map(|(at, name)| (name.clone(), table.classes(at).to_vec()));
+    found.classes = classes.filter(|(_, classes)| !classes.is_empty()).collect();
+    found.remove_blank_columns();
+    found.remove_non_records(&locations);
+    if table.has_header_row() && stated(options).next().is_none() {
+        let texts = |row: &Vec<Value>| row.iter().map(|value| text(value).into_owned()).collect();
+        let sample: Vec<Vec<String>> = found.rows.iter().take(SAMPLE_ROWS).map(texts).collect();
+        header::check_present(path, &found.names, &sample)?;
     }
-    let is_partly = (0..names.len()).any(|column| table.cell(column).is_missing());
-    let adds_up = cells.any(|(_, text)| text.is_some_and(is_total));
-    (is_partly && adds_up).then_some("is a totals row")
+    found.rename_duplicates(path, options)?;
+    Ok(found)
+}
+
+impl RawTable {
+    /// Removes columns that have neither a name nor a value.
+    fn remove_blank_columns(&mut self) {
+        let has_values = |at: usize| {
+            self.rows
+                .iter()
+                .any(|row| row.get(at).is_some_and(|value| !value.is_null()))
+        };
+        let names = self.names.iter().enumerate();
+        let kept: Vec<bool> = names
+            .map(|(at, name)| !name.is_empty() || has_values(at))
+            .collect();
+        fn retain<T>(items: &mut Vec<T>, kept: &[bool]) {
+            let mut kept = kept.iter();
+            items.retain(|_| kept.next() == Some(&true));
+        }
+        retain(&mut self.names, &kept);
+        self.rows.iter_mut().for_each(|row| retain(row, &kept));
+    }
+
+    /// Removes repeated headers and totals rows, with a note for each.
+    fn remove_non_records(&mut self, locations: &[Location]) {
+        let kinds: Vec<Option<&str>> = (0..self.rows.len()).map(|at| self.non_record(at)).collect();
+        let removed = locations.iter().zip(&kinds);
+        let note = |(location, kind): (&Location, &Option<&str>)| {
+            Some(format!("{location} {} and was skipped", (*kind)?))
+        };
+        self.notes.extend(removed.filter_map(note));
+        let mut kinds = kinds.iter();
+        self.rows.retain(|_| kinds.next() == Some(&None));
+    }
+
+    /// What a row is if it is not a record. In a totals row, a word such as "Total" is followed by nothing but numbers; since
+    /// "average" may also be a label, the row must have empty cells, have the word as its id, or be the last and the only one.
+    fn non_record(&self, at: usize) -> Option<&'static str> {
+        let row = self.rows.get(at)?;
+        if self
+            .names
+            .iter()
+            .zip(row)
+            .all(|(name, value)| text(value) == **name)
+        {
+            return Some("repeats the header");
+        }
+        let mut filled = row.iter().map(text).enumerate().filter(|(_, text)| !is_gap(text));
+        let is_number = |text: &str| shape(text.trim_end_matches('%').trim_end()) != Shape::None;
+        let (column, word) = filled.next()?;
+        let is_mean = MEANS.iter().any(|mean| mean.eq_ignore_ascii_case(&word));
+        if !(is_total(&word) || is_mean) || !filled.all(|(_, text)| is_number(&text)) {
+            return None;
+        }
+        let has_word = |row: &&Vec<Value>| row.get(column).is_some_and(|value| text(value) == word);
+        let is_last =
+            || at + 1 == self.rows.len() && row.len() > 2 && self.rows.iter().filter(has_word).count() == 1;
+        let is_id = self
+            .names
+            .get(column)
+            .is_some_and(|name| IDS.iter().any(|id| alike(name, id)));
+        (row.iter().any(|value| is_gap(&text(value))) || is_id || is_last()).then_some("is a totals row")
+    }
+
+    /// Gives a repeated name a suffix, as pandas does, unless a task would have to guess which column it means.
+    fn rename_duplicates(&mut self, path: &Path, options: &ReadOptions) -> Result<(), DataError> {
+        let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+        for (at, name) in self
+            .names
+            .iter_mut()
+            .enumerate()
+            .filter(|(_, name)| !name.is_empty())
+        {
+            let count = counts
+                .entry(name.clone())
+                .and_modify(|count| *count += 1)
+                .or_default();
+            if *count == 0 {
+                continue;
+            }
+            if is_usual(name) || stated(options).any(|stated| alike(stated, name)) {
+                let (path, column) = (path.to_owned(), shortened(name));
+                return Err(DataError::ColumnTwice { path, column });
+            }
+            let renamed = format!("{name}.{count}");
+            self.notes.push(format!(
+                "column {} repeats the name '{}' and is read as '{}'",
+                at + 1,
+                shortened(name),
+                shortened(&renamed)
+            ));
+            *name = renamed;
+        }
+        Ok(())
+    }
+}
+
+fn text(value: &Value) -> Cow<'_, str> {
+    match value {
+        Value::Null => Cow::Borrowed(""),
+        Value::String(text) => Cow::Borrowed(text),
+        other => Cow::Owned(other.to_string()),
+    }
 }
 
 fn value(cell: Cell<'_>) -> Value {
@@ -195,7 +293,9 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
         .len();
     let mut file = BufReader::new(file);
     let start = file.fill_buf().map_err(|error| io_error(path, "read", error))?;
-    let is_array = start.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'[');
+    let mark = if start.starts_with(BOM) { BOM.len() } else { 0 };
+    let is_array = start.iter().skip(mark).find(|byte| !byte.is_ascii_whitespace()) == Some(&b'[');
+    file.consume(mark);
     let broken = |line: usize, error: serde_json::Error| {
         let detail = format!(
             "line {line} is not a valid JSON record ({error}); expected one object per line, such as {{\"text\": \"…\", \
@@ -218,7 +318,7 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
     } else {
         for (at, line) in file.split(b'\n').enumerate() {
             let line = line.map_err(|error| io_error(path, "read", error))?;
-            let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&line);
+            let line = line.strip_prefix(BOM).unwrap_or(&line);
             if line.trim_ascii().is_empty() {
                 continue;
             }
@@ -253,58 +353,9 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
     Ok(RawTable {
         names,
         rows,
-        notes: Vec::new(),
+        ..RawTable::default()
     })
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn read(name: &str, text: &str) -> RawTable {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(name);
-        std::fs::write(&path, text).unwrap();
-        raw_table(&path, &ReadOptions::default()).unwrap()
-    }
-
-    #[test]
-    fn rows_are_given_as_they_stand() {
-        let found = read(
-            "tickets.csv",
-            "Tickets of May\n\ntext;label\n\"My card; lost\";card\nNA;\ntext;label\nTotal;\n",
-        );
-        assert_eq!(found.names, ["text", "label"]);
-        let rows: Vec<Vec<Option<&str>>> = found
-            .rows
-            .iter()
-            .map(|row| row.iter().map(Value::as_str).collect())
-            .collect();
-        assert_eq!(
-            rows,
-            [vec![Some("My card; lost"), Some("card")], vec![Some("NA"), None]]
-        );
-        assert_eq!(found.notes.len(), 3, "{:?}", found.notes);
-    }
-
-    #[test]
-    fn a_title_above_names_in_any_language_is_no_header() {
-        let found = read(
-            "Anfragen.csv",
-            "Kundenanfragen 2026;;\r\n;;\r\nNr;Nachricht;Kategorie\r\n1;Karte weg;Karte\r\n2;;Konto\r\n",
-        );
-        assert_eq!(found.names, ["Nr", "Nachricht", "Kategorie"]);
-        assert_eq!((found.rows.len(), &found.rows[1][1]), (2, &Value::Null));
-    }
-
-    #[test]
-    fn records_in_json_are_rows_too() {
-        let lines =
-            "{\"question\":\"1+1?\",\"answers\":[\"2\",\"two\"]}\n\n{\"question\":\"2+2?\",\"level\":3}\n";
-        let found = read("sums.jsonl", lines);
-        assert_eq!(found.names, ["answers", "question", "level"]);
-        assert_eq!(found.rows[1], [Value::Null, "2+2?".into(), 3.into()]);
-        let array = read("sums.json", "[{\"question\":\"1+1?\"}]");
-        assert_eq!(array.rows, [["1+1?"]]);
-    }
-}
+mod tests;

@@ -14,7 +14,7 @@ use crate::value::{Shape, is_gap, shape, trimmed};
 /// Names of the column that names the source record.
 const ID: [&str; 2] = ["record_id", "id"];
 /// Names of the column with the truth.
-const LABEL: [&str; 4] = ["label", "target", "class", "y"];
+pub(crate) const LABEL: [&str; 4] = ["label", "target", "class", "y"];
 /// Names of the column with the files of pictures.
 const FILE: [&str; 2] = ["file", "file_name"];
 /// The place of the id where no column names records.
@@ -56,7 +56,7 @@ pub(crate) struct Roles {
     /// A column that would be the id if another were not.
     pub(crate) other_id: Option<usize>,
     pub(crate) told: Vec<String>,
-    /// Whether words such as `NA` stand for missing values, as in text files; other formats have missing values of their own.
+    /// Whether words such as `NA` stand for missing values, as in text files and sheets; other formats have missing values of their own.
     pub(crate) spells_gaps: bool,
     /// Labels that are known, whatever else they may mean.
     labels: Vec<String>,
@@ -169,7 +169,7 @@ impl Roles {
             file,
             other_id: ids.get(1).copied(),
             told,
-            spells_gaps: layout.is_some_and(|layout| layout.separator.is_some()),
+            spells_gaps: layout.is_some_and(|layout| layout.separator.is_some() || layout.sheet.is_some()),
             labels: known_labels(options),
         })
     }

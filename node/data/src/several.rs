@@ -149,6 +149,10 @@ impl Table for Several {
         self.table.written()
     }
 
+    fn sheet(&self) -> Option<&str> {
+        self.table.sheet()
+    }
+
     fn skipped(&self) -> Vec<String> {
         self.table.skipped()
     }

@@ -252,7 +252,7 @@ pub(crate) fn completed(
     let mut roles = Roles::find(path, &names, options, pictures)?;
     let known = options.layout.clone().unwrap_or_default();
     let (encoding, separator) = table.written().unzip();
-    roles.spells_gaps = separator.is_some();
+    roles.spells_gaps = separator.is_some() || table.sheet().is_some();
     let kept = known.decimal.filter(|_| known.separator == separator);
     let decimal = options.decimal.or(kept);
     let kinds = settled_kinds(table, &names, &roles, &known);
@@ -271,6 +271,7 @@ pub(crate) fn completed(
         settled: true,
         encoding: encoding.map(str::to_owned),
         separator,
+        sheet: table.sheet().map(str::to_owned),
         decimal,
         id: names.get(roles.id).cloned(),
         label: names.get(roles.label).cloned(),

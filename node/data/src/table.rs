@@ -1,5 +1,7 @@
 //! Rows of cells, the same for every format: what a file holds before anyone says what its columns mean.
 
+use serde_json::Value;
+
 use crate::date::Moment;
 use crate::error::{DataError, Location};
 use crate::value::{is_gap, trimmed};
@@ -46,6 +48,18 @@ pub(crate) trait Table: Cells {
     fn version(&mut self) -> Result<String, DataError>;
     /// Encoding and separator of a text file.
     fn written(&self) -> Option<(&'static str, char)> {
+        None
+    }
+    /// The name of the sheet, in a workbook.
+    fn sheet(&self) -> Option<&str> {
+        None
+    }
+    /// Whether the column names are a row like any other, which a file may lack.
+    fn has_header_row(&self) -> bool {
+        self.written().is_some() || self.sheet().is_some()
+    }
+    /// The value in a column for [`crate::raw_table`], where it is not the text of its cell.
+    fn json(&self, _column: usize) -> Option<Value> {
         None
     }
     /// What was left out on the way to the first row, or is read as something else than it looks like.

@@ -28,6 +28,7 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
         label: args.label.clone(),
         text: args.text.clone(),
         text_pair: args.text_pair.clone(),
+        sheet: args.sheet.clone(),
         encoding: args.encoding.clone(),
         decimal: args.decimal.as_ref().map(decimal).transpose()?,
         attributes: args.attributes.clone(),

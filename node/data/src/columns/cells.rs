@@ -85,7 +85,11 @@ impl Columns {
 
     /// The id, in one form however its digits are written.
     fn id(&self, location: Location, cell: Cell<'_>) -> Result<String, DataError> {
-        let mut text = self.word(cell);
+        let mut text = match cell {
+            // The same instant is the same record in any time zone.
+            Cell::Moment(moment, _) => moment.at_offset(0).text(),
+            cell => self.word(cell),
+        };
         let is_whole = || !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         if self.released || matches!(cell, Cell::Text(_)) && is_whole() {
             return Ok(text);
@@ -295,7 +299,11 @@ impl Columns {
                 Ok(Target::Class(text))
             }
             TargetKind::Value => {
-                let number = number(&text, self.decimal).filter(|n| n.is_finite());
+                let number = match cell {
+                    Cell::Number(number) => Some(number),
+                    _ => number(&text, self.decimal),
+                };
+                let number = number.filter(|n| n.is_finite());
                 let fix = "enter a number or remove the record; for classification, omit --target";
                 number
                     .map(Target::Value)

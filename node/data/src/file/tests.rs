@@ -393,7 +393,7 @@ fn empty_files_and_other_formats_are_refused() {
         DataError::Missing { .. }
     ));
     let folder = tempfile::tempdir().unwrap();
-    let sheet = folder.path().join("data.xlsx");
+    let sheet = folder.path().join("data.xlsb");
     std::fs::write(&sheet, "x").unwrap();
     assert!(matches!(crate::open(&sheet), Err(DataError::Format { .. })));
     for missing in ["/nowhere/data.csv", "/nowhere/photos"] {

@@ -1,5 +1,5 @@
-//! What writers note beside Parquet's own schema, where it changes what columns mean: durations (Arrow), the index of a data
-//! frame (pandas), and names of classes (Hugging Face's datasets).
+//! What writers note beside Parquet's own schema, where it changes what columns mean: durations and time zones (Arrow), the index
+//! of a data frame (pandas), and names of classes (Hugging Face's datasets).
 //!
 //! A note that cannot be read is as none: it may be another program's.
 
@@ -7,12 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jiff::tz::{Offset, TimeZone};
 use parquet::file::metadata::KeyValue;
 use serde_json::Value;
 
 /// The number of durations among Arrow's types, and their unit where none is stated.
 const DURATION: u8 = 18;
 const MILLISECONDS: u16 = 1;
+/// The number of timestamps among Arrow's types.
+const TIMESTAMP: u8 = 10;
 /// Most columns of which Arrow's schema is read.
 const FIELDS_MAX: usize = 1 << 20;
 
@@ -21,6 +24,8 @@ const FIELDS_MAX: usize = 1 << 20;
 pub(super) struct Notes {
     /// Columns of durations, by how many units are in a second.
     pub(super) durations: BTreeMap<String, i64>,
+    /// Names of time zones, by column: Parquet itself stores only UTC.
+    pub(super) zones: BTreeMap<String, String>,
     /// Columns by which a data frame names its rows.
     pub(super) index: BTreeSet<String>,
     /// Names of classes, by the column that has their numbers.
@@ -33,6 +38,7 @@ impl Notes {
         let json = |key: &str| noted(key).and_then(|text| serde_json::from_str::<Value>(text).ok());
         Self {
             durations: noted("ARROW:schema").and_then(durations).unwrap_or_default(),
+            zones: noted("ARROW:schema").and_then(zones).unwrap_or_default(),
             index: json("pandas").as_ref().and_then(index).unwrap_or_default(),
             classes: json("huggingface").as_ref().and_then(classes).unwrap_or_default(),
         }
@@ -61,19 +67,39 @@ fn classes(datasets: &Value) -> Option<BTreeMap<String, Vec<String>>> {
 
 /// Durations, for which Parquet has no type: their columns look like whole numbers.
 fn durations(schema: &str) -> Option<BTreeMap<String, i64>> {
+    of_type(schema, DURATION, |duration| {
+        1_000_i64.checked_pow(duration.short(0).unwrap_or(MILLISECONDS).into())
+    })
+}
+
+fn zones(schema: &str) -> Option<BTreeMap<String, String>> {
+    of_type(schema, TIMESTAMP, |timestamp| {
+        timestamp.text(1).filter(|zone| !zone.is_empty())
+    })
+}
+
+/// The time zone of a name in Arrow's schema: `Europe/Berlin` or `+02:00`.
+pub(super) fn time_zone(name: &str) -> Option<TimeZone> {
+    match crate::date::offset(name) {
+        Some(seconds) => Offset::from_seconds(seconds).ok().map(TimeZone::fixed),
+        None => TimeZone::get(name).ok(),
+    }
+}
+
+/// What `read` finds in the type of each column of one of Arrow's types.
+fn of_type<T>(
+    schema: &str,
+    number: u8,
+    read: impl Fn(Table<'_>) -> Option<T>,
+) -> Option<BTreeMap<String, T>> {
     let bytes = STANDARD.decode(schema).ok()?;
     // A message begins with a mark and its length; old ones with the length alone.
     let start = if bytes.starts_with(&[0xff; 4]) { 8 } else { 4 };
     let message = Table::root(bytes.get(start..)?)?;
     let fields = message.table(2)?.tables(1)?;
-    let duration = |field: &Table<'_>| {
-        if field.byte(2)? != DURATION {
-            return None;
-        }
-        let unit = field.table(3)?.short(0).unwrap_or(MILLISECONDS);
-        Some((field.text(0)?, 1_000_i64.checked_pow(unit.into())?))
-    };
-    Some(fields.iter().filter_map(duration).collect())
+    let typed = fields.iter().filter(|field| field.byte(2) == Some(number));
+    let found = |field: &Table<'_>| Some((field.text(0)?.trim().to_owned(), read(field.table(3)?)?));
+    Some(typed.filter_map(found).collect())
 }
 
 /// A table of a flatbuffer (`https://flatbuffers.dev/internals`): its fields by number, those absent as `None`.

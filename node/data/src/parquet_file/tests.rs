@@ -476,3 +476,120 @@ fn bytes_that_are_no_texts_are_left_out() {
     );
     assert_eq!(file.profile().attributes[0].name, "site");
 }
+
+/// The schema that pyarrow notes for the timestamps `seen` (Europe/Berlin), `fixed` (-05:30) and `odd` (Mars/Olympus).
+const ZONES: &str = "/////xgBAAAQAAAAAAAKAAwABgAFAAgACgAAAAABBAAMAAAACAAIAAAABAAIAAAABAAAAAMAAACYAAAASAAAAAQAAACE////AAABChAAAAAUAAAABAAAAAAAAAADAAAAb2RkAHD///8AAAEABAAAAAwAAABNYXJzL09seW1wdXMAAAAAxP///wAAAQoQAAAAGAAAAAQAAAAAAAAABQAAAGZpeGVkAAAAtP///wAAAQAEAAAABgAAAC0wNTozMAAAEAAUAAgABgAHAAwAAAAQABAAAAAAAAEKEAAAACAAAAAEAAAAAAAAAAQAAABzZWVuAAAAAAgADAAGAAgACAAAAAAAAQAEAAAADQAAAEV1cm9wZS9CZXJsaW4AAAAAAAAA";
+
+#[test]
+fn timestamps_are_compared_in_the_time_zone_of_their_column() {
+    // 23:00 UTC on 28 March 2026, and three hours later, when summer time has begun in Berlin.
+    let times = || of::<Int64Type>(vec![1_774_738_800_000, 1_774_749_600_000]);
+    let stamps =
+        ["seen", "fixed", "odd"].map(|name| format!("required int64 {name} (TIMESTAMP(MILLIS,true));"));
+    let columns = format!(
+        "required int64 id; required int64 label; required int64 x; {}",
+        stamps.concat()
+    );
+    let writes = [ids().1, ids().1, ids().1, times(), times(), times()];
+    let (_dir, path) = noted(&columns, writes, &[("ARROW:schema", ZONES)]);
+    let rule = |slice: &str| SliceRule {
+        slice: slice.into(),
+        condition: format!("{slice} >= '2026-03-29'"),
+    };
+    let options = ReadOptions {
+        slices: ["seen", "fixed", "odd"].map(rule).to_vec(),
+        ..ReadOptions::default()
+    };
+    let file = crate::open_with(&path, &options).unwrap();
+    assert!(
+        file.profile()
+            .notes
+            .concat()
+            .contains("unknown time zone 'Mars/Olympus'")
+    );
+    let found: Vec<Source> = file.records().unwrap().map(Result::unwrap).collect();
+    let slices = |at: usize| ["seen", "fixed", "odd"].map(|slice| found[at].views.contains_key(slice));
+    assert_eq!(
+        (slices(0), slices(1)),
+        ([true, false, false], [true, false, true])
+    );
+    assert_eq!(found[0].attributes["seen"], "2026-03-29T00:00:00+01:00");
+    assert_eq!(found[1].attributes["seen"], "2026-03-29T04:00:00+02:00");
+}
+
+/// Writes strings with their definition and repetition levels.
+fn leveled(values: &[&str], definitions: &'static [i16], repetitions: &'static [i16]) -> Write {
+    let values: Vec<_> = values.iter().map(|value| (*value).into()).collect();
+    Box::new(move |column| {
+        let column = column.typed::<ByteArrayType>();
+        column
+            .write_batch(&values, Some(definitions), Some(repetitions))
+            .unwrap();
+    })
+}
+
+#[test]
+fn raw_tables_have_the_values_of_json_lines() {
+    let columns = "optional group choices (LIST) { repeated group list { optional binary element (UTF8); } } \
+        required int64 answer; required boolean hard; required float weight; \
+        required group messages (LIST) { repeated group list { required group element { \
+            required binary role (UTF8); optional binary content (UTF8); } } } \
+        required group old (LIST) { repeated binary array (UTF8); } \
+        required group tags (MAP) { repeated group key_value { required binary key (UTF8); required binary value (UTF8); } } \
+        required group image { required binary bytes; required binary path (UTF8); }";
+    let words = || of::<ByteArrayType>(vec!["a.png".into(), "b.png".into()]);
+    let writes = [
+        leveled(&["Lima", "Oslo"], &[3, 3, 0], &[0, 1, 0]),
+        of::<Int64Type>(vec![1, 0]),
+        of::<BoolType>(vec![true, false]),
+        of::<parquet::data_type::FloatType>(vec![0.1, 2.0]),
+        leveled(&["user", "assistant"], &[1, 1, 0], &[0, 1, 0]),
+        leveled(&["Hi"], &[2, 1, 0], &[0, 1, 0]),
+        leveled(&["a", "b"], &[1, 1, 0], &[0, 1, 0]),
+        leveled(&["k"], &[1, 0], &[0, 0]),
+        leveled(&["v"], &[1, 0], &[0, 0]),
+        words(),
+        words(),
+    ];
+    let names = r#"{"info": {"features": {"answer": {"names": ["A", "B"], "_type": "ClassLabel"}}}}"#;
+    let (_dir, path) = noted(columns, writes, &[("huggingface", names)]);
+    let found = crate::raw_table(&path, &ReadOptions::default()).unwrap();
+    assert_eq!(
+        found.names,
+        [
+            "answer", "hard", "weight", "file", "choices", "messages", "old", "tags"
+        ]
+    );
+    let messages =
+        serde_json::json!([{"role": "user", "content": "Hi"}, {"role": "assistant", "content": null}]);
+    let expected = serde_json::json!([
+        [1, true, "0.1", "a.png", ["Lima", "Oslo"], messages, ["a", "b"], {"k": "v"}],
+        [0, false, "2", "b.png", null, [], [], {}],
+    ]);
+    assert_eq!(Value::from(found.rows), expected);
+    assert_eq!(found.classes["answer"], ["A", "B"]);
+    assert_eq!(found.unread, ["image (bytes)"]);
+}
+
+#[test]
+fn a_needed_column_that_cannot_be_read_is_an_error() {
+    let list = || leveled(&["a", "b"], &[1, 1], &[0, 0]);
+    let columns = "required int64 id; repeated binary label (UTF8); required int64 class; required int64 x;";
+    let (_dir, path) = noted(columns, [ids().1, list(), ids().1, ids().1], &[]);
+    let error = crate::open(&path).unwrap_err().to_string();
+    assert!(error.contains("column label (nested) is needed"), "{error}");
+    let stated = ReadOptions {
+        label: Some("class".into()),
+        ..ReadOptions::default()
+    };
+    assert!(crate::open_with(&path, &stated).is_ok());
+    let (_dir, path) = noted(
+        "required int64 answer; repeated binary choices;",
+        [ids().1, list()],
+        &[],
+    );
+    let error = crate::raw_table(&path, &ReadOptions::default())
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("column choices (bytes) is needed"), "{error}");
+}

@@ -97,7 +97,7 @@ fn quoted(rest: &[char], quote: char) -> Result<(Token, usize), String> {
         Token::Name(inside)
     } else {
         let date = crate::date::literal(&inside);
-        Token::Literal(date.map_or(Literal::Text(inside), |(date, day)| Literal::Date(date, day)))
+        Token::Literal(date.map_or(Literal::Text(inside), Literal::Date))
     };
     Ok((token, length))
 }
@@ -142,9 +142,8 @@ impl Parser {
             None => "the end".to_owned(),
             Some(Token::Word(word)) => format!("'{word}'"),
             Some(Token::Name(name)) => format!("the name '{name}'"),
-            Some(Token::Literal(Literal::Text(text) | Literal::Date(text, _))) => {
-                format!("the string '{text}'")
-            }
+            Some(Token::Literal(Literal::Text(text))) => format!("the string '{text}'"),
+            Some(Token::Literal(Literal::Date(date))) => format!("the string '{}'", date.moment.text()),
             Some(Token::Literal(Literal::Number(number))) => format!("the number {number}"),
             Some(Token::Compare(comparison)) => format!("'{comparison}'"),
             Some(Token::Open) => "'('".to_owned(),

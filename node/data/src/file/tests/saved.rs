@@ -549,7 +549,9 @@ fn parts_of_a_table_are_read_as_one() {
 #[test]
 fn other_formats_are_refused_with_the_line_that_converts_them() {
     for (name, words) in [
-        ("loans.xlsx", "pandas.read_excel("),
+        ("loans.xlsb", "save it as .xlsx"),
+        ("loans.xls", "rename it with the extension .csv"),
+        ("loans.dta", "pandas.read_stata("),
         ("loans.jsonl", "lines=True).to_parquet("),
         ("loans.csv.gz", "extract"),
         ("loans.xyz", "convert it"),
