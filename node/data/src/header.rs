@@ -22,13 +22,28 @@ const QUOTED_MAX: usize = 4;
 pub(crate) fn below_title(rows: &[Vec<String>], is_merged: impl Fn(usize) -> bool) -> usize {
     let filled = |row: &[String]| row.iter().filter(|cell| !cell.is_empty()).count();
     let widest = rows.iter().map(|row| filled(row)).max().unwrap_or(0);
+    // Group names stand above a complete row of names, some of which head columns of numbers.
+    let has_names_below = |at: usize| {
+        let Some([names, records @ ..]) = rows.get(at + 1..) else {
+            return false;
+        };
+        let is_numeric = |column: usize| {
+            records
+                .iter()
+                .all(|row| row.get(column).and_then(|cell| numeric(cell)).is_some())
+        };
+        let is_name = |name: &&String| !is_gap(name) && numeric(name).is_none();
+        names.iter().filter(is_name).count() == widest
+            && records.len() > 1
+            && (0..names.len()).any(is_numeric)
+    };
     let is_title = |at: usize, row: &[String]| {
         let first = row
             .iter()
             .find(|cell| !cell.is_empty())
             .map_or("", String::as_str);
         let is_remark = first.starts_with("# ") || first.ends_with(':');
-        filled(row) < widest && (filled(row) == 1 || is_remark || is_merged(at))
+        filled(row) < widest && (filled(row) == 1 || is_remark || is_merged(at) || has_names_below(at))
     };
     let header = rows.iter().enumerate().find(|(at, row)| !is_title(*at, row));
     let names = header.filter(|(_, row)| row.iter().all(|cell| numeric(cell).is_none()));

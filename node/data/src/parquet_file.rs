@@ -140,8 +140,7 @@ impl ParquetTable {
         let file = File::open(path).map_err(|e| io_error(path, "open", e))?;
         let (nested, unread) = guarded(path, || Nested::open(file).map_err(|e| table.damaged(&e)))?;
         table.left_out.retain(|column| !column.ends_with(" (nested)"));
-        let described = |(name, what): &(String, &str)| format!("{} ({what})", shortened(name));
-        table.left_out.extend(unread.iter().map(described));
+        table.left_out.extend(unread);
         table.names.extend(nested.names());
         table.nested = Some(nested);
         Ok(table)

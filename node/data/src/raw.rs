@@ -189,7 +189,7 @@ impl RawTable {
         self.rows.iter_mut().for_each(|row| retain(row, &kept));
     }
 
-    /// Removes repeated headers and totals rows, with a note for each.
+    /// Removes repeated headers, units and totals rows, with a note for each.
     fn remove_non_records(&mut self, locations: &[Location]) {
         let kinds: Vec<Option<&str>> = (0..self.rows.len()).map(|at| self.non_record(at)).collect();
         let removed = locations.iter().zip(&kinds);
@@ -213,8 +213,10 @@ impl RawTable {
         {
             return Some("repeats the header");
         }
+        if at == 0 && self.starts_with_units() {
+            return Some("contains units");
+        }
         let mut filled = row.iter().map(text).enumerate().filter(|(_, text)| !is_gap(text));
-        let is_number = |text: &str| shape(text.trim_end_matches('%').trim_end()) != Shape::None;
         let (column, word) = filled.next()?;
         let is_mean = MEANS.iter().any(|mean| mean.eq_ignore_ascii_case(&word));
         if !(is_total(&word) || is_mean) || !filled.all(|(_, text)| is_number(&text)) {
@@ -228,6 +230,22 @@ impl RawTable {
             .get(column)
             .is_some_and(|name| IDS.iter().any(|id| alike(name, id)));
         (row.iter().any(|value| is_gap(&text(value))) || is_id || is_last()).then_some("is a totals row")
+    }
+
+    /// Whether the first row has an empty first cell, and otherwise only words above columns of numbers.
+    fn starts_with_units(&self) -> bool {
+        let [first, second, ..] = self.rows.as_slice() else {
+            return false;
+        };
+        let mut filled = first
+            .iter()
+            .zip(second)
+            .filter(|(unit, _)| !unit.is_null())
+            .peekable();
+        let is_unit = |(unit, value): (&Value, &Value)| {
+            unit.as_str().is_some_and(|unit| !is_number(unit)) && is_number(&text(value))
+        };
+        first.first() == Some(&Value::Null) && filled.peek().is_some() && filled.all(is_unit)
     }
 
     /// Gives a repeated name a suffix, as pandas does, unless a task would have to guess which column it means.
@@ -261,6 +279,11 @@ impl RawTable {
         }
         Ok(())
     }
+}
+
+fn is_number(text: &str) -> bool {
+    let digits = text.trim_end_matches('%').trim_end();
+    !digits.is_empty() && shape(digits) != Shape::None
 }
 
 fn text(value: &Value) -> Cow<'_, str> {

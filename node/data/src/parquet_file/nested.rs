@@ -13,6 +13,7 @@ use parquet::schema::types::{ColumnDescriptor, Type, TypePtr};
 use serde_json::Value;
 
 use crate::date::Moment;
+use crate::error::shortened;
 
 /// Most values of a column. Larger ones hold embeddings or token ids, which would fill the memory.
 const VALUES_MAX: i64 = 20_000_000;
@@ -29,14 +30,14 @@ pub(super) struct Nested {
 
 impl Nested {
     /// Opens the nested columns; also returns the names of those that cannot be read, with what they hold.
-    pub(super) fn open(file: File) -> Result<(Self, Vec<(String, &'static str)>), ParquetError> {
+    pub(super) fn open(file: File) -> Result<(Self, Vec<String>), ParquetError> {
         let reader = SerializedFileReader::new(file)?;
         let root = reader.metadata().file_metadata().schema();
         let (mut types, mut unread) = (Vec::new(), Vec::new());
         for (at, field) in root.get_fields().iter().enumerate() {
             if field.is_group() || is_repeated(field) {
                 match obstacle(reader.metadata(), at) {
-                    Some(what) => unread.push((field.name().trim().to_owned(), what)),
+                    Some(what) => unread.push(format!("{} ({what})", shortened(field.name().trim()))),
                     None => types.push(Arc::clone(field)),
                 }
             }

@@ -62,6 +62,8 @@ fn a_table_with_unknown_names_is_found_however_it_is_saved() {
     for text in [
         "Scores of May\n\nitem;small;large\nq1;1;0\nq2;0;1\n",
         "# Exported: today\n# Source: lab\nitem,small,large\nq1,1,0\nq2,0,1\n",
+        "Details,Values,\nitem,small,large\nq1,1,0\nq2,0,1\n",
+        "item,small,large\n,%,-\nq1,1,0\nq2,0,1\n",
         "sep=;\nitem;small;large\nq1;1;0\nq2;0;1\n",
         "```csv\nitem,small,large\nq1,1,0\nq2,0,1\n```\n",
         "item, small, large\n\"q1\", \"1\", 0\nq2, 0, 1\n",

@@ -43,8 +43,8 @@ pub(super) enum Problem {
     NoSheet(String),
     #[error("sheet '{wanted}' given in --sheet was not found (available: {available})")]
     UnknownSheet { wanted: String, available: String },
-    #[error("the workbook has several sheets: {names}; select one, such as --sheet '{first}'")]
-    SeveralSheets { names: String, first: String },
+    #[error("the workbook has several sheets: {0}; select one with --sheet NAME")]
+    SeveralSheets(String),
 }
 
 impl Problem {
@@ -168,10 +168,7 @@ impl<'b> Workbook<'b> {
         match filled.as_slice() {
             [] => Err(Problem::NoSheet(listed(&names))),
             [only] => Ok(only.clone()),
-            [first, ..] => Err(Problem::SeveralSheets {
-                names: listed(&filled),
-                first: shortened(first),
-            }),
+            _ => Err(Problem::SeveralSheets(listed(&filled))),
         }
     }
 

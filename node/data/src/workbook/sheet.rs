@@ -61,7 +61,8 @@ impl Sheet {
         self.merged.iter().any(is_wide)
     }
 
-    /// Gives the value of a merged cell to each row that it spans and that has other values.
+    /// Gives the value of a merged cell to each row that it spans and that has other values. Filling stops at a cell with a
+    /// value of its own: pandas writes spans into `.ods` files that reach into the next group.
     pub(super) fn fill_down(&mut self) -> Result<(), Problem> {
         let mut merged = std::mem::take(&mut self.merged);
         merged.retain(|area| {
@@ -73,6 +74,9 @@ impl Sheet {
                 continue;
             };
             for row in self.spanned(area).into_iter().skip(1) {
+                if self.get((row, area.start.1)).is_some() {
+                    break;
+                }
                 self.set((row, area.start.1), value.clone())?;
             }
         }
@@ -87,13 +91,15 @@ impl Sheet {
         is_shared: impl Fn(&Stored) -> bool,
     ) -> Result<(), Problem> {
         for area in std::mem::take(&mut self.merged) {
-            let Some(value) = self.get(area.start).filter(|value| is_shared(value)).cloned() else {
-                continue;
-            };
             let columns = (area.start.1..=area.end.1).skip(1);
             let columns: Vec<u32> = columns.filter(|column| is_named(*column)).collect();
             for row in self.spanned(&area) {
+                let value = self.get((row, area.start.1)).filter(|value| is_shared(value));
+                let Some(value) = value.cloned() else { continue };
                 for column in &columns {
+                    if self.get((row, *column)).is_some() {
+                        break;
+                    }
                     self.set((row, *column), value.clone())?;
                 }
             }

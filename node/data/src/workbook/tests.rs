@@ -185,6 +185,12 @@ fn a_merged_value_belongs_to_every_cell_that_it_spans() {
 }
 
 #[test]
+fn a_span_never_replaces_a_value() {
+    let bytes = one("id|label\n1|x\n2\n3|y\n4", &["B2:B5", "B4:B9"]);
+    assert_eq!(raw(&bytes, None).unwrap().0, "id|label\n1|x\n2|x\n3|y\n4|y");
+}
+
+#[test]
 fn cells_are_read_as_they_were_typed() {
     for (cell, expected) in [
         ("'007", "007"),
@@ -265,7 +271,7 @@ fn a_sheet_is_selected_only_where_there_is_no_choice() {
     let bytes = xlsx(&sheets);
     let error = raw(&bytes, None).unwrap_err();
     assert!(
-        error.contains("sheets: 'May', 'Read me'; select one, such as --sheet 'May'"),
+        error.contains("sheets: 'May', 'Read me'; select one with --sheet"),
         "{error}"
     );
     assert_eq!(raw(&bytes, Some("may")).unwrap().0, TICKETS);
