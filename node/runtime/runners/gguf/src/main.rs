@@ -213,6 +213,8 @@ fn settings(arguments: &Arguments) -> Vec<(String, String)> {
         ("MKL_NUM_THREADS", options.threads.to_string()),
         ("OPENBLAS_NUM_THREADS", options.threads.to_string()),
         // Errors alone: the last of them is told when it ends.
+        ("LLAMA_ARG_LOG_VERBOSITY", "1".to_owned()),
+        // Its name in older versions.
         ("LLAMA_LOG_VERBOSITY", "1".to_owned()),
         ("LLAMA_ARG_LOG_PREFIX", "0".to_owned()),
         ("LLAMA_ARG_LOG_TIMESTAMPS", "0".to_owned()),
@@ -221,4 +223,18 @@ fn settings(arguments: &Arguments) -> Vec<(String, String)> {
         .map(|(name, value)| (format!("LLAMA_ARG_{name}"), value))
         .chain(others.map(|(name, value)| (name.to_owned(), value)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_level_is_set_under_its_old_and_new_names() {
+        let line = "runner --program server --weights w.gguf --alias tiny --context 512 --slots 1";
+        let settings = settings(&Arguments::try_parse_from(line.split(' ')).unwrap());
+        for name in ["LLAMA_ARG_LOG_VERBOSITY", "LLAMA_LOG_VERBOSITY"] {
+            assert!(settings.contains(&(name.to_owned(), "1".to_owned())), "{name}");
+        }
+    }
 }

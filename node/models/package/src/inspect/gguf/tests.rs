@@ -36,6 +36,8 @@ fn keys_are_read_past_a_vocabulary() {
     assert_eq!((header.part, header.parameters), ((1, 1), 64));
     assert_eq!(tensors::quantisation(32), Some("BF16"));
     assert_eq!(tensors::quantisation(40), Some("Q1_0"));
+    assert_eq!(tensors::quantisation(41), Some("Q2_0"));
+    assert_eq!(tensors::quantisation(42), Some("F8_E4M3"));
 }
 
 #[test]
