@@ -1,22 +1,30 @@
-//! One question, in the words of each engine.
+//! One request, repeated without what the server refuses.
 //!
-//! Engines and models bring settings of their own that change short answers, above all a penalty for repeating what the question
-//! names. Each engine has another word for switching it off; Ollama's OpenAI API has none, so that its own API is used.
+//! What is learned from refusals applies to one model on one server, never to the server's other models.
 
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use fieldmark_prompts::{Question, Reply};
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use crate::client::Response;
 use crate::listing::Served;
+use crate::refusal::{self, Refusal};
 use crate::reply;
-use crate::server::{Engine, Server};
+use crate::request::Refused;
+use crate::server::{Engine, KEY_HINT};
 
-/// Most of the likeliest tokens that servers tell.
-const LIKELY_MAX: u32 = 20;
-/// Seeds are numbers below it on every engine.
-const SEED_END: u64 = 1 << 31;
+/// llama.cpp's error when concurrent requests have filled the context that they share.
+const SHARED_CONTEXT_FULL: &str = "Context size has been exceeded";
+
+/// What earlier requests have shown about a model.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Learned {
+    pub(crate) refused: Refused,
+    /// The `num_ctx` that Ollama needs.
+    pub(crate) context: Option<u32>,
+}
 
 /// A question without an answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,6 +37,9 @@ pub enum AskError {
         wait: Option<Duration>,
         reason: String,
     },
+    /// Concurrent requests filled the context that they share; fewer at a time may fit.
+    #[error("{0}")]
+    Crowded(String),
     /// Something broke on the way; asking again may help.
     #[error("{0}")]
     Failed(String),
@@ -46,149 +57,86 @@ impl Served {
     /// # Errors
     /// [`AskError`]
     pub fn ask(&self, question: &Question, longest: Duration) -> Result<Reply, AskError> {
-        let (path, body) = if self.server.engine == Engine::Ollama {
-            ("api/chat".to_owned(), self.ollama(question))
-        } else {
-            let path = format!("{}chat/completions", self.server.prefix);
-            (path, self.openai(question))
-        };
-        let mut body = self.server.accepted(body);
-        let begun = Instant::now();
-        let response = loop {
-            let response = self.server.client.post(&path, &body, longest);
-            let response = response.map_err(|error| broken(&error, longest))?;
-            match refused(&response, &body) {
-                Some(name) => body = self.server.refuses(name, body),
-                None => break response,
-            }
-        };
-        if !(200..300).contains(&response.status) {
-            let reason = response.reason();
-            return Err(match response.status {
-                408 | 425 | 429 | 503 => AskError::Busy {
-                    wait: response.wait,
-                    reason,
-                },
-                500.. => AskError::Failed(reason),
-                400 | 413 | 422 => AskError::Refused(reason),
-                _ => AskError::Useless(reason),
-            });
-        }
-        let reply = reply::read(&response.text, &self.model.name)?;
-        let seconds = begun.elapsed().as_secs_f64();
-        Ok(Reply { seconds, ..reply })
-    }
-
-    fn ollama(&self, question: &Question) -> Value {
-        let parameters = &question.parameters;
-        let mut options = settings(question);
-        options.insert("repeat_penalty".to_owned(), json!(1));
-        if let Some(most) = parameters.max_tokens {
-            options.insert("num_predict".to_owned(), json!(most));
-        }
-        let mut body = json!({
-            "model": self.model.name, "messages": question.messages, "stream": false, "options": options,
-            // Else it drops the start of what is too long, and answers the rest.
-            "truncate": false, "shift": false,
-        });
-        if let Some(schema) = &question.schema {
-            set(&mut body, "format", schema.clone());
-        }
-        if question.wants_likely {
-            set(&mut body, "logprobs", json!(true));
-            set(&mut body, "top_logprobs", json!(LIKELY_MAX));
-        }
-        body
-    }
-
-    fn openai(&self, question: &Question) -> Value {
-        let mut body = Value::Object(settings(question));
-        set(&mut body, "model", json!(self.model.name));
-        set(&mut body, "messages", json!(question.messages));
-        set(&mut body, "stream", json!(false));
         match self.server.engine {
-            Engine::LlamaCpp | Engine::Own | Engine::LmStudio => set(&mut body, "repeat_penalty", json!(1)),
-            Engine::Vllm => set(&mut body, "repetition_penalty", json!(1)),
-            // Others may refuse what OpenAI's API does not have.
-            Engine::Ollama | Engine::Other => {}
+            Engine::Ollama => self.ask_ollama(question, longest),
+            _ => self.ask_openai(question, longest),
         }
-        if let Some(most) = question.parameters.max_tokens {
-            set(&mut body, "max_tokens", json!(most));
+    }
+
+    fn ask_openai(&self, question: &Question, longest: Duration) -> Result<Reply, AskError> {
+        let path = format!("{}chat/completions", self.server.prefix);
+        let mut refused = self.learned().refused;
+        // vLLM refuses a limit that exceeds the context. Without a limit, servers generate until the context is full.
+        let strict_context = self.model.context.filter(|_| self.server.engine == Engine::Vllm);
+        let limit = question.parameters.max_tokens;
+        let mut limit = limit.filter(|limit| strict_context.is_none_or(|context| *limit < context));
+        // Each repetition removes a field from the body.
+        loop {
+            let body = self.openai_body(question, limit, &refused);
+            let (response, seconds) = self.post(&path, &body, longest)?;
+            match refusal::read(&response, &body) {
+                Some(Refusal::Parameter(name)) => refused.extend([name]),
+                Some(Refusal::Length) if limit.is_some() && !self.is_llama_cpp() => limit = None,
+                _ => {
+                    let reply = self.reply(&response, seconds, limit)?;
+                    self.learn(|learned| learned.refused.extend(refused));
+                    return Ok(reply);
+                }
+            }
         }
-        if let Some(schema) = &question.schema {
-            let schema = json!({ "name": "answer", "strict": true, "schema": schema });
-            set(
-                &mut body,
-                "response_format",
-                json!({ "type": "json_schema", "json_schema": schema }),
-            );
+    }
+
+    /// The response to a request, and the seconds that it took.
+    pub(crate) fn post(
+        &self,
+        path: &str,
+        body: &Value,
+        longest: Duration,
+    ) -> Result<(Response, f64), AskError> {
+        let begun = Instant::now();
+        let response = self.server.client.post(path, body, longest);
+        let response = response.map_err(|error| broken(&error, longest))?;
+        Ok((response, begun.elapsed().as_secs_f64()))
+    }
+
+    /// Reads the response to a request for at most `limit` tokens.
+    pub(crate) fn reply(
+        &self,
+        response: &Response,
+        seconds: f64,
+        limit: Option<u32>,
+    ) -> Result<Reply, AskError> {
+        if (200..300).contains(&response.status) {
+            let reply = reply::read(&response.text, &self.model, limit)?;
+            return Ok(Reply { seconds, ..reply });
         }
-        if question.wants_likely {
-            set(&mut body, "logprobs", json!(true));
-            set(&mut body, "top_logprobs", json!(LIKELY_MAX));
-        }
-        body
-    }
-}
-
-/// The parameter that a server names as the one it does not take: models that reason know no temperature, and count tokens in another.
-fn refused(response: &Response, body: &Value) -> Option<String> {
-    let told = (response.status == 400).then(|| serde_json::from_str::<Value>(&response.text).ok())??;
-    let name = told.pointer("/error/param")?.as_str()?;
-    let is_setting = !["model", "messages"].contains(&name) && body.get(name).is_some();
-    let is_unsupported = told.pointer("/error/code")?.as_str()?.starts_with("unsupported");
-    (is_setting && is_unsupported).then(|| name.to_owned())
-}
-
-impl Server {
-    /// A question without the parameters that the server refused before.
-    fn accepted(&self, mut body: Value) -> Value {
-        let refused = self
-            .refused
-            .lock()
-            .map(|refused| refused.clone())
-            .unwrap_or_default();
-        refused.iter().for_each(|name| leave_out(&mut body, name));
-        body
+        let reason = response.reason();
+        Err(match response.status {
+            _ if self.is_llama_cpp() && reason.contains(SHARED_CONTEXT_FULL) => AskError::Crowded(reason),
+            408 | 425 | 429 | 503 => AskError::Busy {
+                wait: response.wait,
+                reason,
+            },
+            500.. => AskError::Failed(reason),
+            400 | 413 | 422 => AskError::Refused(reason),
+            401 => AskError::Useless(format!("{reason}; {KEY_HINT}")),
+            _ => AskError::Useless(reason),
+        })
     }
 
-    /// Keeps in mind that a parameter is refused, and leaves it out.
-    fn refuses(&self, name: String, mut body: Value) -> Value {
-        leave_out(&mut body, &name);
-        if let Ok(mut refused) = self.refused.lock() {
-            refused.insert(name);
-        }
-        body
+    /// llama.cpp accepts any token limit, and its concurrent requests may share one context.
+    fn is_llama_cpp(&self) -> bool {
+        matches!(self.server.engine, Engine::LlamaCpp | Engine::Own)
     }
-}
 
-/// Takes a parameter out of a question; the limit of tokens has a newer name.
-fn leave_out(body: &mut Value, name: &str) {
-    let value = body.as_object_mut().and_then(|body| body.remove(name));
-    if let (Some(value), "max_tokens") = (value, name) {
-        set(body, "max_completion_tokens", value);
+    pub(crate) fn learned(&self) -> Learned {
+        let models = self.server.learned.lock().unwrap_or_else(PoisonError::into_inner);
+        models.get(&self.model.name).cloned().unwrap_or_default()
     }
-}
 
-/// What all engines call the same.
-fn settings(question: &Question) -> Map<String, Value> {
-    let parameters = &question.parameters;
-    let seed = parameters.seed.wrapping_add(u64::from(question.repetition)) % SEED_END;
-    let mut settings = Map::new();
-    settings.insert("temperature".to_owned(), json!(parameters.temperature));
-    settings.insert("seed".to_owned(), json!(seed));
-    if let Some(top_p) = parameters.top_p {
-        settings.insert("top_p".to_owned(), json!(top_p));
-    }
-    if !parameters.stop.is_empty() {
-        settings.insert("stop".to_owned(), json!(parameters.stop));
-    }
-    settings
-}
-
-fn set(body: &mut Value, name: &str, value: Value) {
-    if let Value::Object(fields) = body {
-        fields.insert(name.to_owned(), value);
+    pub(crate) fn learn(&self, update: impl FnOnce(&mut Learned)) {
+        let mut models = self.server.learned.lock().unwrap_or_else(PoisonError::into_inner);
+        update(models.entry(self.model.name.clone()).or_default());
     }
 }
 

@@ -50,9 +50,15 @@ impl Response {
     /// What the server says, in one short line.
     pub(crate) fn reason(&self) -> String {
         let value: Value = serde_json::from_str(&self.text).unwrap_or_default();
-        let said = ["/error/message", "/error", "/message", "/detail"]
-            .iter()
-            .find_map(|path| value.pointer(path)?.as_str());
+        let said = [
+            "/error/message",
+            "/error",
+            "/message",
+            "/detail",
+            "/0/error/message",
+        ]
+        .iter()
+        .find_map(|path| value.pointer(path)?.as_str());
         let said = match said {
             Some(said) => said,
             None if self.text.trim_start().starts_with('<') => "a web page",

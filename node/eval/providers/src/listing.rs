@@ -1,6 +1,7 @@
 //! The models of a server, and which servers have the one that is meant.
 
-use std::time::Duration;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
@@ -8,6 +9,8 @@ use crate::server::{Engine, Server, text};
 
 /// Most names that an error lists of each server.
 const NAMES_MAX: usize = 8;
+/// Most files of a model's directory whose modification times are read.
+const FILES_MAX: usize = 1_024;
 /// Longest time for the description of a model.
 const SHOW_MAX: Duration = Duration::from_secs(10);
 
@@ -23,6 +26,14 @@ pub struct Listed {
     pub bytes: Option<u64>,
     /// Where it runs, if the server only passes questions on.
     pub remote: Option<String>,
+    /// The most tokens of prompt and response together that the server can give it.
+    pub context: Option<u32>,
+    /// The file, directory or repository that the server loaded it from.
+    pub source: Option<String>,
+    /// When `source` last changed, if it is on this machine.
+    pub modified: Option<SystemTime>,
+    /// Other names under which the server may respond for it.
+    pub aliases: Vec<String>,
 }
 
 /// A model behind a server.
@@ -33,8 +44,8 @@ pub struct Served {
 }
 
 impl Served {
-    /// Everything that is known of what answers: its name, weights, engine and version. Answers are kept under it, and servers with the
-    /// same share the work.
+    /// Everything that is known of what answers: its name, weights, engine and version. Only a digest makes it identify the
+    /// weights.
     #[must_use]
     pub fn identity(&self) -> String {
         let Listed {
@@ -52,6 +63,18 @@ impl Served {
             plain(name)
         };
         json!([name, digest, quantization, bytes, engine, self.server.version]).to_string()
+    }
+
+    /// Whether nothing indicates that `other` responds differently, so that the two can share the requests.
+    fn matches(&self, other: &Self) -> bool {
+        let is_same_host =
+            self.server.host == other.server.host || (self.server.is_here && other.server.is_here);
+        let is_same_source = match (&self.model.source, &other.model.source) {
+            (Some(own), Some(other)) if is_same_host => Path::new(own) == Path::new(other),
+            (Some(own), Some(other)) => Path::new(own).file_name() == Path::new(other).file_name(),
+            _ => true,
+        };
+        self.identity() == other.identity() && is_same_source
     }
 }
 
@@ -109,23 +132,79 @@ impl Server {
             ),
         };
         let found = self.look(path).unwrap_or_default();
-        let models = found.get(field).and_then(Value::as_array).into_iter().flatten();
-        models.filter_map(listed).collect()
+        let models = found
+            .get(field)
+            .unwrap_or(&found)
+            .as_array()
+            .map_or(&[][..], Vec::as_slice);
+        let with_aliases = |model: &Value| {
+            Some(Listed {
+                aliases: aliases(model, models),
+                ..listed(model)?
+            })
+        };
+        models.iter().filter_map(with_aliases).collect()
     }
 
-    /// Where a model runs, if Ollama only passes questions on. One that it does not describe may run anywhere.
-    fn remote(&self, model: &Listed) -> Option<String> {
-        if self.engine != Engine::Ollama {
-            return None;
+    /// A model with what its entry in the list does not show.
+    fn described(&self, model: &Listed) -> Listed {
+        let mut model = model.clone();
+        match self.engine {
+            Engine::Ollama if model.remote.is_none() => {
+                let shown = self
+                    .client
+                    .post("api/show", &json!({ "model": model.name }), SHOW_MAX);
+                match shown.ok().and_then(|shown| shown.json()) {
+                    Some(shown) => {
+                        let family = text(&shown, "/model_info/general.architecture").unwrap_or_default();
+                        model.context = tokens(&shown, &format!("/model_info/{family}.context_length"));
+                        model.remote = text(&shown, "/remote_host");
+                    }
+                    // A model that Ollama does not describe may run anywhere.
+                    None => model.remote = Some("an unknown host".to_owned()),
+                }
+            }
+            Engine::LlamaCpp => {
+                let properties = self.look("props").unwrap_or_default();
+                model.source = text(&properties, "/model_path");
+                model.context = model
+                    .context
+                    .or(tokens(&properties, "/default_generation_settings/n_ctx"));
+            }
+            _ => {}
         }
-        let shown = self
-            .client
-            .post("api/show", &json!({ "model": model.name }), SHOW_MAX);
-        match shown.ok().and_then(|shown| shown.json()) {
-            Some(shown) => text(&shown, "/remote_host"),
-            None => Some("an unknown host".to_owned()),
-        }
+        let source = model.source.as_deref().map(Path::new);
+        model.modified = source
+            .filter(|path| self.is_here && path.is_absolute())
+            .and_then(modified);
+        model
     }
+}
+
+/// The last change of a file, or of a directory and the files in it.
+fn modified(path: &Path) -> Option<SystemTime> {
+    let files = path.read_dir().into_iter().flatten().flatten().take(FILES_MAX);
+    let paths = files.map(|file| file.path()).chain([path.to_owned()]);
+    paths
+        .filter_map(|path| path.metadata().ok()?.modified().ok())
+        .max()
+}
+
+fn tokens(value: &Value, path: &str) -> Option<u32> {
+    u32::try_from(value.pointer(path)?.as_u64()?)
+        .ok()
+        .filter(|tokens| *tokens > 0)
+}
+
+/// The names of the same model: vLLM lists each `--served-model-name` with the same `root`, and responds under the first. An adapter has a
+/// `parent`.
+fn aliases(model: &Value, all: &[Value]) -> Vec<String> {
+    let root = |model: &Value| text(model, "/root").filter(|_| text(model, "/parent").is_none());
+    let Some(own) = root(model) else {
+        return Vec::new();
+    };
+    let same = all.iter().filter(|other| root(other).as_ref() == Some(&own));
+    same.filter_map(|other| text(other, "/id")).collect()
 }
 
 fn listed(model: &Value) -> Option<Listed> {
@@ -138,6 +217,11 @@ fn listed(model: &Value) -> Option<Listed> {
             .iter()
             .find_map(|path| model.pointer(path)?.as_u64()),
         remote: first(&["/remote_host"]),
+        context: ["/max_model_len", "/meta/n_ctx", "/loaded_context_length"]
+            .iter()
+            .find_map(|path| tokens(model, path)),
+        source: first(&["/root"]),
+        ..Listed::default()
     })
 }
 
@@ -153,15 +237,16 @@ pub fn that_have(named: &str, servers: &[Server]) -> Result<ModelServers, NoMode
         let Some(model) = meant(named, models) else {
             continue;
         };
-        match model.remote.clone().or_else(|| server.remote(model)) {
+        let model = server.described(model);
+        match model.remote.clone() {
             Some(host) => refused = Some((host, server.title())),
             None => served.push(Served {
                 server: (*server).clone(),
-                model: model.clone(),
+                model,
             }),
         }
     }
-    let Some(first) = served.first().map(Served::identity) else {
+    let Some(first) = served.first().cloned() else {
         let named = named.to_owned();
         return Err(match refused {
             Some((host, server)) => NoModel::Remote { named, host, server },
@@ -172,7 +257,7 @@ pub fn that_have(named: &str, servers: &[Server]) -> Result<ModelServers, NoMode
             },
         });
     };
-    let (served, others) = served.into_iter().partition(|served| served.identity() == first);
+    let (served, others) = served.into_iter().partition(|served| served.matches(&first));
     Ok(ModelServers { served, others })
 }
 

@@ -142,20 +142,40 @@ impl Pace {
     /// A question that was asked at `begun` failed, and the server wants to be left alone for `wait`; whether it is given up.
     pub(crate) fn failed(&mut self, begun: Instant, now: Instant, wait: Option<Duration>) -> bool {
         self.running -= 1;
-        let is_new = self.paused_at.is_none_or(|paused| begun >= paused);
-        if is_new {
+        if self.is_since_pause(begun) {
             self.failures += 1;
-            self.at_once = (self.at_once / 2).max(1);
-            self.useful = self.at_once;
-            self.lose_patience();
-            (self.speed, self.answers, self.since) = (None, 0, None);
-            self.paused_at = Some(now);
+            self.halve(now);
             let pause = PAUSE * 2_u32.saturating_pow(self.failures - 1);
             self.free_at = self.free_at.max(now + wait.unwrap_or(pause).min(PAUSE_MAX));
         } else if let Some(wait) = wait {
             self.free_at = self.free_at.max(now + wait.min(PAUSE_MAX));
         }
         self.failures >= FAILURES_MAX || wait.is_some_and(|wait| wait > PAUSE_MAX)
+    }
+
+    /// A request that began at `begun` did not fit into the context beside the others. The server itself is healthy.
+    pub(crate) fn crowded(&mut self, begun: Instant, now: Instant) {
+        self.running -= 1;
+        if self.is_since_pause(begun) {
+            self.halve(now);
+        }
+    }
+
+    /// Whether a request that began at `begun` was the only one in flight.
+    pub(crate) fn was_alone(&self, begun: Instant) -> bool {
+        self.at_once == 1 && self.is_since_pause(begun)
+    }
+
+    fn is_since_pause(&self, begun: Instant) -> bool {
+        self.paused_at.is_none_or(|paused| begun >= paused)
+    }
+
+    fn halve(&mut self, now: Instant) {
+        self.at_once = (self.at_once / 2).max(1);
+        self.useful = self.at_once;
+        self.lose_patience();
+        (self.speed, self.answers, self.since) = (None, 0, None);
+        self.paused_at = Some(now);
     }
 }
 

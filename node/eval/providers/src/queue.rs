@@ -119,6 +119,7 @@ impl Queue {
                     stopped: None,
                 };
             }
+            Err(AskError::Crowded(reason)) if worker.pace.was_alone(begun) => AskError::Refused(reason),
             Err(error) => error,
         };
         let reason = error.to_string();
@@ -130,6 +131,10 @@ impl Queue {
         let is_refused = matches!(error, AskError::Refused(_)) || broke >= TRIES;
         let is_lost = match error {
             AskError::Busy { wait, .. } => worker.pace.failed(begun, now, wait),
+            AskError::Crowded(_) => {
+                worker.pace.crowded(begun, now);
+                false
+            }
             AskError::Failed(_) => worker.pace.failed(begun, now, None),
             AskError::Refused(_) => worker.pace.refused(),
             AskError::Useless(_) => {

@@ -6,10 +6,21 @@ use fieldmark_prompts::Reply;
 use serde_json::Value;
 
 use crate::ask::AskError;
-use crate::listing::short;
+use crate::listing::{Listed, short};
 
-/// Reads the answer of the model of this name.
-pub(crate) fn read(body: &str, model: &str) -> Result<Reply, AskError> {
+/// Finish reasons for a response that ran out of room.
+const TRUNCATED: [&str; 5] = [
+    "length",
+    "max_tokens",
+    "max_output_tokens",
+    "model_length",
+    "model_context_window_exceeded",
+];
+/// Finish reasons for a response that the server broke off.
+const ABORTED: [&str; 3] = ["abort", "error", "insufficient_system_resource"];
+
+/// Reads the response of `model` to a request for at most `limit` tokens.
+pub(crate) fn read(body: &str, model: &Listed, limit: Option<u32>) -> Result<Reply, AskError> {
     let failed = |reason: &str| AskError::Failed(reason.to_owned());
     let answer: Value = serde_json::from_str(body).map_err(|_| {
         failed(if body.trim_start().starts_with('<') {
@@ -19,9 +30,12 @@ pub(crate) fn read(body: &str, model: &str) -> Result<Reply, AskError> {
         })
     })?;
     let other = answer.get("model").and_then(Value::as_str);
-    if let Some(other) = other.filter(|other| !is_same(other, model)) {
+    let is_other =
+        |other: &&str| !is_same(other, &model.name) && !model.aliases.iter().any(|alias| alias == other);
+    if let Some(other) = other.filter(is_other) {
         return Err(AskError::Useless(format!(
-            "the response came from '{other}' instead of '{model}'"
+            "the response came from '{other}' instead of '{}'",
+            model.name
         )));
     }
     let choice = answer.pointer("/choices/0").unwrap_or(&answer);
@@ -44,14 +58,31 @@ pub(crate) fn read(body: &str, model: &str) -> Result<Reply, AskError> {
         return Err(failed("the response has no text"));
     }
     let count = |paths: [&str; 2]| paths.iter().find_map(|path| answer.pointer(path)?.as_u64());
+    let tokens_out = count(["/eval_count", "/usage/completion_tokens"]);
+    let is_cut = match ended.map(str::to_lowercase).as_deref() {
+        Some(reason) if ABORTED.contains(&reason) => {
+            return Err(failed(&format!("the server broke off the response ({reason})")));
+        }
+        Some("content_filter") => {
+            return Err(AskError::Refused(
+                "the server's content filter stopped the response".to_owned(),
+            ));
+        }
+        Some(reason) if !reason.is_empty() => TRUNCATED.contains(&reason),
+        // Ollama returns `done: false` when it ends a response that repeats one token.
+        _ if answer.get("done") == Some(&Value::Bool(false)) => true,
+        _ => tokens_out
+            .zip(limit)
+            .is_some_and(|(tokens, limit)| tokens >= limit.into()),
+    };
     Ok(Reply {
         arrived: 0.0,
         text: text.unwrap_or_default(),
         reasoning: reasoning.map(str::to_owned),
-        is_cut: ended == Some("length"),
+        is_cut,
         seconds: 0.0,
         tokens_in: count(["/prompt_eval_count", "/usage/prompt_tokens"]),
-        tokens_out: count(["/eval_count", "/usage/completion_tokens"]),
+        tokens_out,
         // The first token of reasoning says nothing about the answer.
         likely: if reasoning.is_none() {
             likely(choice)
@@ -111,6 +142,39 @@ mod tests {
     const LLAMA: &str = r#"{"choices":[{"finish_reason":"stop","message":{"role":"assistant","content":"Yes"},"logprobs":{"content":[
         {"token":"Yes","logprob":-0.5,"top_logprobs":[{"token":"Yes","logprob":-0.5},{"token":"No","logprob":-2.5}]}]}}],
         "model":"/models/smol.gguf","usage":{"completion_tokens":2,"prompt_tokens":35}}"#;
+
+    fn read(body: &str, name: &str) -> Result<Reply, AskError> {
+        let model = Listed {
+            name: name.to_owned(),
+            ..Listed::default()
+        };
+        super::read(body, &model, Some(8))
+    }
+
+    #[test]
+    fn every_way_of_ending_early_is_recognized() {
+        let is_cut = |reason: Value, tokens: u32| {
+            let choice = serde_json::json!({ "finish_reason": reason, "message": { "content": "Yes" } });
+            let body = serde_json::json!({ "choices": [choice], "usage": { "completion_tokens": tokens } });
+            read(&body.to_string(), "smol").ok().map(|reply| reply.is_cut)
+        };
+        for reason in ["length", "MAX_TOKENS", "model_length"] {
+            assert_eq!(is_cut(reason.into(), 2), Some(true), "{reason}");
+        }
+        for reason in ["abort", "content_filter"] {
+            assert_eq!(is_cut(reason.into(), 2), None, "{reason}");
+        }
+        assert_eq!(is_cut("eos_token".into(), 2), Some(false));
+        assert_eq!(
+            [is_cut(Value::Null, 7), is_cut(Value::Null, 8)],
+            [Some(false), Some(true)]
+        );
+        assert!(
+            read(r#"{"message":{"content":"a a a"},"done":false}"#, "smol")
+                .unwrap()
+                .is_cut
+        );
+    }
 
     #[test]
     fn every_engines_answer_is_read() {

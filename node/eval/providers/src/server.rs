@@ -1,14 +1,15 @@
 //! Which servers there are, and what runs behind them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::address::Address;
+use crate::ask::Learned;
 use crate::client::{Client, Response};
 use crate::owner;
 
@@ -19,6 +20,9 @@ const LOADING_MAX: Duration = Duration::from_secs(120);
 /// Longest wait for a connection on this machine.
 const CONNECT_MAX: Duration = Duration::from_millis(200);
 const LOADING_PAUSE: Duration = Duration::from_millis(200);
+/// How to pass an API key.
+pub(crate) const KEY_HINT: &str =
+    "set the environment variable FIELDMARK_ENDPOINT_KEY, or the one named with --api-key-env";
 
 /// What a server runs models with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,8 +68,8 @@ pub struct Server {
     /// Before the paths of OpenAI's API.
     pub(crate) prefix: &'static str,
     pub(crate) client: Client,
-    /// Parameters that it does not take.
-    pub(crate) refused: Arc<Mutex<BTreeSet<String>>>,
+    /// By the name of the model.
+    pub(crate) learned: Arc<Mutex<BTreeMap<String, Learned>>>,
 }
 
 /// Why a server is not asked.
@@ -103,9 +107,7 @@ pub enum ServerError {
     )]
     Silent { url: String, reason: String },
     /// It wants a key, or another one.
-    #[error(
-        "{url} rejected the API key or requires one ({reason}); set the environment variable OPENAI_API_KEY"
-    )]
+    #[error("{url} rejected the API key or requires one ({reason}); {KEY_HINT}")]
     Key { url: String, reason: String },
     /// Something else listens there.
     #[error("{url} is not a language model server: at /v1/models, {reason}")]
@@ -158,7 +160,7 @@ impl Server {
             port: address.port,
             is_here: address.is_here,
             prefix: "v1/",
-            refused: Arc::default(),
+            learned: Arc::default(),
         };
         server.introduce()?;
         Ok(server)
@@ -194,6 +196,8 @@ impl Server {
         let reason = listed.reason();
         let models = match listed.json() {
             Some(models) if models.get("data").is_some() => models,
+            // Some services return the list without an object around it.
+            Some(models) if text(&models, "/0/id").is_some() => json!({ "data": models }),
             Some(_) => {
                 return Err(ServerError::Other {
                     url,

@@ -6,7 +6,12 @@
     reason = "the helpers of tests may fail as tests do"
 )]
 
+mod cache;
+mod command;
+mod engines;
+mod refusals;
 mod server;
+mod truncation;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Condvar, Mutex};
@@ -291,7 +296,8 @@ fn a_key_is_in_no_message() {
         .unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "the server returned 401: wrong key: (API key)"
+        "the server returned 401: wrong key: (API key); set the environment variable FIELDMARK_ENDPOINT_KEY, or the one named with \
+         --api-key-env"
     );
     assert!(!format!("{served:?} {refused:?}").contains("secret-key"));
 }
