@@ -92,6 +92,7 @@ pub(crate) fn compared(
         });
     }
     rows.zip(packaged).for_each(|(row, model)| row.release = model.release);
+    // After a failure, the responses of the other models are kept for the next attempt.
     if failed.is_none() {
         asking.complete();
     }
@@ -180,6 +181,9 @@ fn scored(data: &Data, (prompt, task): (&str, &Task), models: &[(&Asked, &Respon
         }
         let percent = |sum: f64| 100.0 * sum / responses.replies.len().max(1) as f64;
         samples.notes.extend(responses.notes(&name));
+        if responses.replies.iter().flatten().any(|reply| !is_complete(task, reply)) {
+            samples.notes.push("truncated responses are not parsed, and count as incorrect".to_owned());
+        }
         samples.notes.extend(companions.into_iter().map(|(metric, sum)| format!("{name}: {metric} {:.1}%", percent(sum))));
         samples.models.push(name);
     }

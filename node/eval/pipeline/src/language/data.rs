@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_eval::{Samples, Scored};
 use fieldmark_node_data::predicate::Predicate;
-use fieldmark_node_data::{ReadOptions, SliceRule, TargetKind, is_gap, raw_table};
+use fieldmark_node_data::{RawTable, ReadOptions, SliceRule, TargetKind, is_gap, raw_table};
 use fieldmark_prompts::{Question, Record, Stated, Task};
 use serde_json::Value;
 use fieldmark_results::CommandError;
@@ -46,7 +46,7 @@ impl Data {
         refuse_others(options)?;
         let (name, columns, mut records) = match (&request.dataset, own) {
             (Some(name), _) => {
-                let (columns, records, told) = records(host, name, options)?;
+                let (columns, records, told) = records(host, name, options, files.is_empty())?;
                 notes.extend(told);
                 (name.clone(), columns, records)
             }
@@ -58,6 +58,7 @@ impl Data {
                 return Err(CommandError::usage("the task includes no records; specify a table with --dataset").into());
             }
         };
+        notes.extend(prompts.iter_mut().filter_map(|(_, task)| task.resolve_targets(&records)));
         let task = match prompts.first() {
             Some((_, task)) => task.clone(),
             None => {
@@ -261,8 +262,8 @@ fn refuse_others(options: &ReadOptions) -> Result<(), CommandError> {
 
 type Records = (Vec<String>, Vec<Record>, Vec<String>);
 
-/// The rows of a dataset that was added, or of any table.
-fn records(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Result<Records> {
+/// The rows of a registered dataset or of any table. `infers_task` says that no task file interprets its columns.
+fn records(host: &dyn Host, name: &str, stated: &ReadOptions, infers_task: bool) -> anyhow::Result<Records> {
     let (path, options) = match host.dataset(name)? {
         Some(dataset) => {
             let known = dataset.options;
@@ -273,14 +274,24 @@ fn records(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Result<
                     text: known.text,
                     id: known.id,
                     encoding: known.encoding,
-                    sheet: known.sheet,
+                    sheet: stated.sheet.clone().or(known.sheet),
                     ..stated.clone()
                 },
             )
         }
         None => (absolute(Path::new(name))?, stated.clone()),
     };
-    let table = raw_table(&path, &options)?;
+    let mut table = raw_table(&path, &options)?;
+    if infers_task {
+        if let Some(column) = table.unread.first().filter(|_| options.text.is_none()) {
+            return Err(invalid(format!(
+                "{name}: the column {column} cannot be sent to a language model. If the task does not need it, select the \
+                 input column with --text, or pass --task"
+            ))
+            .into());
+        }
+        name_classes(&mut table);
+    }
     let is_id = |column: &&String| match &options.id {
         Some(id) => fieldmark_node_data::alike(column, id),
         None => IDS.iter().any(|usual| fieldmark_node_data::alike(column, usual)),
@@ -305,6 +316,19 @@ fn records(host: &dyn Host, name: &str, stated: &ReadOptions) -> anyhow::Result<
     };
     let records = table.rows.into_iter().enumerate().map(record).collect();
     Ok((table.names, records, table.notes))
+}
+
+/// Replaces class indices by the names that the file states for them. Hugging Face marks a missing label with −1.
+fn name_classes(table: &mut RawTable) {
+    for (at, column) in table.names.iter().enumerate() {
+        let Some(classes) = table.classes.get(column) else { continue };
+        for cell in table.rows.iter_mut().filter_map(|row| row.get_mut(at)) {
+            if let Some(index) = cell.as_i64() {
+                let class = usize::try_from(index).ok().and_then(|index| classes.get(index));
+                *cell = class.map_or(Value::Null, |class| class.as_str().into());
+            }
+        }
+    }
 }
 
 /// The task that follows from the data. Words such as `NA` are no labels.

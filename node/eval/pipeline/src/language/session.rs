@@ -91,6 +91,10 @@ impl Watcher for Progress<'_> {
         Ok(())
     }
 
+    fn warn(&mut self, message: &str) {
+        self.bar.suspend(|| self.host.note(message));
+    }
+
     fn advance(&mut self) {
         self.bar.inc(1);
         if self.bar.is_hidden() && self.reported.elapsed() >= LINES {
