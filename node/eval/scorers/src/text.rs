@@ -1,14 +1,30 @@
 //! Scorers that compare a text with a reference, from 0 to 1.
+//!
+//! They accept any text and take bounded time. An empty reference never matches.
 
 mod chrf;
+mod normalize;
+mod number;
 mod rouge;
 mod squad;
+mod tokens;
 
 pub use chrf::CHRF;
 pub use rouge::{ROUGE_L, rouge_n};
 pub use squad::{EXACT_MATCH, EXACT_MATCH_V1, F1};
 
-/// How many of two multisets are the same. Both are sorted by it.
+/// The score against a reference without tokens, such as `?`: 1 for the same symbols, and 0 if the reference is empty.
+fn same_symbols(prediction: &str, reference: &str) -> f64 {
+    let symbols = |text: &str| {
+        let mut symbols = normalize::normalized(text);
+        symbols.retain(|character| !character.is_whitespace());
+        symbols
+    };
+    let expected = symbols(reference);
+    f64::from(!expected.is_empty() && symbols(prediction) == expected)
+}
+
+/// The size of the intersection of two multisets. Sorts both.
 fn overlap<T: Ord>(left: &mut [T], right: &mut [T]) -> usize {
     left.sort_unstable();
     right.sort_unstable();

@@ -1,8 +1,12 @@
 //! ROUGE as the package `rouge-score` has it without its stemmer, which is the default of Hugging Face's `evaluate`.
 //!
-//! Only Latin letters without accents and digits count, as there. For other scripts, chrF is the better metric.
+//! The deviations are those of the tokenizer: all scripts count, and a number is one token.
 
-use super::{f1, overlap};
+use std::collections::BTreeMap;
+
+use super::normalize::normalized;
+use super::tokens::{Style, tokenize};
+use super::{f1, overlap, same_symbols};
 use crate::{Kind, Scorer, of_texts};
 
 /// F1 of the longest common subsequence of words.
@@ -15,52 +19,70 @@ pub static ROUGE_L: Scorer = Scorer {
     score: |target, prediction| of_texts(target, prediction, rouge_l),
 };
 
-/// Most words of a text that are compared, as the work grows with the product of both lengths.
-const WORDS_MAX: usize = 20_000;
+/// How many tokens of a text are compared, because the time grows with the product of both lengths.
+const TOKENS_MAX: usize = 1 << 16;
 
-/// F1 of the longest common subsequence of words.
-pub(crate) fn rouge_l(answer: &str, reference: &str) -> f64 {
-    let (answer, reference) = (answer.to_lowercase(), reference.to_lowercase());
-    let (answer, reference) = (words(&answer), words(&reference));
+/// F1 of the longest common subsequence of tokens.
+pub(crate) fn rouge_l(prediction: &str, reference: &str) -> f64 {
+    let [predicted, expected] = token_ids(prediction, reference);
+    if expected.is_empty() {
+        return same_symbols(prediction, reference);
+    }
     f1(
-        common_subsequence(&answer, &reference),
-        answer.len(),
-        reference.len(),
+        common_subsequence(&predicted, &expected),
+        predicted.len(),
+        expected.len(),
     )
 }
 
-/// F1 of the sequences of so many words.
+/// ROUGE-N: F1 of the n-grams of `length` tokens.
 #[must_use]
-pub fn rouge_n(answer: &str, reference: &str, length: usize) -> f64 {
-    let (answer, reference) = (answer.to_lowercase(), reference.to_lowercase());
-    let (answer, reference) = (words(&answer), words(&reference));
-    let mut answer: Vec<&[&str]> = answer.windows(length.max(1)).collect();
-    let mut reference: Vec<&[&str]> = reference.windows(length.max(1)).collect();
-    let same = overlap(&mut answer, &mut reference);
-    f1(same, answer.len(), reference.len())
-}
-
-fn words(text: &str) -> Vec<&str> {
-    text.split(|character: char| !character.is_ascii_alphanumeric())
-        .filter(|word| !word.is_empty())
-        .take(WORDS_MAX)
-        .collect()
-}
-
-/// The length of the longest common subsequence, in memory for one row of the table.
-fn common_subsequence(left: &[&str], right: &[&str]) -> usize {
-    let mut lengths = vec![0_usize; right.len()];
-    for one in left {
-        let (mut before, mut diagonal) = (0, 0);
-        for (length, other) in lengths.iter_mut().zip(right) {
-            let above = *length;
-            *length = if one == other {
-                diagonal + 1
-            } else {
-                above.max(before)
-            };
-            (before, diagonal) = (*length, above);
-        }
+pub fn rouge_n(prediction: &str, reference: &str, length: usize) -> f64 {
+    let [predicted, expected] = token_ids(prediction, reference);
+    if expected.is_empty() {
+        return same_symbols(prediction, reference);
     }
-    lengths.last().copied().unwrap_or(0)
+    let mut predicted: Vec<&[usize]> = predicted.windows(length.max(1)).collect();
+    let mut expected: Vec<&[usize]> = expected.windows(length.max(1)).collect();
+    let same = overlap(&mut predicted, &mut expected);
+    f1(same, predicted.len(), expected.len())
+}
+
+/// The tokens of both texts, as indices into their joint vocabulary.
+fn token_ids(prediction: &str, reference: &str) -> [Vec<usize>; 2] {
+    let mut vocabulary = BTreeMap::new();
+    tokenize([&normalized(prediction), &normalized(reference)], Style::Rouge).map(|tokens| {
+        let id = |token: String| {
+            let next = vocabulary.len();
+            *vocabulary.entry(token).or_insert(next)
+        };
+        tokens.into_iter().take(TOKENS_MAX).map(id).collect()
+    })
+}
+
+/// The length of the longest common subsequence, by the bit-parallel algorithm: 64 columns of the table per step, in linear memory.
+pub(super) fn common_subsequence(left: &[usize], right: &[usize]) -> usize {
+    // For each token, its positions in the current block of `right`.
+    let mut positions = vec![0_u64; right.iter().max().map_or(0, |id| id + 1)];
+    let mut carries = vec![false; left.len()];
+    let mut length = 0;
+    for block in right.chunks(64) {
+        positions.fill(0);
+        for (bit, id) in block.iter().enumerate() {
+            if let Some(mask) = positions.get_mut(*id) {
+                *mask |= 1 << bit;
+            }
+        }
+        // A zero bit marks a column at which the subsequence grows.
+        let mut row = u64::MAX;
+        for (id, carry) in left.iter().zip(&mut carries) {
+            let matches = positions.get(*id).copied().unwrap_or(0);
+            let (sum, first) = row.overflowing_add(row & matches);
+            let (sum, second) = sum.overflowing_add(u64::from(*carry));
+            *carry = first || second;
+            row = sum | (row & !matches);
+        }
+        length += row.count_zeros() as usize;
+    }
+    length
 }

@@ -1,11 +1,11 @@
-//! Exact match and token F1 as SQuAD's own script has them: case, ASCII punctuation and English articles do not count.
-//! Unlike there, numbers are compared by their value: 2.5 is not 25.
+//! Exact match and token F1.
+//!
+//! As in SQuAD's script, case, punctuation and English articles are ignored. The deviations are those of the tokenizer, and that an
+//! article counts where it is not used as one: in `A`, `The The` and `vitamin A`.
 
-use std::sync::LazyLock;
-
-use regex::Regex;
-
-use super::{f1, overlap};
+use super::normalize::{normalized, without_digit_groups};
+use super::tokens::{Style, tokenize};
+use super::{f1, overlap, same_symbols};
 use crate::{Kind, Scorer, of_texts};
 
 /// 1 if both texts are equal after normalisation.
@@ -42,41 +42,53 @@ fn same_but_for_whitespace(answer: &str, reference: &str) -> f64 {
     f64::from(!reference.trim().is_empty() && answer.trim() == reference.trim())
 }
 
-/// 1 where both are the same.
-pub(crate) fn exact_match(answer: &str, reference: &str) -> f64 {
-    let is_same = match (number(answer), number(reference)) {
-        (Some(answer), Some(reference)) => answer == reference,
-        _ => words(&plain(answer)) == words(&plain(reference)),
+/// 1 if both texts have the same tokens.
+pub(crate) fn exact_match(prediction: &str, reference: &str) -> f64 {
+    compare(prediction, reference, |_, _| 0.0)
+}
+
+/// F1 of the tokens that both texts share.
+pub(crate) fn token_f1(prediction: &str, reference: &str) -> f64 {
+    compare(prediction, reference, |predicted, expected| {
+        f1(overlap(predicted, expected), predicted.len(), expected.len())
+    })
+}
+
+/// 1 for an exact match, and otherwise the partial credit for the predicted and the expected tokens.
+fn compare(prediction: &str, reference: &str, partial: fn(&mut [String], &mut [String]) -> f64) -> f64 {
+    let has_letter_a = ends_with_letter_a(prediction) || ends_with_letter_a(reference);
+    let is_article = |token: &String| token == "the" || token == "an" || (token == "a" && !has_letter_a);
+    let words = |predicted: &[char], expected: &[char]| {
+        tokenize([predicted, expected], Style::Squad).map(|mut tokens| {
+            if !tokens.iter().all(is_article) {
+                tokens.retain(|token| !is_article(token));
+            }
+            tokens
+        })
     };
-    f64::from(u8::from(is_same))
+    let (one, other) = (normalized(prediction), normalized(reference));
+    let [mut predicted, mut expected] = words(&one, &other);
+    if expected.is_empty() {
+        return same_symbols(prediction, reference);
+    }
+    // `10 000` may be one number or two, so both readings are tried.
+    let is_same_ungrouped = || {
+        let [predicted, expected] = words(&without_digit_groups(&one), &without_digit_groups(&other));
+        predicted == expected
+    };
+    if predicted == expected || is_same_ungrouped() {
+        1.0
+    } else if expected
+        .iter()
+        .all(|token| matches!(token.as_str(), "a" | "an" | "the"))
+    {
+        0.0
+    } else {
+        partial(&mut predicted, &mut expected)
+    }
 }
 
-/// A text that is a number, also with commas between its thousands and a full stop.
-fn number(text: &str) -> Option<f64> {
-    let number: f64 = text.trim().replace(',', "").parse().ok()?;
-    number.is_finite().then_some(number)
-}
-
-/// How many words both share.
-pub(crate) fn token_f1(answer: &str, reference: &str) -> f64 {
-    let (answer, reference) = (plain(answer), plain(reference));
-    let (mut answer, mut reference) = (words(&answer), words(&reference));
-    let same = overlap(&mut answer, &mut reference);
-    f1(same, answer.len(), reference.len())
-}
-
-fn plain(text: &str) -> String {
-    let mut text = text.to_lowercase();
-    text.retain(|character| !character.is_ascii_punctuation());
-    text
-}
-
-/// The words without articles, which end at any sign: `“the` is `“`.
-fn words(text: &str) -> Vec<&str> {
-    static ARTICLES_AND_SPACES: LazyLock<Regex> =
-        LazyLock::new(|| Regex::new(r"\b(?:a|an|the)\b|\s").expect("the pattern is valid"));
-    ARTICLES_AND_SPACES
-        .split(text)
-        .filter(|word| !word.is_empty())
-        .collect()
+fn ends_with_letter_a(text: &str) -> bool {
+    text.trim_end_matches(|character: char| !character.is_alphanumeric())
+        .ends_with(" A")
 }
