@@ -57,21 +57,23 @@ impl std::fmt::Display for Unread {
 /// # Errors
 /// Nothing is left of the reply.
 pub fn final_answer(reply: &Reply) -> Result<&str, Unread> {
-    let text = reply.text.as_str();
+    let (answer, is_unfinished) = without_reasoning(&reply.text);
+    match (answer.is_empty(), is_unfinished || reply.is_cut) {
+        (false, _) => Ok(answer),
+        (true, true) => Err(Unread::Unfinished),
+        (true, false) => Err(Unread::Empty),
+    }
+}
+
+/// The trimmed text after the last reasoning, and whether further reasoning starts there and does not end.
+pub(crate) fn without_reasoning(text: &str) -> (&str, bool) {
     let after = REASONING
         .iter()
         .filter_map(|(_, end)| text.rfind(end).map(|at| at + end.len()));
     let text = text.get(after.max().unwrap_or(0)..).unwrap_or_default();
     let unended = REASONING.iter().filter_map(|(start, _)| text.find(start)).min();
-    let answer = text
-        .get(..unended.unwrap_or(text.len()))
-        .unwrap_or_default()
-        .trim();
-    match (answer.is_empty(), unended.is_some() || (reply.is_cut)) {
-        (false, _) => Ok(answer),
-        (true, true) => Err(Unread::Unfinished),
-        (true, false) => Err(Unread::Empty),
-    }
+    let answer = text.get(..unended.unwrap_or(text.len())).unwrap_or_default();
+    (answer.trim(), unended.is_some())
 }
 
 #[cfg(test)]

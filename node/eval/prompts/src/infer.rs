@@ -1,143 +1,120 @@
-//! The task that follows from the names of the columns and what is in them.
+//! Infers a task from the names and contents of a table's columns.
+//!
+//! Where two columns are plausible for one role, inference fails and names both with the flag that selects one.
 
+mod columns;
+mod conversations;
+mod multiple_choice;
 mod names;
+mod patterns;
 
 use serde_json::Value;
 
 use crate::{
-    Record, Task, TaskError, choices, conversation,
-    record::alternatives,
-    task::{
-        definition::AnswerIs,
-        made::{Asked, labels_in},
-    },
+    Record, Task, TaskError, json,
+    record::{is_json, structured},
+    task::made::{Asked, labels_in},
 };
-use names::{
-    ANSWERS, CHOICE_PREFIXES, CHOICES, CONTEXTS, COUNTS, LABELS, LANGUAGES, PAIRS, SUMMARIES, TEXTS,
-};
+use names::{CATEGORIES, LABELS, LANGUAGES, SUMMARIES, alike, is_one_of};
 
-/// What a user says of the columns.
+/// The columns that the user selected.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stated {
-    /// The column with the right answers.
+    /// The column with the ground truth.
     pub label: Option<String>,
-    /// The column that is asked about.
+    /// The input column.
     pub text: Option<String>,
-    /// The column with the text that belongs to it, such as a question's context.
+    /// A second input column, such as a question's context.
     pub text_pair: Option<String>,
 }
 
-/// Most labels to choose from; more are answers of their own.
+/// The most labels to choose from; a column with more holds free-form answers.
 const LABELS_MAX: usize = 500;
-/// Longest label in characters.
+/// The longest label, in characters.
 const LABEL_CHARACTERS_MAX: usize = 100;
-/// A number; the last one counts.
-const LAST_NUMBER: &str = r"-?\d[\d,]*(?:\.\d+)?";
-/// What follows the last `####`, or else the last line.
-const LAST_LINE: &str = r"([^#\n]+)\s*$";
+
+/// A task, and notes for the user.
+type Inferred = Result<(Task, Vec<String>), TaskError>;
 
 impl Task {
-    /// The task that follows from the data, and what was decided for the user to see.
+    /// The task that follows from the data, and notes on what was decided.
     ///
     /// # Errors
-    /// The data does not say which column to ask about, or which holds the right answers.
+    /// The input or the ground-truth column is missing or ambiguous, or a column that the task needs cannot be read.
     pub fn infer(
         columns: &[String],
         records: &[Record],
         stated: &Stated,
     ) -> Result<(Self, Vec<String>), TaskError> {
-        let data = Data { columns, records };
-        for column in [&stated.label, &stated.text, &stated.text_pair]
-            .into_iter()
-            .flatten()
-        {
-            if !columns.contains(column) {
-                return Err(data.unclear(format!("column '{column}' not found")));
-            }
-        }
-        if let Some((source, target, language)) = data.languages(stated) {
-            let note = format!(
-                "assuming '{target}' contains translations of '{source}'; use --text {target} --label {source} to reverse the \
-                 direction"
-            );
-            return Ok((Task::translations(source, target, language), vec![note]));
-        }
-        if let Some(task) = data.conversations(stated) {
-            return Ok(task);
-        }
-        let choices = data.choice_columns();
-        let asked: Vec<String> = [&stated.text, &stated.text_pair]
-            .into_iter()
-            .flatten()
-            .cloned()
-            .collect();
-        let answer = match &stated.label {
-            Some(column) => column,
-            None => {
-                let taken = [choices.as_slice(), &asked].concat();
-                data.named(&[&LABELS, &ANSWERS, &SUMMARIES], &taken)
-                    .or_else(|| data.only_labels(&taken))
-                    .ok_or_else(|| {
-                        data.unclear("cannot detect the label column; select it with --label".to_owned())
-                    })?
-            }
+        let data = Data {
+            columns,
+            records,
+            stated,
         };
-        let taken = [choices.as_slice(), std::slice::from_ref(answer), &asked].concat();
-        let text = match &stated.text {
-            Some(column) => column,
-            None => data
-                .named(&[&TEXTS], &taken)
-                .or_else(|| data.longest(&taken))
-                .ok_or_else(|| {
-                    data.unclear("cannot detect the input column; select it with --text".to_owned())
-                })?,
+        if let Some(column) = data.stated_columns().find(|column| !columns.contains(column)) {
+            return Err(data.unclear(format!("column '{column}' not found")));
+        }
+        if let Some(task) = data.translations().or_else(|| data.conversations()) {
+            return task;
+        }
+        let mut notes = Vec::new();
+        let mut choices = data.choice_columns();
+        let answer = data.target(&choices, &mut notes)?;
+        if choices.is_empty() {
+            choices.extend(data.unnamed_choices(answer).cloned());
+        }
+        let asked = data.inputs(answer, &choices, &mut notes)?;
+        let (task, first) = if choices.is_empty() {
+            data.require_no_choices(asked, answer)?;
+            data.task(asked, answer)?
+        } else {
+            data.multiple_choice(asked, answer, &choices)?
         };
-        data.task(
-            data.asked(text, stated.text_pair.as_deref(), &taken),
-            answer,
-            &choices,
-        )
+        Ok((task, [first, notes].concat()))
     }
 }
 
-/// A table as far as it is needed here.
+/// A table, and what the user stated about it.
+#[derive(Clone, Copy)]
 struct Data<'a> {
     columns: &'a [String],
     records: &'a [Record],
+    stated: &'a Stated,
 }
 
 impl<'a> Data<'a> {
-    fn task(
-        &self,
-        asked: Asked<'_>,
-        answer: &str,
-        choices: &[String],
-    ) -> Result<(Task, Vec<String>), TaskError> {
-        let other = asked.other.map(|other| format!(" and '{other}'"));
-        let about = format!("with input from '{}'{}", asked.text, other.unwrap_or_default());
+    /// Any task but multiple choice, translation and conversations.
+    fn task(&self, asked: Asked<'_>, answer: &str) -> Inferred {
+        let about = asked.describe();
         let note = |what: &str| vec![format!("{what} '{answer}', {about}")];
-        if !choices.is_empty() {
-            let (answer_is, told) = self.told_by(answer, choices);
-            let task = Task::choices_of_record(asked, choices, answer, answer_is);
-            return Ok((task, note(&format!("the correct choice is given by {told} in"))));
-        }
-        if self.all(answer, |value| object(value).is_some()) {
-            let task = Task::json_of(asked, Some(answer), None).map_err(TaskError::from)?;
-            return Ok((task, note("JSON is compared with")));
+        if self.is_column_of(answer, "a JSON object", |value| is_json(&structured(value)))? {
+            return Ok((self.json(asked, answer)?, note("JSON is compared with")));
         }
         if is_one_of(&SUMMARIES, answer) {
             return Ok((
-                Task::summaries(asked.text, answer),
+                Task::summaries_of(asked, answer),
                 note("summaries are compared with"),
             ));
         }
+        self.require_readable_lists(answer)?;
         let (labels, merged) = labels_in(self.records, answer);
-        if !self.are_labels(answer, &labels) {
+        let solutions = self.solutions(answer)?;
+        if solutions.is_some() || !self.are_labels(answer, &labels) {
             let mut notes = note("responses are compared with");
-            let pattern = self.solutions(answer);
-            if pattern.is_some() {
-                notes.push(format!("the ground truth is the text after '####' in '{answer}'"));
+            if let Some((_, place)) = &solutions {
+                notes.push(format!("the ground truth is the text {place} in '{answer}'"));
             }
+            if is_label_name(answer)
+                && self
+                    .records
+                    .iter()
+                    .any(|record| record.references(answer).len() > 1)
+            {
+                notes.push(format!(
+                    "'{answer}' holds lists; a response that matches any one item is correct"
+                ));
+            }
+            let pattern = solutions.map(|(pattern, _)| pattern);
             return Ok((Task::answers_of(asked, answer, pattern), notes));
         }
         if let [only] = labels.as_slice() {
@@ -146,114 +123,50 @@ impl<'a> Data<'a> {
             )));
         }
         if let Some((column, names)) = self.names_of(&labels, answer, &asked) {
-            let told = format!(
+            let note = format!(
                 "labels come from '{column}', which has the names of the class indices in '{answer}', {about}"
             );
-            return Ok((Task::labels_of(asked, column, names), vec![told]));
+            return Ok((Task::labels_of(asked, column, names), vec![note]));
         }
-        // The title of the task says the rest.
-        let notes = merged;
-        Ok((Task::labels_of(asked, answer, labels), notes))
+        Ok((Task::labels_of(asked, answer, labels), merged))
     }
 
-    /// A text with the one that belongs to it, in the order in which they are read.
-    fn asked<'b>(&self, text: &'b str, stated: Option<&'b str>, taken: &[String]) -> Asked<'b>
-    where
-        'a: 'b,
-    {
-        let column = |name: &str| {
-            let mut free = self.columns.iter().filter(|column| !taken.contains(column));
-            free.find(|column| column.eq_ignore_ascii_case(name))
-                .map(String::as_str)
-        };
-        let is = |name: &str, column: &str| column.eq_ignore_ascii_case(name);
-        let asked = |text, other, is_optional| Asked {
-            text,
-            other,
-            is_optional,
-        };
-        if let Some(other) = stated {
-            let is_context = CONTEXTS.iter().any(|(_, context)| is(context, other));
-            return asked(text, Some(other), is_context);
-        }
-        let contexts = CONTEXTS.iter().filter(|(question, _)| is(question, text));
-        if let Some(context) = contexts.map(|(_, context)| column(context)).find(Option::is_some) {
-            return asked(text, context, true);
-        }
-        let counted = COUNTS.iter().filter_map(|(one, two)| {
-            let (stem, is_first) = match (text.strip_suffix(one), text.strip_suffix(two)) {
-                (Some(stem), _) => (stem, true),
-                (None, stem) => (stem?, false),
-            };
-            Some((
-                column(&format!("{stem}{}", if is_first { two } else { one }))?,
-                is_first,
+    /// Extraction of JSON. The prompt names the fields, because they are compared by name.
+    fn json(&self, asked: Asked<'_>, answer: &str) -> Result<Task, TaskError> {
+        let targets: Vec<_> = self.cells(answer).map(|(_, value)| structured(value)).collect();
+        let targets: Vec<&Value> = targets.iter().map(AsRef::as_ref).collect();
+        let outline = json::outline(&targets).ok_or_else(|| {
+            self.unclear(format!(
+                "the JSON in '{answer}' has too many different fields to list in a prompt; describe them with a schema in a task \
+                 file (--task)"
             ))
-        });
-        let paired = PAIRS.iter().filter_map(|(one, two)| {
-            let is_first = is(one, text);
-            let other = (is_first || is(two, text)).then(|| column(if is_first { two } else { one }))?;
-            Some((other?, is_first))
-        });
-        match counted.chain(paired).next() {
-            Some((second, true)) => asked(text, Some(second), false),
-            Some((first, false)) => asked(first, Some(text), false),
-            None => asked(text, None, false),
+        })?;
+        Ok(Task::json_of(asked, Some(answer), None, Some(&outline))?)
+    }
+
+    /// A list that cannot be read would be scored as one long answer.
+    fn require_readable_lists(&self, column: &str) -> Result<(), TaskError> {
+        let texts = || {
+            self.cells(column)
+                .filter_map(|(record, value)| Some((record, value, value.as_str()?.trim())))
+        };
+        let is_bracketed = |text: &str| text.starts_with('[') && text.ends_with(']');
+        let all_bracketed = texts().all(|(_, _, text)| is_bracketed(text));
+        let is_list = |text: &str| {
+            ["['", "[\"", "array(["]
+                .iter()
+                .any(|start| text.starts_with(start))
+                || (all_bracketed && text.contains(", "))
+        };
+        match texts().find(|(_, value, text)| is_list(text) && structured(value).is_string()) {
+            Some((record, ..)) => Err(invalid(
+                record,
+                format!(
+                    "'{column}' looks like a list but cannot be read as one; write it as JSON, such as [\"a\", \"b\"]"
+                ),
+            )),
+            None => Ok(()),
         }
-    }
-
-    /// A column of conversations, whose last messages are the right answers.
-    fn conversations(&self, stated: &Stated) -> Option<(Task, Vec<String>)> {
-        let is_stated = |column: &&String| {
-            stated.label.as_ref().is_none_or(|label| label == *column)
-                && stated.text.as_ref().is_none_or(|text| text == *column)
-        };
-        let is_conversation = |column: &&String| {
-            let mut records = self.records.iter();
-            records.any(|record| conversation::of(record, column).is_some())
-        };
-        let column = self.columns.iter().filter(is_stated).find(is_conversation)?;
-        let answer = |record: &Record| {
-            let answer = conversation::of(record, column)?.answer;
-            let fields = [(column.clone(), Value::from(answer))].into_iter().collect();
-            Some(Record {
-                id: record.id.clone(),
-                fields,
-            })
-        };
-        let records: Vec<Record> = self.records.iter().filter_map(answer).collect();
-        let answers = Data {
-            columns: self.columns,
-            records: &records,
-        };
-        let (labels, merged) = labels_in(&records, column);
-        let note =
-            format!("the last message in '{column}' is the reference response to the preceding messages");
-        let labels = if labels.len() > 1 && answers.are_labels(column, &labels) {
-            labels
-        } else {
-            Vec::new()
-        };
-        let notes = if labels.is_empty() {
-            vec![note]
-        } else {
-            [vec![note], merged].concat()
-        };
-        Some((Task::conversations(column, labels), notes))
-    }
-
-    /// The only column with few short texts that come again, beside longer ones: labels, whatever the language of its name.
-    fn only_labels(&self, taken: &[String]) -> Option<&'a String> {
-        let longest = self.longest(taken)?;
-        let mut found = self.columns.iter().filter(|column| {
-            let (labels, _) = labels_in(self.records, column);
-            *column != longest
-                && !taken.contains(column)
-                && labels.len() > 1
-                && self.are_labels(column, &labels)
-        });
-        let only = found.next()?;
-        found.next().is_none().then_some(only)
     }
 
     /// The column that has one name for each label where labels are numbers.
@@ -262,147 +175,61 @@ impl<'a> Data<'a> {
         if !labels.iter().all(is_number) {
             return None;
         }
-        // In few records any column may happen to go with the labels, but hardly one that is named after them.
-        let is_likely = |column: &str| column.starts_with(answer) || labels.len() * 3 <= self.records.len();
-        let is_free = |column: &&String| {
-            *column != answer && *column != asked.text && Some(column.as_str()) != asked.other
-        };
+        let is_free = |column: &&String| *column != answer && !asked.shows(column);
         self.columns.iter().filter(is_free).find_map(|column| {
-            let mut pairs = std::collections::BTreeSet::new();
-            for record in self.records {
-                if let Some(label) = record.cell(answer) {
-                    pairs.insert((label, record.cell(column)?));
-                }
-            }
             let (names, _) = labels_in(self.records, column);
-            let is_each_named =
-                pairs.len() == labels.len() && names.len() == labels.len() && is_likely(column);
+            let is_each_named = names.len() == labels.len() && self.is_renaming(answer, column);
             (is_each_named && !names.iter().any(is_number)).then_some((column.as_str(), names))
         })
     }
 
-    /// What finds the answer in whole solutions that end in `#### 42`.
-    fn solutions(&self, answer: &str) -> Option<&'static str> {
-        let result = |value: &Value| Some(value.as_str()?.rsplit_once("####")?.1.trim().replace(',', ""));
-        if !self.all(answer, |value| result(value).is_some()) {
-            return None;
+    /// For worked solutions, the pattern that extracts the result, and where it is.
+    fn solutions(&self, answer: &str) -> Result<Option<(String, &'static str)>, TaskError> {
+        let text = |value: &Value| crate::record::text(value).unwrap_or_default().into_owned();
+        let has = |marker: &str, value: &Value| value.as_str().is_some_and(|text| text.contains(marker));
+        let is_number = |value: &Value| {
+            let text = text(value);
+            let result = text.rsplit("####").next().unwrap_or_default();
+            result.replace([',', '$'], "").trim().parse::<f64>().is_ok()
+        };
+        let any = |marker: &str| self.cells(answer).any(|(_, value)| has(marker, value));
+        if any("####") && self.cells(answer).all(|(_, value)| is_number(value)) {
+            return Ok(Some((patterns::final_number(), "after '####'")));
         }
-        let is_number = |value: &Value| result(value).is_some_and(|result| result.parse::<f64>().is_ok());
-        Some(if self.all(answer, is_number) {
-            LAST_NUMBER
-        } else {
-            LAST_LINE
-        })
-    }
-
-    /// The first column with one of these names, in the names' order.
-    fn named(&self, names: &[&[&str]], taken: &[String]) -> Option<&'a String> {
-        let free = || self.columns.iter().filter(|column| !taken.contains(column));
-        names
-            .iter()
-            .copied()
-            .flatten()
-            .find_map(|name| free().find(|column| column.eq_ignore_ascii_case(name)))
-    }
-
-    /// The column with the longest texts.
-    fn longest(&self, taken: &[String]) -> Option<&'a String> {
-        let length = |column: &&String| {
-            let cells = self
-                .records
-                .iter()
-                .filter_map(|record| record.fields.get(*column)?.as_str());
-            cells.map(str::len).sum::<usize>()
-        };
-        let longest = self
-            .columns
-            .iter()
-            .filter(|column| !taken.contains(column))
-            .max_by_key(length)?;
-        (length(&longest) > 0).then_some(longest)
-    }
-
-    /// One column that lists the choices, or as many as there are choices.
-    fn choice_columns(&self) -> Vec<String> {
-        if let Some(column) = self.named(&[&CHOICES], &[]) {
-            return vec![column.clone()];
+        if self.is_column_of(answer, "a solution that ends in '#### result'", |value| {
+            has("####", value)
+        })? {
+            return Ok(Some((patterns::LAST_LINE.to_owned(), "after '####'")));
         }
-        let column = |name: String| {
-            self.columns
-                .iter()
-                .find(|column| column.eq_ignore_ascii_case(&name))
-        };
-        let counts: [fn(u8) -> String; 3] = [
-            |place| char::from(b'a' + place).to_string(),
-            |place| place.to_string(),
-            |place| (place + 1).to_string(),
-        ];
-        let families = CHOICE_PREFIXES
-            .iter()
-            .flat_map(|prefix| counts.map(|count| (prefix, count)));
-        let series = families.map(|(prefix, count)| {
-            let places = 0..u8::try_from(choices::CHOICES_MAX).unwrap_or(u8::MAX);
-            places
-                .map_while(|place| column(format!("{prefix}{}", count(place))))
-                .cloned()
-                .collect::<Vec<String>>()
-        });
-        series
-            .filter(|columns| columns.len() > 1)
-            .max_by_key(Vec::len)
-            .unwrap_or_default()
+        let is_boxed = self.is_column_of(answer, "a solution with \\boxed{result}", |value| {
+            has("\\boxed{", value)
+        })?;
+        Ok(is_boxed.then(|| (patterns::BOXED.to_owned(), "inside '\\boxed{}'")))
     }
 
-    /// How the data says which choice is right. Numbers may be the choices' own texts, which goes first.
-    fn told_by(&self, answer: &str, columns: &[String]) -> (AnswerIs, &'static str) {
-        let every = |is: &dyn Fn(&str, &[String]) -> bool| {
-            let mut told = self
-                .records
-                .iter()
-                .filter_map(|record| Some((record.cell(answer)?, choices::of(record, columns))));
-            told.all(|(answer, choices)| is(&answer, &choices))
-        };
-        let is_place = |way: AnswerIs| {
-            move |answer: &str, choices: &[String]| {
-                way.place(answer).is_some_and(|place| place < choices.len())
-            }
-        };
-        if every(&|answer, choices| choices.iter().any(|choice| choice == answer)) {
-            (AnswerIs::Text, "its text")
-        } else if every(&is_place(AnswerIs::Letter)) {
-            (AnswerIs::Letter, "its letter")
-        } else if every(&is_place(AnswerIs::Index)) {
-            (AnswerIs::Index, "its 0-based index")
-        } else if every(&is_place(AnswerIs::Number)) {
-            (AnswerIs::Number, "its 1-based index")
-        } else {
-            (AnswerIs::Text, "its text")
-        }
-    }
-
-    /// Whether a column holds labels: few short texts that come again, or any where its name says so.
+    /// Whether a column holds labels: a few short texts that recur, or any short texts if its name says so.
     fn are_labels(&self, column: &str, labels: &[String]) -> bool {
         let is_short = labels.len() <= LABELS_MAX
             && labels
                 .iter()
                 .all(|label| label.chars().count() <= LABEL_CHARACTERS_MAX);
-        let is_list = self
-            .records
-            .iter()
-            .any(|record| record.references(column).len() > 1);
-        is_short && !is_list && (is_one_of(&LABELS, column) || labels.len() * 3 <= self.records.len())
+        let is_named = is_label_name(column);
+        let is_plain = |(record, value): (&Record, &Value)| match record.references(column).as_slice() {
+            [one] => is_named || crate::record::text(value).is_some_and(|text| text == *one),
+            several => several.is_empty(),
+        };
+        is_short && (is_named || labels.len() * 3 <= self.records.len()) && self.cells(column).all(is_plain)
     }
 
-    /// Two columns that are named after languages. Which one is translated follows from their names, as columns of JSON have no
-    /// order of their own.
-    fn languages(&self, stated: &Stated) -> Option<(&'a str, &'a str, &'static str)> {
+    /// Translation between columns that are named after languages. The direction follows from their names, because the keys of
+    /// JSON objects have no order.
+    fn translations(&self) -> Option<Inferred> {
         let found = LANGUAGES.iter().filter_map(|(code, name)| {
-            let is_it =
-                |column: &&String| column.eq_ignore_ascii_case(code) || column.eq_ignore_ascii_case(name);
+            let is_it = |column: &&String| alike(column, code) || alike(column, name);
             Some((self.columns.iter().find(is_it)?.as_str(), *name))
         });
         let found: Vec<(&str, &str)> = found.collect();
-        let (text, label) = (stated.text.as_deref(), stated.label.as_deref());
+        let (text, label) = (self.stated.text.as_deref(), self.stated.label.as_deref());
         let stated_or_first = |stated: Option<&str>, other: Option<&str>| {
             found.iter().find(|(column, _)| match stated {
                 Some(stated) => *column == stated,
@@ -411,16 +238,76 @@ impl<'a> Data<'a> {
         };
         let (source, _) = stated_or_first(text, label)?;
         let (target, language) = stated_or_first(label, Some(*source))?;
-        (source != target).then_some((*source, *target, *language))
+        if source == target {
+            return None;
+        }
+        let languages = found.iter().map(|(column, _)| *column);
+        if label.is_none() {
+            let targets: Vec<&str> = languages
+                .clone()
+                .filter(|column| Some(*column) != text)
+                .chain(self.explicit_targets())
+                .collect();
+            if targets.len() > if text.is_some() { 1 } else { 2 } {
+                return Some(Err(self.ambiguous_target(&targets)));
+            }
+        }
+        if text.is_none() && found.len() > 2 {
+            return Some(Err(self.ambiguous_input(
+                &languages.filter(|column| column != target).collect::<Vec<_>>(),
+            )));
+        }
+        let note = format!(
+            "assuming '{target}' contains translations of '{source}'; use --text {target} --label {source} to reverse the \
+             direction"
+        );
+        let asked = Asked {
+            text: source,
+            other: self.stated.text_pair.as_deref(),
+            is_optional: true,
+        };
+        Some(Ok((Task::translations_of(asked, target, language), vec![note])))
     }
 
-    fn all(&self, column: &str, is: impl Fn(&Value) -> bool) -> bool {
-        let mut cells = self
+    /// Whether the cells of a column are of one kind.
+    ///
+    /// # Errors
+    /// Most cells are and some are not, so that any task would misread some of them.
+    fn is_column_of(
+        &self,
+        column: &str,
+        kind: &str,
+        is_kind: impl Fn(&Value) -> bool,
+    ) -> Result<bool, TaskError> {
+        let (of_kind, others): (Vec<_>, Vec<_>) = self.cells(column).partition(|(_, value)| is_kind(value));
+        match others.first() {
+            _ if of_kind.len() <= others.len() => Ok(false),
+            None => Ok(true),
+            Some((record, _)) => Err(invalid(
+                record,
+                format!(
+                    "'{column}' is not {kind}, unlike in {} other records; correct or remove this record",
+                    of_kind.len()
+                ),
+            )),
+        }
+    }
+
+    /// The cells of a column that are not empty.
+    fn cells(&self, column: &str) -> impl Iterator<Item = (&'a Record, &'a Value)> {
+        let is_empty =
+            |value: &Value| value.is_null() || value.as_str().is_some_and(|text| text.trim().is_empty());
+        let cells = self
             .records
             .iter()
-            .filter_map(|record| record.fields.get(column))
-            .peekable();
-        cells.peek().is_some() && cells.all(is)
+            .filter_map(move |record| Some((record, record.fields.get(column)?)));
+        cells.filter(move |(_, value)| !is_empty(value))
+    }
+
+    fn stated_columns(&self) -> impl Iterator<Item = &'a String> {
+        [&self.stated.label, &self.stated.text, &self.stated.text_pair]
+            .into_iter()
+            .flatten()
     }
 
     fn unclear(&self, detail: String) -> TaskError {
@@ -431,17 +318,15 @@ impl<'a> Data<'a> {
     }
 }
 
-/// An object, or its JSON in a cell, but not one that lists right answers.
-fn object(value: &Value) -> Option<Value> {
-    let value = match value {
-        Value::String(text) if text.trim_start().starts_with('{') => serde_json::from_str(text).ok()?,
-        other => other.clone(),
-    };
-    (value.is_object() && alternatives(&value).is_none()).then_some(value)
+fn invalid(record: &Record, detail: String) -> TaskError {
+    TaskError::Record {
+        record: record.id.clone(),
+        detail,
+    }
 }
 
-fn is_one_of(names: &[&str], column: &str) -> bool {
-    names.iter().any(|name| column.eq_ignore_ascii_case(name))
+fn is_label_name(column: &str) -> bool {
+    is_one_of(&LABELS, column) || is_one_of(&CATEGORIES, column)
 }
 
 #[cfg(test)]

@@ -1,7 +1,14 @@
 //! Answers as JSON: allowed by a schema, with the right fields.
 
+use std::collections::BTreeMap;
+
 use jsonschema::Validator;
 use serde_json::Value;
+
+use crate::record::structured;
+
+/// The longest outline that is put into a prompt.
+const OUTLINE_BYTES_MAX: usize = 8192;
 
 /// Prepares a schema. References to other files or addresses are not followed.
 ///
@@ -34,6 +41,9 @@ const STARTS_MAX: usize = 64;
 
 /// The share of the expected fields that the answer has with equal values; the whole value where it is no object.
 pub(crate) fn equal_fields(answer: &Value, expected: &Value) -> f64 {
+    // A table may hold the expected object as Python prints it.
+    let parsed = structured(expected);
+    let expected = if answer.is_string() { expected } else { &parsed };
     let Value::Object(fields) = expected else {
         return f64::from(u8::from(is_equal(answer, expected)));
     };
@@ -46,6 +56,48 @@ pub(crate) fn equal_fields(answer: &Value, expected: &Value) -> f64 {
         .iter()
         .filter(|(name, value)| answer.get(name).is_some_and(|found| is_equal(found, value)));
     equal.count() as f64 / fields.len() as f64
+}
+
+/// The field names and types that occur in any of the values, without the values themselves: `{"total": number or null}`.
+/// `None` if that is too long for a prompt.
+pub(crate) fn outline(values: &[&Value]) -> Option<String> {
+    let mut fields: BTreeMap<&str, Vec<&Value>> = BTreeMap::new();
+    for (name, value) in values.iter().filter_map(|value| value.as_object()).flatten() {
+        fields.entry(name).or_default().push(value);
+    }
+    let mut types = Vec::new();
+    if values.iter().any(|value| value.is_object()) {
+        let field = |(name, values): (&&str, &Vec<&Value>)| {
+            Some(format!("{}: {}", Value::from(*name), outline(values)?))
+        };
+        types.push(format!(
+            "{{{}}}",
+            fields.iter().map(field).collect::<Option<Vec<_>>>()?.join(", ")
+        ));
+    }
+    if values.iter().any(|value| value.is_array()) {
+        let items: Vec<&Value> = values
+            .iter()
+            .filter_map(|value| value.as_array())
+            .flatten()
+            .collect();
+        types.push(if items.is_empty() {
+            "[]".to_owned()
+        } else {
+            format!("[{}, ...]", outline(&items)?)
+        });
+    }
+    let scalars = [
+        ("string", Value::is_string as fn(&Value) -> bool),
+        ("number", Value::is_number),
+        ("boolean", Value::is_boolean),
+        ("null", Value::is_null),
+    ];
+    let present = scalars
+        .iter()
+        .filter(|(_, is)| values.iter().any(|value| is(value)));
+    types.extend(present.map(|(name, _)| (*name).to_owned()));
+    Some(types.join(" or ")).filter(|outline| outline.len() <= OUTLINE_BYTES_MAX)
 }
 
 /// Whether two values are the same; 1 and 1.0 are.

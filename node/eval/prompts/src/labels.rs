@@ -4,6 +4,7 @@
 //! sentence, in bold or after a colon, is the answer; else it is the only one that is named, in a part of a sentence that denies
 //! nothing. Brief labels such as `no` or `0` also stand in other sentences ("there is no way to know"): they must end their part.
 
+mod letters;
 mod spelling;
 mod words;
 
@@ -13,6 +14,7 @@ use aho_corasick::{AhoCorasick, MatchKind};
 
 use crate::{Reply, answer::Unread};
 pub(crate) use spelling::spelling;
+pub(crate) use words::is_word_by_itself;
 use words::{Care, Words};
 
 /// Words after which a label is not what the answer means, as are those that end in `n't`.
@@ -127,10 +129,10 @@ impl Labels {
             .flat_map(|finder| finder.find_iter(&words.text))
         {
             let stands_alone = words.is_alone(found.start(), found.end());
-            if !stands_alone && words.is_small_letter(found.start()) {
+            let (start, end) = (found.start(), found.end());
+            if words.is_false_letter(start, end, stands_alone) {
                 continue;
             }
-            let (start, end) = (found.start(), found.end());
             let name = self.names.get(found.pattern().as_usize());
             let is_brief = name.is_some_and(|name| is_brief(name));
             let is_doubtful = is_denied(words.part_before(start))
@@ -217,7 +219,7 @@ fn refuses(answer: &str) -> bool {
 /// Whether a label is a number or a word of two letters. Signs make any word telling (`C#`), as do scripts without spaces, and single
 /// letters in passing only count as capitals.
 fn is_brief(name: &str) -> bool {
-    let is_word = |character: char| character.is_alphanumeric() && !words::is_word_by_itself(character);
+    let is_word = |character: char| character.is_alphanumeric() && !is_word_by_itself(character);
     name.parse::<f64>().is_ok() || (name.chars().count() == 2 && name.chars().all(is_word))
 }
 

@@ -1,13 +1,12 @@
 //! What the cells of a record say, whichever file they come from.
 
+mod literal;
+
 use std::borrow::Cow;
 
 use serde_json::Value;
 
-use crate::Record;
-
-/// Signs between the choices or answers of one cell.
-const SEPARATORS: [&str; 4] = ["|", "\n", ";", ", "];
+use crate::{Record, answer::without_reasoning, choices, conversation};
 
 impl Record {
     /// The text of a cell; `None` where there is none or nothing in it.
@@ -15,22 +14,19 @@ impl Record {
         self.fields.get(column).and_then(text)
     }
 
-    /// The right answers of a cell: a list, a list as JSON, SQuAD's `{"text": […]}`, or one text.
+    /// The reference answers of a cell, without reasoning: a list, SQuAD's `{"text": […]}`, or one text.
     pub(crate) fn references(&self, column: &str) -> Vec<String> {
-        self.fields.get(column).map(references).unwrap_or_default()
+        let answers = self.fields.get(column).map(references).unwrap_or_default();
+        let answers = answers.iter().map(|answer| without_reasoning(answer).0);
+        answers
+            .filter(|answer| !answer.is_empty())
+            .map(str::to_owned)
+            .collect()
     }
 
-    /// The choices of a cell: as `references`, or one text with `|`, lines, `;` or commas between them.
+    /// The choices that a cell lists.
     pub(crate) fn choices(&self, column: &str) -> Vec<String> {
-        let cells = self.references(column);
-        let [one] = cells.as_slice() else { return cells };
-        let separator = SEPARATORS.into_iter().find(|separator| one.contains(separator));
-        let choices = separator.map(|separator| {
-            one.split(separator)
-                .map(str::trim)
-                .filter(|choice| !choice.is_empty())
-        });
-        choices.map_or(cells.clone(), |choices| choices.map(str::to_owned).collect())
+        self.fields.get(column).map(choices::listed).unwrap_or_default()
     }
 }
 
@@ -45,21 +41,48 @@ pub(crate) fn text(value: &Value) -> Option<Cow<'_, str>> {
     }
 }
 
+/// A cell as a list or object if it is a string that holds one, and otherwise as it is.
+pub(crate) fn structured(value: &Value) -> Cow<'_, Value> {
+    value
+        .as_str()
+        .and_then(literal::parse)
+        .map_or(Cow::Borrowed(value), Cow::Owned)
+}
+
 /// The texts of a list, however it is written.
 pub(crate) fn references(value: &Value) -> Vec<String> {
+    let cell = structured(value);
+    let listed = match cell.as_array() {
+        Some(items) => {
+            let item = |item: &Value| answer_in(item).or_else(|| text(item).map(Cow::into_owned));
+            Some(items.iter().filter_map(item).collect())
+        }
+        None => alternatives(&cell),
+    };
+    listed.unwrap_or_else(|| text(value).map(Cow::into_owned).into_iter().collect())
+}
+
+/// Whether a value is structured data to be compared field by field, and not a list of reference answers.
+pub(crate) fn is_json(value: &Value) -> bool {
     match value {
-        Value::Array(items) => items.iter().filter_map(text).map(Cow::into_owned).collect(),
-        Value::Object(_) => alternatives(value).unwrap_or_else(|| vec![value.to_string()]),
-        Value::String(cell) if cell.trim_start().starts_with(['[', '{']) => match listed(cell) {
-            Some(list) => references(&list),
-            None => vec![cell.trim().to_owned()],
-        },
-        other => text(other).map(Cow::into_owned).into_iter().collect(),
+        Value::Array(items) => items
+            .iter()
+            .any(|item| item.is_object() && answer_in(item).is_none()),
+        other => other.is_object() && alternatives(other).is_none(),
+    }
+}
+
+/// The text of SQuAD's `{"text": …, "answer_start": …}`, or of an assistant's message.
+fn answer_in(item: &Value) -> Option<String> {
+    match item.get("answer_start") {
+        Some(_) => text(item.get("text")?).map(Cow::into_owned),
+        None if item.is_object() => conversation::response(item),
+        None => None,
     }
 }
 
 /// The right answers of an object that lists them: SQuAD's `{"text": […]}`, or TriviaQA's `{"value": …, "aliases": […]}`.
-pub(crate) fn alternatives(value: &Value) -> Option<Vec<String>> {
+fn alternatives(value: &Value) -> Option<Vec<String>> {
     let list = |name| value.get(name).filter(|texts| texts.is_array()).map(references);
     if let Some(texts) = list("text") {
         return Some(texts);
@@ -76,40 +99,6 @@ pub(crate) fn alternatives(value: &Value) -> Option<Vec<String>> {
         }
     }
     Some(answers)
-}
-
-/// A list or an object with lists inside a cell: as JSON, or as Python prints them.
-fn listed(cell: &str) -> Option<Value> {
-    let value: Option<Value> = serde_json::from_str(cell).ok();
-    let value = value.or_else(|| serde_json::from_str(&python_as_json(cell)?).ok())?;
-    let is_list = value.is_array() || alternatives(&value).is_some();
-    is_list.then_some(value)
-}
-
-/// Python's quotes as JSON's. `None`: a quote does not end.
-fn python_as_json(cell: &str) -> Option<String> {
-    let mut json = String::with_capacity(cell.len());
-    let mut characters = cell.chars();
-    while let Some(character) = characters.next() {
-        if !matches!(character, '\'' | '"') {
-            json.push(character);
-            continue;
-        }
-        let mut text = String::new();
-        loop {
-            match characters.next()? {
-                '\\' => match characters.next()? {
-                    'n' => text.push('\n'),
-                    't' => text.push('\t'),
-                    escaped => text.push(escaped),
-                },
-                end if end == character => break,
-                other => text.push(other),
-            }
-        }
-        json.push_str(&Value::from(text).to_string());
-    }
-    Some(json)
 }
 
 #[cfg(test)]
@@ -133,6 +122,9 @@ mod tests {
                 json!({"value": "Paris", "aliases": ["Paris", "City of Light"], "type": "x"}),
                 vec!["Paris", "City of Light"],
             ),
+            (json!("['a' 'b c'\n 'd']"), vec!["a", "b c", "d"]),
+            (json!([{"text": "a", "answer_start": 1}]), vec!["a"]),
+            (json!([{"role": "assistant", "content": "a"}]), vec!["a"]),
             (json!("[sic]"), vec!["[sic]"]),
             (json!(" a "), vec!["a"]),
             (json!(""), vec![]),
@@ -148,6 +140,17 @@ mod tests {
             ("a|b, c", vec!["a", "b, c"]),
             ("a, b", vec!["a", "b"]),
             ("['x', 'y']", vec!["x", "y"]),
+            ("['x, y' 'z']", vec!["x, y", "z"]),
+            ("['', None, 'z', '']", vec!["", "", "z"]),
+            ("a||c|", vec!["a", "", "c"]),
+            ("|a|b|", vec!["a", "b"]),
+            ("a\n\nb", vec!["a", "b"]),
+            ("{'B': 'y', 'A': 'x', 'D': 'z'}", vec!["x", "y", "", "z"]),
+            ("{'text': ['', 'y'], 'label': ['A', 'B']}", vec!["", "y"]),
+            (
+                "[{'label': 'A', 'text': 'x'}, {'key': 'B', 'value': 'y'}]",
+                vec!["x", "y"],
+            ),
             ("a", vec!["a"]),
         ] {
             let fields = [("choices".to_owned(), json!(cell))].into_iter().collect();

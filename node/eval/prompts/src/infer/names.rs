@@ -1,14 +1,36 @@
-//! What columns are called that hold texts, answers and what belongs to them.
+//! The usual names of columns. Case, spaces, `-` and `_` do not matter.
 
-pub(super) const LABELS: [&str; 14] = [
+/// Whether two names differ only in case, spaces, `-` and `_`.
+pub(super) fn alike(one: &str, other: &str) -> bool {
+    fn plain(name: &str) -> impl Iterator<Item = char> {
+        let letters = name
+            .chars()
+            .filter(|character| !matches!(character, ' ' | '-' | '_'));
+        letters.map(|character| character.to_ascii_lowercase())
+    }
+    plain(one).eq(plain(other))
+}
+
+pub(super) fn is_one_of(names: &[&str], column: &str) -> bool {
+    names.iter().any(|name| alike(column, name))
+}
+
+/// Class labels that are the ground truth.
+pub(super) const LABELS: [&str; 6] = [
     "label",
     "labels",
+    "gold_label",
+    "true_label",
+    "label_text",
+    "label_name",
+];
+/// Class labels that may be the ground truth, or may only describe the record.
+pub(super) const CATEGORIES: [&str; 11] = [
     "category",
     "class",
     "intent",
     "sentiment",
     "topic",
-    "label_text",
     "type",
     "tag",
     "emotion",
@@ -16,28 +38,69 @@ pub(super) const LABELS: [&str; 14] = [
     "stars",
     "department",
 ];
-pub(super) const ANSWERS: [&str; 17] = [
+/// Answers that are the ground truth.
+pub(super) const ANSWERS: [&str; 20] = [
     "answer",
     "answers",
-    "answerkey",
     "answer_key",
+    "answer_index",
+    "answer_idx",
     "correct_answer",
     "correct",
     "correct_option",
     "cop",
     "target",
     "gold",
+    "gold_answer",
+    "final_answer",
+    "ground_truth",
     "expected",
+    "expected_answer",
     "expected_output",
     "reference",
-    "output",
-    "response",
-    "completion",
-    "json",
+    "reference_answer",
+    "ideal",
 ];
+/// Texts that may be the ground truth, or a model's output or a worked solution.
+pub(super) const OUTPUTS: [&str; 5] = ["output", "response", "completion", "json", "solution"];
+/// Reference summaries.
 pub(super) const SUMMARIES: [&str; 4] = ["summary", "highlights", "abstract", "tldr"];
+/// Texts that give the answer away, and are never part of a prompt.
+pub(super) const EXPLANATIONS: [&str; 11] = [
+    "explanation",
+    "rationale",
+    "reasoning",
+    "reason",
+    "justification",
+    "exp",
+    "cot",
+    "cot_content",
+    "support",
+    "notes",
+    "note",
+];
+/// Last words of the names of columns that are neither input nor ground truth.
+pub(super) const METADATA: [&str; 17] = [
+    "id",
+    "uid",
+    "uuid",
+    "idx",
+    "index",
+    "url",
+    "link",
+    "date",
+    "time",
+    "timestamp",
+    "at",
+    "author",
+    "user",
+    "name",
+    "customer",
+    "source",
+    "split",
+];
 /// Texts that a question is about; records may lack them.
-pub(super) const CONTEXTS: [(&str, &str); 13] = [
+pub(super) const CONTEXTS: [(&str, &str); 19] = [
     ("question", "context"),
     ("question", "passage"),
     ("question", "paragraph"),
@@ -51,6 +114,12 @@ pub(super) const CONTEXTS: [(&str, &str); 13] = [
     ("instruction", "input"),
     ("instruction", "context"),
     ("prompt", "context"),
+    ("question", "contexts"),
+    ("question", "background"),
+    ("question", "table"),
+    ("problem", "context"),
+    ("prompt", "input"),
+    ("input", "context"),
 ];
 /// Texts that are compared with each other.
 pub(super) const PAIRS: [(&str, &str); 4] = [
@@ -61,14 +130,20 @@ pub(super) const PAIRS: [(&str, &str); 4] = [
 ];
 /// How the names of two columns of one kind end: `sentence1` and `sentence2`.
 pub(super) const COUNTS: [(&str, &str); 4] = [("1", "2"), ("_a", "_b"), ("A", "B"), ("_one", "_two")];
-/// What asks goes before what it asks about.
-pub(super) const TEXTS: [&str; 21] = [
+/// Inputs, in order of precedence.
+pub(super) const INPUTS: [&str; 7] = [
     "question",
     "instruction",
     "text",
     "query",
     "prompt",
     "input",
+    "problem",
+];
+/// Inputs that ask for an answer.
+pub(super) const QUESTIONS: [&str; 5] = ["question", "instruction", "query", "prompt", "problem"];
+/// Kinds of text, which are the input unless they hold an identifier or address.
+pub(super) const TEXTS_BY_KIND: [&str; 15] = [
     "sentence",
     "document",
     "article",
@@ -85,11 +160,18 @@ pub(super) const TEXTS: [&str; 21] = [
     "utterance",
     "source",
 ];
-pub(super) const CHOICES: [&str; 5] = ["choices", "options", "endings", "candidates", "answer_choices"];
-/// What stands before the letter or number of a column for each choice.
-pub(super) const CHOICE_PREFIXES: [&str; 10] = [
-    "", "option_", "option", "choice_", "choice", "answer_", "ending", "op", "opt", "sol",
+/// Columns that list the choices.
+pub(super) const CHOICES: [&str; 6] = [
+    "choices",
+    "options",
+    "endings",
+    "candidates",
+    "answer_choices",
+    "answer_options",
 ];
+/// What precedes the letter or number of a column that holds one choice.
+pub(super) const CHOICE_PREFIXES: [&str; 8] =
+    ["", "option", "choice", "answer", "ending", "op", "opt", "sol"];
 /// Languages by the names that columns of translations have.
 pub(super) const LANGUAGES: [(&str, &str); 20] = [
     ("en", "English"),

@@ -1,5 +1,8 @@
 //! Data as people have it.
 
+mod ambiguity;
+mod formats;
+
 use serde_json::json;
 
 use super::*;

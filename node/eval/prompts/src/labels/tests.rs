@@ -83,6 +83,10 @@ fn punctuation_and_case_count_where_labels_differ_by_nothing_else() {
             ("C or C++", "(several)"),
         ],
     );
+    check(
+        ["C++", "Java"],
+        &[("C#", "(none)"), ("C", "(none)"), ("c++", "C++")],
+    );
     check(["+1", "-1"], &[("+1", "+1"), ("Answer: -1", "-1"), ("1", "+1")]);
     check(["US", "us"], &[("US", "US"), ("us.", "us"), ("Us", "(none)")]);
     check(["👍", "👎"], &[("👍", "👍"), ("Rating: 👎!", "👎")]);

@@ -5,6 +5,8 @@
 
 use icu_normalizer::ComposingNormalizerBorrowed;
 
+use super::letters;
+
 /// How closely texts are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Care {
@@ -20,7 +22,8 @@ impl Care {
     /// The least care that tells these labels apart.
     pub(super) fn least(names: &[String]) -> Self {
         let tells_apart = |care: &Self| {
-            let mut forms: Vec<String> = names.iter().map(|name| Words::new(name, *care).text).collect();
+            let names = names.iter().filter(|name| !name.is_empty());
+            let mut forms: Vec<String> = names.map(|name| Words::new(name, *care).text).collect();
             forms.sort_unstable();
             forms.iter().all(|form| !form.is_empty())
                 && forms.windows(2).all(|pair| pair.first() != pair.last())
@@ -55,6 +58,8 @@ pub(super) struct Words {
     signs: Vec<usize>,
     /// Where single small letters stand, such as the article `a`.
     small_letters: Vec<usize>,
+    /// Where single capital letters are words or parts of abbreviations.
+    ordinary_capitals: Vec<usize>,
     is_in_word: bool,
 }
 
@@ -67,18 +72,24 @@ impl Words {
             lines: Vec::new(),
             signs: Vec::new(),
             small_letters: Vec::new(),
+            ordinary_capitals: Vec::new(),
             is_in_word: false,
         };
         let is_json = text.contains('{');
         let text = ComposingNormalizerBorrowed::new_nfkc().normalize(text);
         let mut before = ' ';
-        let mut characters = text.chars().peekable();
-        while let Some(character) = characters.next() {
-            let after = characters.peek().copied().unwrap_or(' ');
-            if character.is_alphanumeric() || is_inside_word(before, character, after) {
-                let is_single =
-                    character.is_lowercase() && !before.is_alphanumeric() && !after.is_alphanumeric();
-                words.letter(character, care, is_single);
+        for (at, character) in text.char_indices() {
+            let rest = text.get(at + character.len_utf8()..).unwrap_or_default();
+            let after = rest.chars().next().unwrap_or(' ');
+            let is_suffix = words.is_in_word && is_suffix(before, character, after);
+            if character.is_alphanumeric() || is_inside_word(before, character, after) || is_suffix {
+                let is_single = !before.is_alphanumeric() && !after.is_alphanumeric();
+                let start = text.get(..at).unwrap_or_default();
+                if is_single && character.is_ascii_uppercase() && letters::is_ordinary(start, character, rest)
+                {
+                    words.ordinary_capitals.push(words.text.len());
+                }
+                words.letter(character, care, is_single && character.is_lowercase());
             } else {
                 words.end_word();
                 if character == '\n' {
@@ -169,9 +180,22 @@ impl Words {
         !after.unwrap_or_default().contains(char::is_alphanumeric)
     }
 
-    /// Whether the word here is a single small letter.
-    pub(super) fn is_small_letter(&self, start: usize) -> bool {
-        self.small_letters.binary_search(&start).is_ok()
+    /// Whether the text from `start` to `end` is a single letter that does not name a label.
+    pub(super) fn is_false_letter(&self, start: usize, end: usize, stands_alone: bool) -> bool {
+        let is_at = |letters: &[usize]| letters.binary_search(&start).is_ok();
+        self.text
+            .get(start..end)
+            .is_some_and(|word| word.trim().chars().count() == 1)
+            && (is_at(&self.ordinary_capitals) || (!stands_alone && is_at(&self.small_letters)))
+    }
+}
+
+/// The symbols of `C++` and `C#` belong to the word.
+fn is_suffix(before: char, character: char, after: char) -> bool {
+    match character {
+        '+' | '#' if before.is_alphabetic() => !after.is_alphanumeric(),
+        '+' => before == '+',
+        _ => false,
     }
 }
 
@@ -205,7 +229,7 @@ fn is_end_of_part(character: char, after: char) -> bool {
 }
 
 /// Chinese, Japanese, Korean, Thai, Lao, Burmese and Khmer: words stand side by side, or endings join them.
-pub(super) fn is_word_by_itself(character: char) -> bool {
+pub(crate) fn is_word_by_itself(character: char) -> bool {
     matches!(u32::from(character),
         0x0e00..=0x0eff | 0x1000..=0x109f | 0x1780..=0x17ff | 0x3040..=0x30ff | 0x3400..=0x4dbf | 0x4e00..=0x9fff
         | 0xac00..=0xd7af | 0xf900..=0xfaff | 0x2_0000..=0x3_ffff)

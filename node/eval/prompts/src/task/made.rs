@@ -36,6 +36,22 @@ impl<'a> Asked<'a> {
         }
     }
 
+    /// Whether the prompt shows this column.
+    pub(crate) fn shows(&self, column: &str) -> bool {
+        self.text == column || self.other == Some(column)
+    }
+
+    /// The columns, for a note.
+    pub(crate) fn describe(&self) -> String {
+        let other = self.other.map(|other| format!(" and '{other}'"));
+        format!("with input from '{}'{}", self.text, other.unwrap_or_default())
+    }
+
+    /// The text, preceded by the second one.
+    fn joined(&self) -> String {
+        format!("{}{}", self.other("", "\n\n"), template::place(self.text))
+    }
+
     /// The second text as part of a template, with something before and after it. Nothing stands there where there is none.
     fn other(&self, before: &str, after: &str) -> String {
         let Some(column) = self.other else {
@@ -94,13 +110,13 @@ impl Task {
     }
 
     /// With a pattern that finds the answer in what a model says and in what the data says.
-    pub(crate) fn answers_of(asked: Asked<'_>, answer_column: &str, pattern: Option<&str>) -> Self {
+    pub(crate) fn answers_of(asked: Asked<'_>, answer_column: &str, pattern: Option<String>) -> Self {
         let context = asked.other("", "\n\n");
         let question = template::place(asked.text);
         let prompt =
             format!("{context}Question: {question}\nAnswer with as few words as possible and nothing else.");
         sound(Definition {
-            pattern: pattern.map(str::to_owned),
+            pattern,
             ..definition(
                 Metric::Text(&fieldmark_scorers::EXACT_MATCH),
                 answer_column,
@@ -122,7 +138,7 @@ impl Task {
         answer: &str,
         answer_is: AnswerIs,
     ) -> Self {
-        let question = format!("{}{}", asked.other("", "\n\n"), template::place(asked.text));
+        let question = asked.joined();
         sound(Definition {
             choices: choices.to_vec(),
             answer_is,
@@ -131,7 +147,7 @@ impl Task {
     }
 
     /// Conversations, whose last message is the right answer: one of the labels, or any text where there are none.
-    pub(crate) fn conversations(column: &str, labels: Vec<String>) -> Self {
+    pub(crate) fn conversations(column: &str, labels: Vec<String>, pattern: Option<String>) -> Self {
         let metric = if labels.is_empty() {
             Metric::Text(&fieldmark_scorers::EXACT_MATCH)
         } else {
@@ -139,6 +155,7 @@ impl Task {
         };
         sound(Definition {
             labels,
+            pattern,
             prompt: Prompt::Column {
                 messages: column.to_owned(),
             },
@@ -149,9 +166,13 @@ impl Task {
     /// Summaries, by the words that they share with a given one.
     #[must_use]
     pub fn summaries(text_column: &str, summary_column: &str) -> Self {
+        Self::summaries_of(Asked::one(text_column), summary_column)
+    }
+
+    pub(crate) fn summaries_of(asked: Asked<'_>, summary_column: &str) -> Self {
         let prompt = format!(
             "Summarize this text in a few sentences. Answer with the summary and nothing else.\n\n{}",
-            template::place(text_column)
+            asked.joined()
         );
         sound(definition(
             Metric::Text(&fieldmark_scorers::ROUGE_L),
@@ -163,9 +184,14 @@ impl Task {
     /// Translations into a language, by the characters that they share with a given one.
     #[must_use]
     pub fn translations(text_column: &str, translation_column: &str, language: &str) -> Self {
+        Self::translations_of(Asked::one(text_column), translation_column, language)
+    }
+
+    pub(crate) fn translations_of(asked: Asked<'_>, translation_column: &str, language: &str) -> Self {
+        let context = asked.other("Context: ", "\n\n");
         let prompt = format!(
-            "Translate this text into {language}. Answer with the translation and nothing else.\n\n{}",
-            template::place(text_column)
+            "{context}Translate this text into {language}. Answer with the translation and nothing else.\n\n{}",
+            template::place(asked.text)
         );
         sound(definition(
             Metric::Text(&fieldmark_scorers::CHRF),
@@ -183,28 +209,35 @@ impl Task {
         json_column: Option<&str>,
         schema: Option<String>,
     ) -> Result<Self, DefinitionError> {
-        Self::json_of(Asked::one(text_column), json_column, schema)
+        Self::json_of(Asked::one(text_column), json_column, schema, None)
     }
 
+    /// Without a schema, `outline` names the fields.
     pub(crate) fn json_of(
-        asked_of: Asked<'_>,
+        asked: Asked<'_>,
         json_column: Option<&str>,
         schema: Option<String>,
+        outline: Option<&str>,
     ) -> Result<Self, DefinitionError> {
-        let asked = if schema.is_some() {
-            " This JSON schema says its fields:\n{{ json_schema }}"
-        } else {
-            ""
+        let fields = match (&schema, outline) {
+            (Some(_), _) => " This JSON schema says its fields:\n{{ json_schema }}".to_owned(),
+            (None, Some(outline)) => format!(" Use these field names and types:\n{}", escaped(outline)),
+            (None, None) => String::new(),
         };
-        let prompt = format!(
-            "{JSON}{asked}\n\n{}{}",
-            asked_of.other("", "\n\n"),
-            template::place(asked_of.text)
-        );
+        let prompt = format!("{JSON}{fields}\n\n{}", asked.joined());
         let mut definition = definition(Metric::Json, "", prompt);
         definition.answer = json_column.map(str::to_owned);
         definition.schema = schema;
         task(definition)
+    }
+}
+
+/// Template source that renders as this text.
+fn escaped(text: &str) -> String {
+    if template::is_template(text) || text.contains("{#") {
+        text.replace('{', "{{ '{' }}")
+    } else {
+        text.to_owned()
     }
 }
 
