@@ -227,6 +227,7 @@ fn case_and_punctuation_are_ignored_in_every_script() {
             ("U.S.", "US"),
             ("COVID-19", "covid19"),
             ("N/A", "na"),
+            ("see <a.org> now", "see a.org now"),
             ("-> Paris", "<Paris>"),
         ],
         true,

@@ -275,10 +275,11 @@ impl<'a> Lexer<'a> {
             || operand
                 .first()
                 .is_some_and(|next| is_spaced(*next) || *next == '(');
+        let is_binary = has_left && has_right && (self.before == ' ') == (self.next() == ' ');
         match character {
-            '+' => has_left && has_right && (self.before != ' ' || self.next() == ' '),
+            '+' => is_binary,
             '<' if self.rest.last() == Some(&'>') => false,
-            _ => !matches!(self.before, '-' | '=') && (is_number || (has_left && has_right)),
+            _ => !matches!(self.before, '-' | '=') && (is_number || is_binary),
         }
     }
 
