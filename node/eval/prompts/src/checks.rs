@@ -1,29 +1,35 @@
-//! Checks of an answer that need no model, as promptfoo has them: `contains`, `regex`, `is-json` and more, each also with `not-`.
+//! promptfoo's assertions on a response: `contains`, `regex`, `is-json`, `llm-rubric` and more, each also with `not-`.
+//!
+//! The semantics are those of promptfoo 0.126. `ends-with` is an addition. No model is queried here: the caller passes in the
+//! verdicts for `llm-rubric`.
 
-use regex::RegexBuilder;
-use serde::{Deserialize, Serialize};
+mod objects;
+pub(crate) mod rubric;
+pub(crate) mod text;
+
+use serde::{Deserialize, Serialize, de::IgnoredAny};
 use serde_json::Value;
 
-use crate::json;
+use crate::Message;
 
-/// Largest compiled regular expression of a stranger's file.
-const PATTERN_BYTES_MAX: usize = 1 << 20;
 /// Longest texts in characters whose distance is counted, as the work grows with the product of both lengths.
 const DISTANCE_CHARACTERS_MAX: usize = 20_000;
 
-/// What is checked of one answer.
+/// The assertions of one test.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Checks {
     pub(crate) checks: Vec<Check>,
-    /// The score from which on the answer counts as right, and else as wrong.
+    /// The weighted mean score at which the test passes. Without it, every assertion must pass.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) threshold: Option<f64>,
 }
 
-/// One check.
+/// One assertion.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Check {
-    /// One of `KINDS`, perhaps with `not-` before it.
+    /// The name of a [`Kind`], optionally after `not-`.
     #[serde(rename = "type")]
     pub(crate) kind: String,
     #[serde(default)]
@@ -32,217 +38,270 @@ pub(crate) struct Check {
     pub(crate) threshold: Option<f64>,
     #[serde(default = "one")]
     pub(crate) weight: f64,
+    /// The members of an `assert-set`.
+    #[serde(default, rename = "assert", skip_serializing_if = "Vec::is_empty")]
+    pub(crate) members: Vec<Check>,
+    /// The grader's prompt if it is not the default, with [`rubric::RESPONSE`] in place of the response.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) rubric_prompt: Vec<Message>,
+    /// A label for promptfoo's reports.
+    #[serde(default, rename = "metric", skip_serializing)]
+    _metric: IgnoredAny,
 }
 
-/// The checks there are.
-const KINDS: [&str; 14] = [
-    "equals",
-    "contains",
-    "contains-all",
-    "contains-any",
-    "contains-json",
-    "icontains",
-    "icontains-all",
-    "icontains-any",
-    "starts-with",
-    "ends-with",
-    "regex",
-    "is-json",
-    "levenshtein",
-    "rouge-n",
-];
+/// What assertions are applied to.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Response<'a> {
+    pub(crate) text: &'a str,
+    pub(crate) seconds: f64,
+}
+
+/// The result of an assertion. Some pass with a score below 1.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct Outcome {
+    pub(crate) passes: bool,
+    pub(crate) score: f64,
+}
+
+/// The supported assertion types.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Kind {
+    Equals,
+    Contains,
+    ContainsAll,
+    ContainsAny,
+    Icontains,
+    IcontainsAll,
+    IcontainsAny,
+    StartsWith,
+    EndsWith,
+    Regex,
+    IsJson,
+    ContainsJson,
+    Levenshtein,
+    RougeN,
+    WordCount,
+    Latency,
+    LlmRubric,
+    AssertSet,
+}
+
+/// The grader's verdicts that have not been used yet, in the order of [`Checks::rubrics`].
+type Verdicts<'a> = std::slice::Iter<'a, Outcome>;
 
 fn one() -> f64 {
     1.0
 }
 
 impl Checks {
-    /// 1 where all checks pass, or where their weighted share reaches the threshold; else 0.
-    pub(crate) fn score(&self, answer: &str) -> f64 {
-        let weights: f64 = self.checks.iter().map(|check| check.weight.max(0.0)).sum();
-        if weights <= 0.0 {
-            return 0.0;
-        }
-        let score = self
+    /// Whether the test passes. `verdicts` has one entry for each of [`Self::rubrics`].
+    ///
+    /// # Errors
+    /// A verdict is missing, or an assertion cannot be evaluated.
+    pub(crate) fn pass(&self, response: Response<'_>, verdicts: &[Outcome]) -> Result<bool, String> {
+        Ok(self.checks.is_empty()
+            || combined(&self.checks, self.threshold, response, &mut verdicts.iter())?.passes)
+    }
+
+    /// The assertions that need a grader.
+    pub(crate) fn rubrics(&self) -> impl Iterator<Item = &Check> {
+        let all = self
             .checks
             .iter()
-            .map(|check| check.score(answer) * check.weight.max(0.0))
-            .sum::<f64>()
-            / weights;
-        f64::from(u8::from(score >= self.threshold.unwrap_or(1.0)))
+            .flat_map(|check| std::iter::once(check).chain(&check.members));
+        all.filter(|check| check.kind() == Some(Kind::LlmRubric))
     }
 }
 
 impl std::fmt::Display for Checks {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        for (place, check) in self.checks.iter().enumerate() {
-            let comma = if place == 0 { "" } else { "; " };
-            write!(f, "{comma}{} {}", check.kind, check.text())?;
+        f.write_str(&described(&self.checks))
+    }
+}
+
+impl Outcome {
+    fn of(passes: bool) -> Self {
+        Self {
+            passes,
+            score: f64::from(u8::from(passes)),
         }
-        Ok(())
     }
 }
 
 impl Check {
-    /// Whether there is such a check here.
-    pub(crate) fn is_known(&self) -> bool {
-        KINDS.contains(&self.kind.strip_prefix("not-").unwrap_or(&self.kind))
+    /// An assertion of weight 1 without a threshold.
+    pub(crate) fn new(kind: &str, value: Value) -> Self {
+        Self {
+            kind: kind.to_owned(),
+            value,
+            threshold: None,
+            weight: 1.0,
+            members: Vec::new(),
+            rubric_prompt: Vec::new(),
+            _metric: IgnoredAny,
+        }
     }
 
-    /// What is wrong with the check, before any answer is.
+    /// Its type without `not-`; `None` if that is not supported.
+    pub(crate) fn kind(&self) -> Option<Kind> {
+        let name = self.kind.strip_prefix("not-").unwrap_or(&self.kind);
+        Kind::deserialize(Value::from(name)).ok()
+    }
+
+    /// Why the assertion cannot be evaluated for any response.
     pub(crate) fn problem(&self) -> Option<String> {
-        let kind = self.kind.strip_prefix("not-").unwrap_or(&self.kind);
-        if !self.is_known() {
+        let is_set = self.kind == "assert-set";
+        if self.weight < 0.0 {
+            return Some("weight must not be negative".to_owned());
+        }
+        if !is_set && !self.members.is_empty() {
             return Some(format!(
-                "'{}' is not supported; supported checks are {}, each with an optional not- prefix",
-                self.kind,
-                KINDS.join(", ")
+                "'{}' cannot contain assertions; use assert-set",
+                self.kind
             ));
         }
-        match kind {
-            "regex" => pattern(&self.text()).err().map(|error| error.to_string()),
-            "is-json" | "contains-json" => self.schema().err(),
-            _ if self.value.is_null() => Some(format!("'{}' needs a value", self.kind)),
-            _ => None,
+        if self
+            .members
+            .iter()
+            .any(|member| member.kind() == Some(Kind::AssertSet))
+        {
+            return Some("an assert-set cannot contain another one".to_owned());
         }
-    }
-
-    fn score(&self, answer: &str) -> f64 {
-        let (kind, is_inverse) = match self.kind.strip_prefix("not-") {
-            Some(kind) => (kind, true),
-            None => (self.kind.as_str(), false),
+        if is_set {
+            return self.members.iter().find_map(Self::problem);
+        }
+        let response = Response {
+            text: "",
+            seconds: 0.0,
         };
-        f64::from(u8::from(self.holds(kind, answer) != is_inverse))
+        self.outcome(response, &mut [Outcome::of(true)].iter()).err()
     }
 
-    fn holds(&self, kind: &str, answer: &str) -> bool {
-        let text = || self.text();
-        let lower = answer.to_lowercase();
-        match kind {
-            "equals" if self.value.is_object() || self.value.is_array() => {
-                serde_json::from_str::<Value>(answer)
-                    .is_ok_and(|found| json::equal_fields(&found, &self.value) == 1.0)
-            }
-            "equals" => text().trim() == answer,
-            "contains" => answer.contains(&text()),
-            "contains-all" => self.texts().iter().all(|text| answer.contains(text)),
-            "contains-any" => self.texts().iter().any(|text| answer.contains(text)),
-            "icontains" => lower.contains(&text().to_lowercase()),
-            "icontains-all" => self
-                .texts()
-                .iter()
-                .all(|text| lower.contains(&text.to_lowercase())),
-            "icontains-any" => self
-                .texts()
-                .iter()
-                .any(|text| lower.contains(&text.to_lowercase())),
-            "starts-with" => answer.starts_with(&text()),
-            "ends-with" => answer.ends_with(&text()),
-            "regex" => pattern(&text()).is_ok_and(|pattern| pattern.is_match(answer)),
-            "is-json" => serde_json::from_str(answer).is_ok_and(|found| self.allows(&found)),
-            "contains-json" => json::found(answer).is_some_and(|found| self.allows(&found)),
-            "rouge-n" => {
-                fieldmark_scorers::text::rouge_n(answer, &text(), 1) >= self.threshold.unwrap_or(0.75)
-            }
-            "levenshtein" => {
-                let short = |text: &str| text.chars().take(DISTANCE_CHARACTERS_MAX).collect::<String>();
-                strsim::levenshtein(&short(answer), &short(&text())) as f64 <= self.threshold.unwrap_or(5.0)
-            }
-            _ => false,
+    fn outcome(&self, response: Response<'_>, verdicts: &mut Verdicts<'_>) -> Result<Outcome, String> {
+        if self.kind == "assert-set" {
+            return combined(&self.members, self.threshold, response, verdicts);
         }
+        let mut outcome = self
+            .uninverted(response, verdicts)
+            .map_err(|detail| format!("{} {detail}", self.kind))?;
+        if self.kind.starts_with("not-") {
+            outcome = Outcome {
+                passes: !outcome.passes,
+                score: (1.0 - outcome.score).clamp(0.0, 1.0),
+            };
+        }
+        outcome.passes |= self.weight == 0.0;
+        Ok(outcome)
     }
 
-    fn text(&self) -> String {
-        crate::record::text(&self.value)
-            .map(|text| text.into_owned())
-            .unwrap_or_default()
+    /// The outcome without regard to `not-` and the weight. Invalid values are an error for every response.
+    fn uninverted(&self, response: Response<'_>, verdicts: &mut Verdicts<'_>) -> Result<Outcome, String> {
+        let output = response.text;
+        let lower = output.to_lowercase();
+        let contains = |part: &String| output.contains(part);
+        let icontains = |part: &String| lower.contains(&part.to_lowercase());
+        let passes = match self.kind() {
+            None | Some(Kind::AssertSet) => return Err("is not a supported assertion type".to_owned()),
+            Some(Kind::Equals) if self.value.is_object() || self.value.is_array() => {
+                serde_json::from_str(output).is_ok_and(|found| objects::are_equal(&found, &self.value))
+            }
+            Some(Kind::Equals) => text::of_scalar(&self.value)? == output,
+            Some(Kind::Contains) => contains(&self.text()?),
+            Some(Kind::ContainsAll) => self.texts()?.iter().all(contains),
+            Some(Kind::ContainsAny) => self.texts()?.iter().any(contains),
+            Some(Kind::Icontains) => icontains(&self.text()?),
+            Some(Kind::IcontainsAll) => self.texts()?.iter().all(icontains),
+            Some(Kind::IcontainsAny) => self.texts()?.iter().any(icontains),
+            Some(Kind::StartsWith) => output.starts_with(&self.text()?),
+            Some(Kind::EndsWith) => output.trim_end().ends_with(self.text()?.trim_end()),
+            Some(Kind::Regex) => text::matches(&self.text()?, output)?,
+            Some(Kind::IsJson) => {
+                objects::any_valid(&self.value, serde_json::from_str(output).ok().as_slice())?
+            }
+            Some(Kind::ContainsJson) => objects::any_valid(&self.value, &objects::extracted(output))?,
+            Some(Kind::WordCount) => {
+                text::word_range(&self.value)?.contains(&output.split_whitespace().count())
+            }
+            Some(Kind::Latency) => {
+                response.seconds * 1000.0 <= self.threshold.ok_or("needs a threshold in milliseconds")?
+            }
+            Some(Kind::Levenshtein) => {
+                let short = |text: &str| {
+                    text.encode_utf16()
+                        .take(DISTANCE_CHARACTERS_MAX)
+                        .collect::<Vec<_>>()
+                };
+                let target = text::of_scalar(&self.value)?;
+                strsim::generic_levenshtein(&short(output), &short(&target)) as f64
+                    <= self.threshold.unwrap_or(5.0)
+            }
+            Some(Kind::RougeN) => {
+                let score = text::rouge_1(output, &text::of_scalar(&self.value)?);
+                let passes = score >= self.threshold.unwrap_or(0.75);
+                return Ok(Outcome { passes, score });
+            }
+            Some(Kind::LlmRubric)
+                if self.rubric_prompt.is_empty() && self.shown_value().trim().is_empty() =>
+            {
+                return Err("needs a value".to_owned());
+            }
+            Some(Kind::LlmRubric) => return Ok(*verdicts.next().ok_or("has no verdict from a grader")?),
+        };
+        Ok(Outcome::of(passes))
     }
 
-    /// A list, or a text with commas between its parts.
-    fn texts(&self) -> Vec<String> {
+    /// The value as a string that is not empty.
+    fn text(&self) -> Result<String, String> {
+        Some(text::of_scalar(&self.value)?)
+            .filter(|text| !text.is_empty())
+            .ok_or_else(|| "needs a value that is not empty".to_owned())
+    }
+
+    /// A list, or a string with commas between its parts.
+    fn texts(&self) -> Result<Vec<String>, String> {
         match &self.value {
-            Value::String(text) => text.split(',').map(|part| part.trim().to_owned()).collect(),
-            other => crate::record::references(other),
+            Value::Array(items) => items.iter().map(text::of_scalar).collect(),
+            _ => text::comma_separated(&self.text()?),
         }
     }
 
-    /// The schema of a check for JSON, as JSON or its text.
-    fn schema(&self) -> Result<Option<jsonschema::Validator>, String> {
+    fn shown_value(&self) -> String {
         match &self.value {
-            Value::Null => Ok(None),
-            Value::String(text) if text.trim().is_empty() => Ok(None),
-            Value::String(text) => json::schema(text).map(|(_, schema)| Some(schema)),
-            schema => json::schema(&schema.to_string()).map(|(_, schema)| Some(schema)),
+            Value::Null => described(&self.members),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
         }
-    }
-
-    fn allows(&self, found: &Value) -> bool {
-        self.schema()
-            .is_ok_and(|schema| schema.is_none_or(|schema| schema.is_valid(found)))
     }
 }
 
-fn pattern(text: &str) -> Result<regex::Regex, regex::Error> {
-    RegexBuilder::new(text).size_limit(PATTERN_BYTES_MAX).build()
+/// The weighted mean score. It passes if it reaches the threshold or, without one, if every assertion passes.
+fn combined(
+    checks: &[Check],
+    threshold: Option<f64>,
+    response: Response<'_>,
+    verdicts: &mut Verdicts<'_>,
+) -> Result<Outcome, String> {
+    let (mut all_pass, mut total, mut weights) = (true, 0.0, 0.0);
+    for check in checks {
+        let outcome = check.outcome(response, verdicts)?;
+        all_pass &= outcome.passes;
+        total += outcome.score * check.weight;
+        weights += check.weight;
+    }
+    let score = if weights > 0.0 { total / weights } else { 0.0 };
+    Ok(Outcome {
+        passes: threshold.map_or(all_pass, |threshold| score >= threshold),
+        score,
+    })
+}
+
+fn described(checks: &[Check]) -> String {
+    let each = checks
+        .iter()
+        .map(|check| format!("{} {}", check.kind, check.shown_value().trim()));
+    each.collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn checks_hold_as_in_promptfoo() {
-        let answer = "Bonjour le monde {\"a\": 1}";
-        for (kind, value, expected) in [
-            ("contains", json!("Bonjour"), 1.0),
-            ("contains", json!("bonjour"), 0.0),
-            ("icontains", json!("bonjour"), 1.0),
-            ("not-icontains", json!("bonjour"), 0.0),
-            ("contains-all", json!(["Bonjour", "monde"]), 1.0),
-            ("contains-all", json!("Bonjour, world"), 0.0),
-            ("contains-any", json!("Bonjour, world"), 1.0),
-            ("icontains-all", json!(["BONJOUR", "MONDE"]), 1.0),
-            ("icontains-any", json!(["x"]), 0.0),
-            ("starts-with", json!("Bon"), 1.0),
-            ("ends-with", json!("}"), 1.0),
-            ("equals", json!("Bonjour"), 0.0),
-            ("regex", json!("^Bon.*monde"), 1.0),
-            ("is-json", json!(null), 0.0),
-            ("contains-json", json!({"type": "object", "required": ["a"]}), 1.0),
-            ("contains-json", json!("{\"required\": [\"b\"]}"), 0.0),
-            ("levenshtein", json!("Bonjour le monde {'a': 1}"), 1.0),
-            ("not-levenshtein", json!("x"), 1.0),
-            ("rouge-n", json!("Bonjour le monde a 1"), 1.0),
-        ] {
-            let check = Check {
-                kind: kind.into(),
-                value,
-                threshold: None,
-                weight: 1.0,
-            };
-            assert_eq!(check.problem(), None);
-            assert_eq!(check.score(answer), expected, "{check:?}");
-        }
-    }
-
-    #[test]
-    fn checks_are_weighed() {
-        let check = |value: &str, weight| Check {
-            kind: "contains".into(),
-            value: json!(value),
-            threshold: None,
-            weight,
-        };
-        let mut checks = Checks {
-            checks: vec![check("a", 3.0), check("b", 1.0)],
-            threshold: None,
-        };
-        assert_eq!((checks.score("a"), checks.score("a b")), (0.0, 1.0));
-        checks.threshold = Some(0.7);
-        assert_eq!(checks.score("a"), 1.0);
-        checks.threshold = Some(0.8);
-        assert_eq!(checks.score("a"), 0.0);
-    }
-}
+mod tests;

@@ -120,11 +120,16 @@ fn shown(question: &Question) -> String {
 }
 
 fn asked(content: String) -> Question {
+    request(vec![Message {
+        role: Role::User,
+        content,
+    }])
+}
+
+/// A request to a judge, with the parameters that all judges get.
+pub(crate) fn request(messages: Vec<Message>) -> Question {
     Question {
-        messages: vec![Message {
-            role: Role::User,
-            content,
-        }],
+        messages,
         parameters: Parameters {
             max_tokens: Some(TOKENS_MAX),
             ..Parameters::default()

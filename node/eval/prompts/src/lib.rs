@@ -8,7 +8,7 @@
 //! | `answer` | the answer without its reasoning, and why one cannot be read |
 //! | `labels`, `choices`, `json` | what an answer says, of labels, choices or fields |
 //! | `conversation` | data that is a conversation with its answer |
-//! | `checks` | what promptfoo can check of an answer without a model |
+//! | `checks` | promptfoo's assertions on a response |
 //! | `imported` | tasks of promptfoo and lm-eval |
 //! | `judge` | another model's opinion |
 //! | `template`, `record` | texts with places for columns, and the cells of records |
