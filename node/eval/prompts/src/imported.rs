@@ -8,6 +8,7 @@ use std::path::Path;
 
 use crate::{Loaded, TaskError};
 use yaml::Source;
+pub(crate) use yaml::parse_yaml;
 
 /// Reads a YAML file, and tells by its keys which tool's it is.
 pub(crate) fn read(path: &Path, text: &str) -> Result<Loaded, TaskError> {
@@ -15,7 +16,7 @@ pub(crate) fn read(path: &Path, text: &str) -> Result<Loaded, TaskError> {
         Err(_) if lm_eval::is_task(path, text) => return lm_eval::read(path, text),
         source => source?,
     };
-    if source.root.get("prompts").is_some() {
+    if promptfoo::is_configuration(&source) {
         promptfoo::read(&source)
     } else if lm_eval::is_task(path, text) {
         lm_eval::read(path, text)

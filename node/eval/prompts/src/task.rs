@@ -3,6 +3,7 @@
 pub(crate) mod compile;
 pub(crate) mod definition;
 pub(crate) mod file;
+mod graded;
 pub(crate) mod lm_eval;
 pub(crate) mod made;
 mod score;
@@ -350,7 +351,7 @@ impl Task {
         let made = template
             .render(&Filled::from_pairs(columns(record)))
             .unwrap_or_default();
-        let mut choices = references(&Value::from(made));
+        let mut choices = choices::listed(&Value::from(made));
         choices.truncate(choices::CHOICES_MAX);
         choices
     }
@@ -422,11 +423,11 @@ impl Task {
         };
         if self.is_multiple_choice() {
             let choices = self.choices_of(record);
-            let is_choice = (0..choices.len()).any(|place| choices::letter(place) == truth);
-            return if is_choice {
-                Ok(())
-            } else {
-                Err(format!("'{truth}' is not one of its {} choices", choices.len()))
+            let place = (0..choices.len()).find(|place| choices::letter(*place) == truth);
+            return match place.and_then(|place| choices.get(place)) {
+                Some(choice) if choice.is_empty() => Err(format!("its correct choice, {truth}, is empty")),
+                Some(_) => Ok(()),
+                None => Err(format!("'{truth}' is not one of its {} choices", choices.len())),
             };
         }
         if self.labels.names().contains(&truth) {

@@ -41,7 +41,7 @@ fn graded((model, asking): (&Asked, &Asking<'_>), (data, task): (&Data, &Task), 
         for (answers, responses) in row.answers.iter_mut().zip(responses) {
             let replies = responses.replies.iter().skip(at * answers.len());
             for (answer, reply) in answers.iter_mut().zip(replies) {
-                let Some(reply) = reply.as_ref().ok().filter(|_| answer.error.is_none() && task.needs_grader(record)) else {
+                let Some(reply) = reply.as_ref().ok().filter(|_| !answer.is_truncated && task.needs_grader(record)) else {
                     continue;
                 };
                 let rubrics = task.rubrics(record, reply);
@@ -59,7 +59,10 @@ fn graded((model, asking): (&Asked, &Asking<'_>), (data, task): (&Data, &Task), 
         let own: Result<Vec<Reply>, String> = own.into_iter().collect();
         match own.and_then(|grades| task.score_graded(record, reply, &grades)) {
             #[expect(clippy::cast_possible_truncation, reason = "seven digits of a score are enough")]
-            Ok(scored) => answer.score = scored.score as f32,
+            Ok(scored) => {
+                (answer.score, answer.read) = (scored.score as f32, scored.read.map(Into::into));
+                (answer.is_unread, answer.error) = (scored.unread.is_some(), None);
+            }
             Err(why) => {
                 (answer.score, answer.error) = (0.0, Some(format!("no verdict from the judge: {why}").into()));
                 failed.push(why);

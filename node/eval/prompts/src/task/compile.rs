@@ -28,6 +28,7 @@ pub(crate) fn definition(metric: Metric, answer: &str, prompt: String) -> Defini
         hold_to_schema: false,
         judge: None,
         rubric: None,
+        grader: None,
         ignore: Ignore::default(),
         lm_eval: None,
         system: None,

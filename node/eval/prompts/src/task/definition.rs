@@ -33,6 +33,9 @@ pub(crate) struct Definition {
     pub(crate) judge: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) rubric: Option<String>,
+    /// The model that grades `llm-rubric` assertions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) grader: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) system: Option<String>,
     pub(crate) prompt: Prompt,

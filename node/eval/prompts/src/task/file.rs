@@ -90,7 +90,7 @@ impl Task {
         let text = read_text(path)?;
         let is_yaml = path
             .extension()
-            .is_some_and(|extension| extension == "yaml" || extension == "yml");
+            .is_some_and(|extension| extension == "yaml" || extension == "yml" || extension == "json");
         let is_other_tools = |line: &str| {
             ["prompts:", "doc_to_text:", "include:"]
                 .iter()

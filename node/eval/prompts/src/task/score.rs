@@ -4,7 +4,7 @@ use fieldmark_scorers::{ACCURACY, Scorer};
 use serde_json::Value;
 
 use super::definition::{Metric, Read};
-use super::{Scored, Task, checks, lm_eval::filters::is_invalid};
+use super::{Scored, Task, lm_eval::filters::is_invalid};
 use crate::answer::{Unread, final_answer};
 use crate::{Record, Reply, choices, json};
 
@@ -12,6 +12,9 @@ impl Task {
     /// What an answer is worth. Any text has a score. With the metric `judge` it is 0 until the judge's grade takes its place.
     #[must_use]
     pub fn score(&self, record: &Record, reply: &Reply) -> Scored {
+        if self.definition.metric == Metric::Checks {
+            return self.score_ungraded(record, reply);
+        }
         let scored = self.read_answer(record, reply).and_then(|read| {
             let score = self.compare(record, &read).clamp(0.0, 1.0);
             // lm-eval scores the placeholder of a filter like any other prediction.
@@ -87,14 +90,13 @@ impl Task {
             Metric::Accuracy if self.lm_eval.is_some() => ACCURACY.best(&self.references(record), read),
             Metric::Accuracy => ACCURACY.best(self.truth(record).as_slice(), read),
             Metric::Json => self.compare_json(record, read),
-            Metric::Checks => checks(&self.definition, record).map_or(0.0, |checks| checks.score(read)),
             Metric::Equal => {
                 let prediction = self.without_ignored(read);
                 let is_equal = |reference: &String| self.without_ignored(reference) == prediction;
                 f64::from(self.references(record).iter().any(is_equal))
             }
             Metric::Text(scorer) => scorer.best(&self.references(record), read),
-            Metric::Judge => 0.0,
+            Metric::Checks | Metric::Judge => 0.0,
         }
     }
 
