@@ -123,17 +123,6 @@ impl Source {
             .chain(node.entries().iter().map(|(_, node)| node))
             .try_for_each(|node| self.refuse_programs(node))
     }
-
-    /// Prepares the task. `lines` says where each of its keys comes from.
-    pub(super) fn task(&self, definition: Definition, lines: &[(&str, usize)]) -> Result<Task, TaskError> {
-        Task::try_from(definition).map_err(|error: DefinitionError| {
-            let line = lines
-                .iter()
-                .find(|(key, _)| *key == error.key)
-                .map_or(1, |(_, line)| *line);
-            self.wrong(line, error.detail)
-        })
-    }
 }
 
 impl Node {
