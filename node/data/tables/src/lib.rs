@@ -1,4 +1,4 @@
-//! Tables as CSV and Parquet bytes: what boards and simulations are exported as. No file is touched, and
+//! Tables as CSV and Parquet bytes: what boards and simulations are exported as. No file is opened, and
 //! the same table gives the same bytes on every machine.
 //!
 //! ```
@@ -16,7 +16,12 @@ mod parquet_file;
 
 use thiserror::Error;
 
-/// Why a table cannot be made or written.
+pub use parquet_file::{ParquetReader, ParquetWriter};
+
+/// A spreadsheet runs text that starts with one of these as a formula.
+pub const FORMULA_STARTS: [char; 6] = ['=', '+', '-', '@', '\t', '\r'];
+
+/// Why a table cannot be made, written or read.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum TableError {
@@ -33,6 +38,12 @@ pub enum TableError {
     /// The Parquet library refused.
     #[error("cannot write the table as Parquet")]
     Parquet(#[from] parquet::errors::ParquetError),
+    /// A Parquet file is damaged.
+    #[error("not a valid Parquet file")]
+    Read(#[source] parquet::errors::ParquetError),
+    /// Rows with other columns than those of the file.
+    #[error("the rows have other columns than the file")]
+    Columns,
 }
 
 /// The values of a column; `None` where there is none.
@@ -133,13 +144,15 @@ impl Table {
     /// # Errors
     /// When the Parquet library refuses, which for these columns it does not.
     pub fn parquet(&self) -> Result<Vec<u8>, TableError> {
-        parquet_file::write(&self.columns)
+        let mut writer = ParquetWriter::new(Vec::new(), self)?;
+        writer.append(self)?;
+        writer.finish()
     }
 }
 
 /// A field of a CSV line.
 fn quoted(text: &str) -> String {
-    let led = if text.starts_with(['=', '+', '-', '@', '\t', '\r']) {
+    let led = if text.starts_with(FORMULA_STARTS) {
         format!("'{text}")
     } else {
         text.to_owned()
@@ -191,6 +204,21 @@ mod tests {
         assert_eq!(rows[0].get_double(1).unwrap(), 0.25);
         assert_eq!(rows[2].get_long(2).unwrap(), 7);
         assert!(rows[2].get_bool(3).unwrap());
+    }
+
+    #[test]
+    fn parquet_is_written_in_parts_and_read_as_text() {
+        let mut writer = ParquetWriter::new(Vec::new(), &table()).unwrap();
+        writer.append(&table()).unwrap();
+        let other = Table::new(vec![("a".to_owned(), Values::Flag(vec![true]))]).unwrap();
+        assert!(matches!(writer.append(&other), Err(TableError::Columns)));
+        writer.append(&table()).unwrap();
+        let reader = ParquetReader::open(bytes::Bytes::from(writer.finish().unwrap())).unwrap();
+        assert_eq!(reader.names(), ["name", "score", "count", "worst"]);
+        let rows: Vec<_> = reader.rows().map(Result::unwrap).collect();
+        assert_eq!(rows.len(), 6);
+        assert_eq!(rows[3], ["a, \"b\"", "0.25", "-3", "true"]);
+        assert_eq!(rows[4], ["", "", "", "false"]);
     }
 
     #[test]
