@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use fieldmark_node_data::DataError;
 
 use crate::format::Format;
+use crate::table::TableProblem;
 
-/// Why scores cannot be read or compared.
+/// Why scores cannot be read or compared, or predictions cannot be written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ScoresError {
@@ -20,6 +21,30 @@ pub enum ScoresError {
     },
     #[error(transparent)]
     Table(#[from] DataError),
+    #[error("{path}: {problem}")]
+    Content {
+        path: PathBuf,
+        problem: Box<TableProblem>,
+    },
+    #[error("cannot write predictions to {path}: the file name must end in .csv, .parquet or .jsonl")]
+    Extension { path: PathBuf },
+    #[error("{path} already exists. Choose another file name, or delete the file")]
+    Exists { path: PathBuf },
+    #[error("cannot write {path}")]
+    Write {
+        path: PathBuf,
+        #[source]
+        source: std::io::Error,
+    },
+    #[error(
+        "{path} has no reduced scores for the reducer `{reducer}`, which is not built into Inspect. Use `--metric \
+         {metric},mean` to average the epochs"
+    )]
+    UnknownReducer {
+        path: PathBuf,
+        metric: String,
+        reducer: String,
+    },
     #[error("{path} contains only aggregate scores, but comparing models requires per-record scores: {fix}")]
     Totals { path: PathBuf, fix: &'static str },
     #[error(
@@ -83,14 +108,36 @@ pub enum ScoresError {
         others: Vec<String>,
     },
     #[error(
-        "`{metric}` of record `{record}` is {value} for {model}: expected a score from 0 (wrong) to 1 (correct), from 0 to 100, \
-         or from 1 to 5 or 10. Choose another metric, or rescale the scores"
+        "`{metric}` of record `{record}` is {value} for {model}: expected a score from {} to {}. State the scale with \
+         --scale LOW..HIGH, or choose another metric with --metric",
+        scale[0], scale[1]
     )]
     Scale {
         metric: String,
         record: String,
         model: String,
         value: f32,
+        /// The worst and the best possible score.
+        scale: [f32; 2],
+    },
+    #[error(
+        "`{metric}` scores range from {lowest} to {highest}, which fits several scales, such as {}. State the worst and \
+         the best possible score with --scale LOW..HIGH",
+        scales(*lowest, *highest)
+    )]
+    UnknownScale {
+        metric: String,
+        lowest: f32,
+        highest: f32,
+    },
+    #[error(
+        "scores reach {highest}, but most scores of {model} in {path} seem to be on a smaller scale. Put all scores on \
+         one scale or, if they already are, state it with --scale LOW..HIGH"
+    )]
+    MixedScales {
+        path: PathBuf,
+        model: String,
+        highest: f32,
     },
     #[error(
         "{first} uses the metric `{first_metric}`, but {second} uses `{second_metric}`: choose a metric that both have"
@@ -103,12 +150,23 @@ pub enum ScoresError {
     },
     #[error(
         "record `{record}` differs between {first} and {second}, so the files do not cover the same records. Run both models on \
-         the same data"
+         the same data or, for tables, use --id to name the column that identifies a record"
     )]
     DifferentRecords {
         record: String,
         first: PathBuf,
         second: PathBuf,
+    },
+    #[error(
+        "record `{record}` has the target `{first_target}` in {first}, but `{second_target}` in {second}. Run both models \
+         on the same data"
+    )]
+    DifferentTargets {
+        record: String,
+        first: PathBuf,
+        first_target: Box<str>,
+        second: PathBuf,
+        second_target: Box<str>,
     },
     #[error(
         "the files have no records in common: {first} covers {first_has}, and {second} covers {second_has}. Run the models on \
@@ -123,6 +181,14 @@ pub enum ScoresError {
 }
 
 impl ScoresError {
+    /// A problem with the content of a table.
+    pub(crate) fn table(path: &Path, problem: TableProblem) -> Self {
+        Self::Content {
+            path: path.to_owned(),
+            problem: Box::new(problem),
+        }
+    }
+
     /// What the system said of a file.
     pub(crate) fn io(path: &Path) -> impl FnOnce(std::io::Error) -> Self + '_ {
         move |source| Self::Io {
@@ -136,6 +202,18 @@ impl ScoresError {
 pub(crate) fn list(names: &[String]) -> String {
     let quoted: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
     quoted.join(", ")
+}
+
+/// Two scales that contain the scores.
+fn scales(lowest: f32, highest: f32) -> String {
+    let low = lowest.floor().min(1.0);
+    let larger = [5.0, 10.0, 100.0].into_iter().find(|high| *high > highest.ceil());
+    format!(
+        "{low}..{} and {}..{}",
+        highest.ceil(),
+        low.min(0.0),
+        larger.unwrap_or(100.0)
+    )
 }
 
 fn instead(others: &[String]) -> String {

@@ -79,12 +79,17 @@ struct Performance {
 
 /// Reads a file, which may be about several models and tasks.
 pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<FileRuns, ScoresError> {
-    // By model, task and metric.
+    // By model, task, metric and evaluation.
     let mut runs: Vec<Run> = Vec::new();
     let torn = lines::each(path, Format::EveryEvalEver, |line| {
         let sample: Sample<'_> = serde_json::from_slice(line)?;
         let (task, metric) = (sample.task(), &*sample.evaluation_result_id.0);
-        let is_same = |run: &Run| run.model == sample.model_id.0 && run.task == task && run.metric == metric;
+        let is_same = |run: &Run| {
+            run.model == sample.model_id.0
+                && run.task == task
+                && run.metric == metric
+                && run.made == sample.evaluation_id.0
+        };
         let place = runs.iter().position(is_same).unwrap_or_else(|| {
             runs.push(Run {
                 file: path.to_owned(),
@@ -97,8 +102,9 @@ pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<FileRuns, Scores
             runs.len() - 1
         });
         if let Some(run) = runs.get_mut(place) {
-            run.failed += usize::from(!sample.error.0.is_empty());
-            run.answers.push(sample.found());
+            let found = sample.found();
+            run.failed += usize::from(found.answer.is_unread);
+            run.answers.push(found);
         }
         Ok(())
     })?;
@@ -115,8 +121,10 @@ fn chosen(
     let mut notes: Vec<String> = torn.into_iter().collect();
     let mut left: Vec<Run> = Vec::new();
     while let Some(first) = runs.first() {
-        let (model, task) = (first.model.clone(), first.task.clone());
-        let same = runs.extract_if(.., |run| run.model == model && run.task == task);
+        let (model, task, made) = (first.model.clone(), first.task.clone(), first.made.clone());
+        let same = runs.extract_if(.., |run| {
+            run.model == model && run.task == task && run.made == made
+        });
         let mut same: Vec<Run> = same.collect();
         let mut choice = Choice::new(metric);
         choice.of(path, same.iter().map(|run| run.metric.as_str()))?;
@@ -149,7 +157,7 @@ impl Sample<'_> {
     fn found(self) -> Found {
         let Evaluation { score, is_correct } = self.evaluation;
         let score = score.or_else(|| is_correct.map(|right| f64::from(u8::from(right))));
-        let failed = !self.error.0.is_empty();
+        let failed = !self.error.0.is_empty() || score.is_none();
         let answer = self.output.map(|output| output.raw.0).unwrap_or_default();
         let read = self
             .answer_attribution
@@ -164,6 +172,7 @@ impl Sample<'_> {
         });
         Found {
             id: self.sample_id.0.into(),
+            view: None,
             print: Some(print(&*self.input.raw.0)),
             text: kept(&self.input.raw.0),
             truth: kept(&truth.join(" or ")),
@@ -172,6 +181,8 @@ impl Sample<'_> {
                 text: kept(&answer),
                 read: read.and_then(|read| kept(read)),
                 is_unread: failed,
+                is_truncated: false,
+                error: kept(&self.error.0),
                 seconds: took,
                 tokens_in: self.token_usage.as_ref().and_then(|usage| usage.input_tokens),
                 tokens_out: self.token_usage.as_ref().and_then(|usage| usage.output_tokens),

@@ -27,6 +27,8 @@ pub enum Format {
     Promptfoo,
     /// promptfoo's results, one a line.
     PromptfooLines,
+    /// Fieldmark's predictions file, which is recognised by its columns while it is read as a table.
+    Predictions,
     /// Anything else is read as a table.
     Table,
 }
@@ -45,6 +47,7 @@ impl fmt::Display for Format {
             Self::Inspect | Self::InspectJson => "Inspect",
             Self::EveryEvalEver => "Every Eval Ever",
             Self::Promptfoo | Self::PromptfooLines => "promptfoo",
+            Self::Predictions => "a predictions file",
             Self::Table => "a table",
         })
     }
@@ -79,12 +82,22 @@ pub(crate) fn of(path: &Path) -> Result<Format, ScoresError> {
         });
     }
     let text = without_mark(start);
-    let (marked, first) = (start.len() - text.len(), text.trim_ascii_start().first());
-    if first != Some(&b'{') {
-        return Ok(Format::Table);
+    let marked = start.len() - text.len();
+    let is_samples = path
+        .file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with("samples_"));
+    match text.trim_ascii_start() {
+        [b'{', ..] => file.consume(marked),
+        // Until 0.4.2, lm-eval wrote its samples as one array.
+        [b'[', rest @ ..] => {
+            let skipped = start.len() - rest.len();
+            file.consume(skipped);
+            let is_lm_eval = matches!(told(file, is_samples), Some(Told::Is(Format::LmEval)));
+            return Ok(if is_lm_eval { Format::LmEval } else { Format::Table });
+        }
+        _ => return Ok(Format::Table),
     }
-    file.consume(marked);
-    match told(file) {
+    match told(file, is_samples) {
         Some(Told::Totals(fix)) => Err(ScoresError::Totals {
             path: path.to_owned(),
             fix,
@@ -94,16 +107,17 @@ pub(crate) fn of(path: &Path) -> Result<Format, ScoresError> {
     }
 }
 
-/// Reads the names of the first object's fields until one tells.
-fn told(file: impl Read) -> Option<Told> {
+/// Reads the names of the first object's fields until one tells. `is_samples`: whether the file is named as lm-eval
+/// names its own.
+fn told(file: impl Read, is_samples: bool) -> Option<Told> {
     let found = Cell::new(None);
     let mut reader = serde_json::Deserializer::from_reader(file);
     // An error is how reading ends early.
-    let _ = reader.deserialize_map(Names(&found));
+    let _ = reader.deserialize_map(Names(&found, is_samples));
     found.get()
 }
 
-struct Names<'f>(&'f Cell<Option<Told>>);
+struct Names<'f>(&'f Cell<Option<Told>>, bool);
 
 impl<'de> Visitor<'de> for Names<'_> {
     type Value = ();
@@ -113,10 +127,19 @@ impl<'de> Visitor<'de> for Names<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
+        // Plain tables have columns called `doc_id` and `sample_id` too.
+        let (mut has_doc_id, mut has_request, mut has_evaluation_id) = (false, self.1, false);
         while let Some(Words(name)) = fields.next_key()? {
+            has_doc_id |= name == "doc_id";
+            has_request |= matches!(
+                &*name,
+                "doc" | "arguments" | "resps" | "filtered_resps" | "doc_hash" | "filter"
+            );
+            has_evaluation_id |= name == "evaluation_id";
             let told = match &*name {
-                "doc_id" => Some(Told::Is(Format::LmEval)),
-                "sample_id" | "interaction_type" => Some(Told::Is(Format::EveryEvalEver)),
+                _ if has_doc_id && has_request => Some(Told::Is(Format::LmEval)),
+                "sample_id" if has_evaluation_id => Some(Told::Is(Format::EveryEvalEver)),
+                "interaction_type" => Some(Told::Is(Format::EveryEvalEver)),
                 "evalId" => Some(Told::Is(Format::Promptfoo)),
                 "testIdx" | "promptIdx" => Some(Told::Is(Format::PromptfooLines)),
                 "eval" => Some(Told::Is(Format::InspectJson)),
@@ -204,6 +227,13 @@ mod tests {
                 "{\"version\": 3, \"results\": [{\"testIdx\": 0}]}",
                 Format::Promptfoo,
             ),
+            ("[\n  {\"doc_id\": 0, \"doc\": ", Format::LmEval),
+            ("[{\"doc_id\": 0, \"gpt2\": 1}]", Format::Table),
+            (
+                "{\"sample_id\": 0, \"model\": \"a\", \"score\": 1}",
+                Format::Table,
+            ),
+            ("PK\u{3}\u{4} as in .xlsx, .xlsm and .ods", Format::Table),
             ("id,gpt2\n1,1\n", Format::Table),
             ("{\"id\": 1, \"gpt2\": 1}", Format::Table),
         ] {

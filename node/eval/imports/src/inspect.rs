@@ -6,25 +6,35 @@ use std::fs;
 use std::path::Path;
 
 use serde::Deserialize;
+use serde_json::Value;
 
 use crate::error::ScoresError;
 use crate::format::Format;
 use crate::json;
-use crate::run::{FileRuns, Run};
+use crate::run::FileRuns;
 
 mod archive;
+mod epochs;
+mod reducer;
 mod summary;
 
 use archive::Archive;
-use summary::{Answers, Summary};
+use epochs::{Log, Reduction};
+use summary::Summary;
 
 pub(crate) use archive::is_log;
+
+/// The part of a `.eval` file with the reduced scores of the samples.
+const REDUCTIONS: &str = "reductions.json";
 
 /// What a log is about.
 #[derive(Debug, Deserialize)]
 struct Header {
     status: Option<String>,
     eval: Eval,
+    /// Inspect's own totals.
+    #[serde(default)]
+    results: Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -34,15 +44,24 @@ struct Eval {
     model: String,
     #[serde(default)]
     created: String,
+    #[serde(default)]
+    config: Config,
+}
+
+#[derive(Debug, Default, Deserialize)]
+struct Config {
+    epochs_reducer: Option<Vec<String>>,
 }
 
 /// A log as JSON.
 #[derive(Deserialize)]
-struct Log<'a> {
+struct JsonLog<'a> {
     #[serde(flatten)]
     header: Header,
     #[serde(borrow, default)]
-    samples: Vec<Summary<'a>>,
+    samples: Option<Vec<Summary<'a>>>,
+    #[serde(borrow, default)]
+    reductions: Option<Vec<Reduction<'a>>>,
 }
 
 /// Reads a `.eval` file. One that was not finished has its parts in a journal.
@@ -51,27 +70,43 @@ pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<FileRuns, Scores
     let header = archive.header();
     let text = archive.part(header)?;
     let header: Header = json::read(&text, &mut Vec::new()).map_err(fault(path, header))?;
-    let mut answers = Answers::new(path, metric);
+    let mut samples = Vec::new();
     for part in archive.summaries() {
         let (text, mut mended) = (archive.part(&part)?, Vec::new());
         let summaries: Vec<Summary<'_>> = json::read(&text, &mut mended).map_err(fault(path, &part))?;
-        summaries
-            .into_iter()
-            .try_for_each(|summary| answers.take(summary))?;
+        samples.extend(summaries.into_iter().map(Summary::into_sample));
     }
-    whole(path, header, answers)
+    let (mut text, mut mended) = (b"[]".to_vec(), Vec::new());
+    if archive.has(REDUCTIONS) {
+        text = archive.part(REDUCTIONS)?;
+    }
+    let reductions = json::read(&text, &mut mended).map_err(fault(path, REDUCTIONS))?;
+    Log {
+        path,
+        header,
+        samples,
+        reductions,
+    }
+    .into_runs(metric)
 }
 
 /// Reads a log that is JSON.
 pub(crate) fn read_json(path: &Path, metric: Option<&str>) -> Result<FileRuns, ScoresError> {
     let text = fs::read(path).map_err(ScoresError::io(path))?;
     let mut mended = Vec::new();
-    let log: Log<'_> = json::read(&text, &mut mended).map_err(fault(path, "the log"))?;
-    let mut answers = Answers::new(path, metric);
-    log.samples
-        .into_iter()
-        .try_for_each(|summary| answers.take(summary))?;
-    whole(path, log.header, answers)
+    let log: JsonLog<'_> = json::read(&text, &mut mended).map_err(fault(path, "the log"))?;
+    Log {
+        path,
+        header: log.header,
+        samples: log
+            .samples
+            .into_iter()
+            .flatten()
+            .map(Summary::into_sample)
+            .collect(),
+        reductions: log.reductions.unwrap_or_default(),
+    }
+    .into_runs(metric)
 }
 
 fn fault<'a>(path: &'a Path, place: &'a str) -> impl FnOnce(serde_json::Error) -> ScoresError + 'a {
@@ -81,39 +116,6 @@ fn fault<'a>(path: &'a Path, place: &'a str) -> impl FnOnce(serde_json::Error) -
         format: Format::Inspect,
         source,
     }
-}
-
-fn whole(path: &Path, header: Header, answers: Answers<'_>) -> Result<FileRuns, ScoresError> {
-    let Header { status, eval } = header;
-    let status = status.unwrap_or_else(|| "started".to_owned());
-    let mut notes: Vec<String> = answers.choice.note().into_iter().collect();
-    if status != "success" {
-        notes.push(format!(
-            "The Inspect log of {} has the status `{status}`, so only the samples it contains are compared.",
-            eval.model
-        ));
-    }
-    let Some(metric) = answers.choice.chosen else {
-        return Err(ScoresError::NoScores {
-            path: path.to_owned(),
-            reason: format!(
-                ": no sample has a score, and the log has the status `{status}`. Run it again, or `inspect score` it"
-            ),
-        });
-    };
-    let run = Run {
-        file: path.to_owned(),
-        model: eval.model,
-        task: eval.task,
-        metric,
-        made: eval.created,
-        answers: answers.found,
-        failed: answers.failed,
-    };
-    Ok(FileRuns {
-        runs: vec![run],
-        notes,
-    })
 }
 
 #[cfg(test)]

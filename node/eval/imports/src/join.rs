@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_eval::{Samples, Scored};
 
 use crate::error::ScoresError;
-use crate::run::{Found, Run};
+use crate::run::{Found, Run, View};
 
 /// Joins runs by the ids of their records. Those that a model lacks are left out and counted.
 ///
@@ -129,6 +129,14 @@ fn tell_apart(runs: &mut [Run]) {
             for run in runs.iter_mut().filter(|run| run.model == name) {
                 run.model = format!("{name} ({})", way(run));
             }
+        } else {
+            // Two runs are never merged, even if nothing distinguishes them.
+            let mut counts: HashMap<String, usize> = HashMap::new();
+            for run in runs.iter_mut().filter(|run| run.model == name) {
+                let count = counts.entry(run.task.clone()).or_default();
+                *count += 1;
+                run.model = format!("{name} ({count})");
+            }
         }
     }
 }
@@ -143,7 +151,8 @@ struct Joined {
     /// What tells that an id means the same record, and the file that says so.
     prints: Vec<Option<(u64, usize)>>,
     files: Vec<PathBuf>,
-    places: HashMap<Box<str>, usize>,
+    views: Vec<Option<Box<View>>>,
+    places: HashMap<(Box<str>, Option<Box<View>>), usize>,
 }
 
 impl Joined {
@@ -174,17 +183,20 @@ impl Joined {
             .records
             .get(next)
             .is_some_and(|record| *record.id == *found.id)
+            && self.views.get(next) == Some(&found.view)
         {
             return next;
         }
-        if let Some(&place) = self.places.get(&found.id) {
+        let key = (found.id.clone(), found.view.clone());
+        let place = *self.places.entry(key).or_insert(self.records.len());
+        if place < self.records.len() {
             return place;
         }
-        let place = self.records.len();
-        self.places.insert(found.id.clone(), place);
+        self.views.push(found.view.clone());
         self.prints.push(None);
         self.records.push(Scored {
             id: found.id.to_string(),
+            view: found.view.as_ref().and_then(|view| view.slice.clone()),
             ..Scored::default()
         });
         place
@@ -199,10 +211,25 @@ impl Joined {
             return Ok(());
         }
         let file = |at: usize| self.files.get(at).cloned().unwrap_or_default();
-        Err(ScoresError::DifferentRecords {
-            record: found.id.to_string(),
-            first: file(first),
-            second: file(self.files.len() - 1),
+        let (record, first, second) = (found.id.to_string(), file(first), file(self.files.len() - 1));
+        let target = self.records.get(place).and_then(|record| record.truth.clone());
+        Err(match (target, found.truth.clone()) {
+            (Some(first_target), Some(second_target))
+                if found.text.is_none() && first_target != second_target =>
+            {
+                ScoresError::DifferentTargets {
+                    record,
+                    first,
+                    first_target,
+                    second,
+                    second_target,
+                }
+            }
+            _ => ScoresError::DifferentRecords {
+                record,
+                first,
+                second,
+            },
         })
     }
 
@@ -247,6 +274,9 @@ impl Joined {
         if records.is_empty() {
             return Err(nothing_common(about));
         }
+        if self.views.iter().any(Option::is_some) {
+            group_by_id(&mut records);
+        }
         for (model, lacking) in self.models.iter().zip(lacking) {
             if lacking > 0 {
                 notes.push(format!(
@@ -256,6 +286,15 @@ impl Joined {
         }
         Ok((self.models, records))
     }
+}
+
+/// Makes the rows of a record consecutive, where its first row is.
+fn group_by_id(records: &mut [Scored]) {
+    let mut first: HashMap<String, usize> = HashMap::new();
+    for (at, record) in records.iter().enumerate() {
+        first.entry(record.id.clone()).or_insert(at);
+    }
+    records.sort_by_cached_key(|record| first.get(&record.id).copied());
 }
 
 /// Names two files of different models, if possible of different tasks.

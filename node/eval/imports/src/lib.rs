@@ -1,9 +1,11 @@
-//! Imports per-record scores from the result files of other evaluation tools.
+//! Imports per-record scores from the result files of other evaluation tools, and writes and reads the predictions file.
 //!
 //! | module | owns |
 //! | --- | --- |
 //! | `format` | whose file it is |
 //! | `lm_eval`, `inspect`, `every_eval`, `promptfoo`, `table` | one reader for each format |
+//! | `predictions` | Fieldmark's own file of predictions |
+//! | `totals` | warnings where a tool's own totals differ |
 //! | `metric`, `scale` | which score is compared, and scores from 0 to 1 |
 //! | `join` | answers of several files about the same record |
 //! | `json`, `lines`, `parallel` | what the readers share |
@@ -18,28 +20,42 @@ mod lines;
 mod lm_eval;
 mod metric;
 mod parallel;
+mod predictions;
 mod promptfoo;
 mod run;
 mod scale;
 mod table;
+#[cfg(test)]
+mod testing;
+mod totals;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use fieldmark_eval::Samples;
+use fieldmark_node_data::ReadOptions;
 
 pub use error::ScoresError;
 pub use format::Format;
+pub use predictions::PredictionsWriter;
+pub use scale::{InvalidScale, Scale};
+pub use table::TableProblem;
 
 use run::FileRuns;
 
 /// How files are read.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Options {
     /// The metric that is compared; by default the first that says whether an answer is right.
+    /// After a comma, it may name a filter of lm-eval or a reducer of Inspect.
     pub metric: Option<String>,
+    /// The worst and the best possible score; by default inferred where that is unambiguous.
+    pub scale: Option<Scale>,
+    /// How tables are read: `label`, `id`, `encoding` and `sheet`. `id` may name several columns, separated by commas.
+    pub reading: ReadOptions,
 }
 
-/// Reads the files of one tool and joins their answers by record. Texts longer than 4000 bytes lose their middle.
+/// Reads the files of one tool and joins their answers by record. Texts longer than 4000 bytes lose their middle, except
+/// in predictions files.
 ///
 /// # Errors
 /// [`ScoresError`] naming the file, the place, the reason and what to do.
@@ -56,37 +72,40 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
             second_format: *other,
         });
     }
-    let work: Vec<(&PathBuf, Format)> = files.iter().zip(formats).collect();
-    let metric = options.metric.as_deref();
-    let read = parallel::each(&work, |at, (file, format)| {
-        let first_of_task = || {
-            let task = lm_eval::task(file);
-            files.iter().take(at).all(|before| lm_eval::task(before) != task)
-        };
-        read_file(file, *format, metric, first_of_task)
-    })?;
-    whole(read)
+    let (format, read) = match format {
+        Format::Table | Format::Predictions => table::read(files, options)?,
+        _ => (format, read_results(files, &formats, options.metric.as_deref())?),
+    };
+    let mut samples = whole(read, options.scale)?;
+    if format != Format::Predictions {
+        samples.metric = metric::common(&samples.metric).to_owned();
+    }
+    Ok(samples)
 }
 
-/// `texts`: whether no other file has the same texts.
-fn read_file(
-    file: &Path,
-    format: Format,
+/// Reads the result files of one of the evaluation tools.
+fn read_results(
+    files: &[PathBuf],
+    formats: &[Format],
     metric: Option<&str>,
-    texts: impl Fn() -> bool,
-) -> Result<FileRuns, ScoresError> {
-    match format {
-        Format::LmEval => lm_eval::read(file, metric, texts()),
+) -> Result<Vec<FileRuns>, ScoresError> {
+    let work: Vec<(&PathBuf, &Format)> = files.iter().zip(formats).collect();
+    parallel::each(&work, |at, &(file, &format)| match format {
+        Format::LmEval => {
+            // Files of one task have the same texts.
+            let task = lm_eval::task(file);
+            let is_first = files.iter().take(at).all(|before| lm_eval::task(before) != task);
+            lm_eval::read(file, metric, is_first)
+        }
         Format::Inspect => inspect::read(file, metric),
         Format::InspectJson => inspect::read_json(file, metric),
         Format::EveryEvalEver => every_eval::read(file, metric),
-        Format::Promptfoo | Format::PromptfooLines => promptfoo::read(file, format, metric),
-        Format::Table => table::read(file, metric),
-    }
+        _ => promptfoo::read(file, format, metric),
+    })
 }
 
-/// Joins what the files gave, and tells each note once.
-fn whole(read: Vec<FileRuns>) -> Result<Samples, ScoresError> {
+/// Rescales and joins the runs of all files, and keeps each note once.
+fn whole(read: Vec<FileRuns>, scale: Option<Scale>) -> Result<Samples, ScoresError> {
     let (mut runs, mut notes) = (Vec::new(), Vec::new());
     for file in read {
         runs.extend(file.runs);
@@ -96,9 +115,9 @@ fn whole(read: Vec<FileRuns>) -> Result<Samples, ScoresError> {
             }
         }
     }
+    let rescaled = scale::to_unit(&mut runs, scale);
     let mut samples = join::join(runs)?;
     samples.notes.splice(0..0, notes);
-    scale::to_unit(&mut samples)?;
-    samples.metric = metric::common(&samples.metric).to_owned();
+    samples.notes.extend(rescaled?);
     Ok(samples)
 }

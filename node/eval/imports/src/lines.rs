@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
+use serde_json::value::RawValue;
+
 use crate::error::ScoresError;
 use crate::format::Format;
 use crate::json;
@@ -84,6 +86,35 @@ pub(crate) fn each(
                 });
             }
         }
+    }
+    Ok(None)
+}
+
+/// Like [`each`], but the file may also be one array of objects.
+pub(crate) fn each_object(
+    path: &Path,
+    format: Format,
+    mut take: impl FnMut(&[u8]) -> Result<(), LineFault>,
+) -> Result<Option<String>, ScoresError> {
+    let mut file = BufReader::new(File::open(path).map_err(ScoresError::io(path))?);
+    let start = file.fill_buf().map_err(ScoresError::io(path))?;
+    if !json::without_mark(start).trim_ascii_start().starts_with(b"[") {
+        return each(path, format, take);
+    }
+    let invalid = |place: String, source| ScoresError::Json {
+        path: path.to_owned(),
+        place,
+        format,
+        source,
+    };
+    let (text, mut mended) = (std::fs::read(path).map_err(ScoresError::io(path))?, Vec::new());
+    let objects: Vec<&RawValue> =
+        json::read(&text, &mut mended).map_err(|source| invalid("the content".to_owned(), source))?;
+    for (object, number) in objects.iter().zip(1_u64..) {
+        take(object.get().as_bytes()).map_err(|fault| match fault {
+            LineFault::Json(source) => invalid(format!("sample {number}"), source),
+            LineFault::Scores(error) => *error,
+        })?;
     }
     Ok(None)
 }

@@ -1,9 +1,10 @@
 //! The `samples_*.jsonl` of lm-evaluation-harness: a line for each record, and for each of several filters.
+//!
+//! Old versions do not name the filter: the n-th line of a record belongs to the n-th filter of the task.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::fmt;
-use std::fs::File;
-use std::io::BufReader;
 use std::path::Path;
 
 use fieldmark_eval::Answer;
@@ -16,10 +17,13 @@ use crate::json::{self, Mark, Words};
 use crate::lines::{self, LineFault};
 use crate::metric::Choice;
 use crate::run::{FileRuns, Found, Run, kept, narrowed, print};
+use crate::totals;
 
 mod question;
+mod results;
 
 use question::{Asked, Replies, Written};
+use results::Results;
 
 /// Reads one file, which is about one model and one task. `texts` says whether what the model read is kept.
 pub(crate) fn read(path: &Path, metric: Option<&str>, texts: bool) -> Result<FileRuns, ScoresError> {
@@ -35,10 +39,12 @@ pub(crate) fn read(path: &Path, metric: Option<&str>, texts: bool) -> Result<Fil
         choice: Choice::new(metric),
         filter,
         other_filters: Vec::new(),
+        results: Results::beside(path, &FileName::of(path)),
+        lines_by_id: HashMap::new(),
         found: Vec::new(),
         failed: 0,
     };
-    let torn = lines::each(path, Format::LmEval, |line| reading.take(line))?;
+    let torn = lines::each_object(path, Format::LmEval, |line| reading.take(line))?;
     reading.end(torn)
 }
 
@@ -49,13 +55,22 @@ struct Reading<'p> {
     choice: Choice<'p>,
     filter: Option<String>,
     other_filters: Vec<String>,
+    results: Results<'p>,
+    /// How many lines without a filter each record has had.
+    lines_by_id: HashMap<String, usize>,
     found: Vec<Found>,
     failed: usize,
 }
 
 impl Reading<'_> {
     fn take(&mut self, line: &[u8]) -> Result<(), LineFault> {
-        let line: Line<'_> = json::line(line)?;
+        let mut line: Line<'_> = json::line(line)?;
+        if line.filter.is_empty() {
+            let count = self.lines_by_id.entry(line.id.to_string()).or_default();
+            let name = self.results.filter(*count).map(str::to_owned);
+            *count += 1;
+            line.filter = name.unwrap_or_else(|| count.to_string()).into();
+        }
         let filter = self.filter.get_or_insert_with(|| line.filter.to_string());
         if **filter != *line.filter {
             if !self.other_filters.iter().any(|other| **other == *line.filter) {
@@ -76,6 +91,7 @@ impl Reading<'_> {
             .read(line.written, line.replies, line.target, normalised);
         self.found.push(Found {
             id: line.id.into(),
+            view: None,
             print: (!line.hash.is_empty()).then(|| print(&*line.hash)),
             text: self.texts.then(|| kept(&line.asked.text())).flatten(),
             truth: self.texts.then(|| kept(&read.truth)).flatten(),
@@ -112,23 +128,38 @@ impl Reading<'_> {
             });
         }
         let mut notes: Vec<String> = self.choice.note().into_iter().chain(torn).collect();
+        let mut others = self.choice.usable();
         let metric = self.choice.chosen.unwrap_or_default();
+        if self.results.is_lower_better(&metric) {
+            others.retain(|other| !self.results.is_lower_better(other));
+            let path = self.path.to_owned();
+            return Err(ScoresError::LowerIsBetter { path, metric, others });
+        }
         if let Some(other) = self.other_filters.first() {
             notes.push(format!(
                 "Responses are parsed with the filter `{filter}`. Use `--metric {metric},{other}` to select another."
             ));
         }
         let name = FileName::of(self.path);
+        let run = Run {
+            file: self.path.to_owned(),
+            model: model(self.path, &name, &self.results),
+            task: name.task.to_owned(),
+            metric,
+            made: name.date.to_owned(),
+            answers: self.found,
+            failed: self.failed,
+            has_final_scale: false,
+        };
+        notes.extend(totals::count(
+            self.path,
+            run.answers.len(),
+            self.results.records(),
+        ));
+        let stated = self.results.score(&run.metric, &filter);
+        notes.extend(totals::score(&run, totals::run_mean(&run), stated));
         Ok(FileRuns {
-            runs: vec![Run {
-                file: self.path.to_owned(),
-                model: model(self.path, &name),
-                task: name.task.to_owned(),
-                metric,
-                made: name.date.to_owned(),
-                answers: self.found,
-                failed: self.failed,
-            }],
+            runs: vec![run],
             notes,
         })
     }
@@ -170,21 +201,12 @@ impl<'a> FileName<'a> {
 }
 
 /// The model's name: from the results beside the file, or else its folder, or else its own name.
-fn model(path: &Path, name: &FileName<'_>) -> String {
-    #[derive(Deserialize)]
-    struct Results {
-        model_name: Option<String>,
-    }
+fn model(path: &Path, name: &FileName<'_>, results: &Results<'_>) -> String {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
     if name.date.is_empty() {
         return stem.into_owned();
     }
-    let results = path.with_file_name(format!("results_{}.json", name.date));
-    let named = File::open(results)
-        .ok()
-        .and_then(|file| serde_json::from_reader::<_, Results>(BufReader::new(file)).ok())
-        .and_then(|results| results.model_name)
-        .filter(|name| !name.is_empty());
+    let named = results.model().map(str::to_owned);
     let folder = || {
         let folder = path.parent()?.file_name()?.to_str()?;
         Some(folder.replace("__", "/"))

@@ -55,9 +55,9 @@ pub(crate) fn says_right(metric: &str) -> bool {
 
 /// The name that a metric has everywhere here, for those that count right answers; others keep their own.
 pub(crate) fn common(metric: &str) -> &str {
-    match metric {
-        "acc" | "correct" | "is_correct" | "match" | "includes" | "pass" => "accuracy",
-        other => other,
+    match &*metric.to_lowercase() {
+        "accuracy" | "acc" | "correct" | "is_correct" | "match" | "includes" | "pass" => "accuracy",
+        _ => metric,
     }
 }
 
@@ -120,9 +120,18 @@ impl<'o> Choice<'o> {
             chosen => Err(ScoresError::LowerIsBetter {
                 path: path.to_owned(),
                 metric: chosen.or(self.known.first()).cloned().unwrap_or_default(),
-                others: good().cloned().collect(),
+                others: self.usable(),
             }),
         }
+    }
+
+    /// The known metrics that are better the higher they are.
+    pub(crate) fn usable(&self) -> Vec<String> {
+        self.known
+            .iter()
+            .filter(|name| !lower_is_better(name))
+            .cloned()
+            .collect()
     }
 
     fn unknown(&self, path: &Path, asked: &str) -> ScoresError {

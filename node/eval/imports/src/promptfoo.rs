@@ -1,13 +1,14 @@
 //! Results of promptfoo, as JSON or a line for each: every pair of a provider and a prompt is a model.
 //!
-//! Repetitions of a test have numbers of their own; they are known by having the same variables and assertions.
+//! As in promptfoo, `promptIdx` identifies the model and `testIdx` the record.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use fieldmark_eval::Answer;
 use serde::Deserialize;
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::error::ScoresError;
@@ -15,7 +16,13 @@ use crate::format::Format;
 use crate::json::{Fields, Mark, Words, without_mark};
 use crate::lines::torn;
 use crate::metric::Choice;
-use crate::run::{FileRuns, Found, Run, kept, narrowed, print};
+use crate::run::{FileRuns, Found, Run, kept, narrowed};
+use crate::totals;
+
+mod identity;
+mod legacy;
+
+use identity::Record;
 
 /// What promptfoo's own page counts: whether all assertions hold.
 const PASS: &str = "pass";
@@ -32,37 +39,43 @@ struct File<'a> {
     results: Inner<'a>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, Default)]
 struct Inner<'a> {
     #[serde(borrow)]
     results: Vec<Tested<'a>>,
+    /// The totals of each column.
+    #[serde(default)]
+    prompts: Value,
+    /// The totals of all columns.
+    #[serde(default)]
+    stats: Value,
+    #[serde(borrow)]
+    table: Option<&'a RawValue>,
 }
 
 /// One answer to one test.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Tested<'a> {
-    #[serde(default)]
-    prompt_idx: u32,
-    test_idx: u32,
+    prompt_idx: Option<usize>,
+    test_idx: Option<usize>,
     #[serde(borrow)]
-    provider: Provider<'a>,
+    provider: Option<Provider<'a>>,
     #[serde(borrow, default)]
     prompt: Prompt<'a>,
     #[serde(borrow, default)]
-    vars: Fields<'a, Words<'a>>,
-    #[serde(borrow)]
-    test_case: Option<TestCase<'a>>,
+    vars: Fields<'a, Value>,
+    #[serde(default)]
+    test_case: Value,
     #[serde(borrow)]
     response: Option<Response<'a>>,
     #[serde(borrow)]
     grading_result: Option<Grading<'a>>,
-    #[serde(default)]
-    failure_reason: u8,
-    #[serde(default)]
+    failure_reason: Option<u8>,
+    #[serde(borrow, default)]
+    error: Words<'a>,
     success: bool,
-    #[serde(default)]
-    score: f64,
+    score: Option<f64>,
     latency_ms: Option<f32>,
     #[serde(borrow, default)]
     named_scores: Fields<'a, Mark<'a>>,
@@ -76,18 +89,28 @@ struct Provider<'a> {
     label: Words<'a>,
 }
 
-#[derive(Deserialize, Default)]
+#[derive(Deserialize, Clone, Default)]
 struct Prompt<'a> {
     #[serde(borrow, default)]
     raw: Words<'a>,
     #[serde(borrow, default)]
     label: Words<'a>,
+    /// The label in old versions.
+    #[serde(borrow, default)]
+    display: Words<'a>,
+    /// Only in the head of a table.
+    #[serde(borrow, default)]
+    provider: Words<'a>,
 }
 
-#[derive(Deserialize)]
-struct TestCase<'a> {
-    #[serde(borrow)]
-    assert: Option<&'a RawValue>,
+impl Prompt<'_> {
+    fn name(&self) -> &str {
+        if self.label.0.is_empty() {
+            &self.display.0
+        } else {
+            &self.label.0
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -104,11 +127,14 @@ struct Response<'a> {
 struct Usage {
     prompt: Option<u32>,
     completion: Option<u32>,
+    cached: Option<u32>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Grading<'a> {
+    #[serde(borrow, default)]
+    reason: Words<'a>,
     #[serde(borrow, default)]
     component_results: Option<Vec<Component<'a>>>,
 }
@@ -141,22 +167,17 @@ pub(crate) fn read(path: &Path, format: Format, metric: Option<&str>) -> Result<
     let text = fs::read(path).map_err(ScoresError::io(path))?;
     let text = without_mark(&text);
     let mut notes = Vec::new();
-    let tests = if format == Format::PromptfooLines {
-        lines(path, text, &mut notes)?
-    } else {
-        // Whoever evaluates from a program has the results without what is around them in a file.
-        let bare = || serde_json::from_slice::<Inner<'_>>(text).ok();
-        let file = serde_json::from_slice::<File<'_>>(text).map(|file| file.results);
-        let results = file
-            .or_else(|error| bare().ok_or(error))
-            .map_err(|source| ScoresError::Json {
-                path: path.to_owned(),
-                place: "the content".to_owned(),
-                format,
-                source,
-            })?;
-        results.results
+    let mut file = match format {
+        Format::PromptfooLines => Inner {
+            results: lines(path, text, &mut notes)?,
+            ..Inner::default()
+        },
+        _ => whole(path, text)?,
     };
+    let mut tests = std::mem::take(&mut file.results);
+    if tests.iter().any(|tested| tested.test_idx.is_none()) || tests.is_empty() {
+        tests = legacy::numbered(tests, file.table);
+    }
     let mut choice = Choice::new(metric);
     let mut names = vec![PASS, SCORE];
     for (name, _) in tests.iter().flat_map(|tested| &tested.named_scores.0) {
@@ -166,7 +187,12 @@ pub(crate) fn read(path: &Path, format: Format, metric: Option<&str>) -> Result<
     }
     choice.of(path, names.into_iter())?;
     notes.extend(choice.note());
-    let runs = runs(path, &tests, &choice.chosen.unwrap_or_default());
+    let (records, repeats) = identity::records(path, &tests);
+    notes.extend(repeats);
+    let metric = choice.chosen.unwrap_or_default();
+    let runs = runs(path, format, &tests, &records, &metric);
+    notes.extend(file.warnings(path, &tests, &runs, &metric));
+    let runs: Vec<Run> = runs.into_iter().map(|(_, run)| run).collect();
     if runs.iter().all(|run| run.answers.is_empty()) {
         return Err(ScoresError::NoScores {
             path: path.to_owned(),
@@ -174,6 +200,65 @@ pub(crate) fn read(path: &Path, format: Format, metric: Option<&str>) -> Result<
         });
     }
     Ok(FileRuns { runs, notes })
+}
+
+fn whole<'a>(path: &Path, text: &'a [u8]) -> Result<Inner<'a>, ScoresError> {
+    // The library and old versions save the results without the object around them.
+    let is_bare = serde_json::from_slice::<Fields<'_, &RawValue>>(text).is_ok_and(|fields| {
+        (fields.0.iter()).any(|(name, value)| name == "results" && value.get().starts_with('['))
+    });
+    let file = match is_bare {
+        true => serde_json::from_slice(text),
+        false => serde_json::from_slice::<File<'_>>(text).map(|file| file.results),
+    };
+    file.map_err(|source| ScoresError::Json {
+        path: path.to_owned(),
+        place: "the content".to_owned(),
+        format: Format::Promptfoo,
+        source,
+    })
+}
+
+impl Inner<'_> {
+    /// Warnings about tests that cannot fail, and about totals that differ from the results.
+    fn warnings(
+        &self,
+        path: &Path,
+        tests: &[Tested<'_>],
+        runs: &[(usize, Run)],
+        metric: &str,
+    ) -> Vec<String> {
+        let sum = |of: &Value, keys: [&str; 3]| {
+            let counts = keys.map(|key| of.get(key).and_then(Value::as_u64));
+            let [passed, failed, errors] = counts;
+            Some((
+                passed?,
+                passed?
+                    .saturating_add(failed?)
+                    .saturating_add(errors.unwrap_or_default()),
+            ))
+        };
+        let stated = sum(&self.stats, ["successes", "failures", "errors"]);
+        let mut notes = Vec::from_iter(totals::count(path, tests.len(), stated.map(|(_, total)| total)));
+        for (column, run) in runs.iter().filter(|_| metric == PASS) {
+            let metrics = self.prompts.get(column).and_then(|prompt| prompt.get("metrics"));
+            let stated = metrics.and_then(|of| sum(of, ["testPassCount", "testFailCount", "testErrorCount"]));
+            let stated = stated.map(|(passed, total)| passed as f64 / total as f64);
+            notes.extend(totals::score(run, totals::run_mean(run), stated));
+        }
+        let reasons = tests.iter().filter_map(|tested| tested.grading_result.as_ref());
+        let unchecked = reasons
+            .filter(|grading| grading.reason.0 == "No assertions")
+            .count();
+        if unchecked > 0 {
+            notes.push(format!(
+                "{unchecked} of {} results in {} have no assertions and count as passed, as in promptfoo.",
+                tests.len(),
+                path.display()
+            ));
+        }
+        notes
+    }
 }
 
 fn lines<'a>(path: &Path, text: &'a [u8], notes: &mut Vec<String>) -> Result<Vec<Tested<'a>>, ScoresError> {
@@ -198,77 +283,99 @@ fn lines<'a>(path: &Path, text: &'a [u8], notes: &mut Vec<String>) -> Result<Vec
     Ok(tests)
 }
 
-/// The results by provider and prompt.
-fn runs(path: &Path, tests: &[Tested<'_>], metric: &str) -> Vec<Run> {
-    let mut first_with: HashMap<u64, u32> = HashMap::new();
-    let mut runs: BTreeMap<u32, (Run, &str)> = BTreeMap::new();
+/// The results by column, each with its `promptIdx`.
+fn runs(
+    path: &Path,
+    format: Format,
+    tests: &[Tested<'_>],
+    records: &BTreeMap<usize, Record>,
+    metric: &str,
+) -> Vec<(usize, Run)> {
+    let mut columns: BTreeMap<(usize, &str, &str), (&Tested<'_>, Run)> = BTreeMap::new();
     for tested in tests {
-        let id = *first_with.entry(tested.print()).or_insert(tested.test_idx);
-        let (run, _) = runs.entry(tested.prompt_idx).or_insert_with(|| {
-            let run = Run {
-                file: path.to_owned(),
-                model: tested.model().to_owned(),
-                metric: metric.to_owned(),
-                ..Run::default()
-            };
-            (run, &tested.prompt.label.0)
-        });
-        let failed = tested.failure_reason == FAILED;
-        let score = if failed { Some(0.0) } else { tested.by(metric) };
-        if let Some(score) = score {
-            run.failed += usize::from(failed);
-            run.answers.push(tested.found(id, score));
+        let key = match tested.prompt_idx {
+            Some(column) if format == Format::Promptfoo => (column, "", ""),
+            // Lines may come from several runs, which each number their columns from 0.
+            column => (
+                column.unwrap_or_default(),
+                tested.provider(),
+                tested.prompt.name(),
+            ),
+        };
+        let (_, run) = columns.entry(key).or_insert_with(|| (tested, Run::default()));
+        let score = if tested.has_failed() {
+            Some(0.0)
+        } else {
+            tested.by(metric)
+        };
+        if let (Some(score), Some(record)) = (score, tested.test_idx.and_then(|index| records.get(&index))) {
+            run.failed += usize::from(tested.has_failed());
+            run.answers.push(tested.found(*record, score));
         }
     }
-    let names: Vec<String> = runs.values().map(|(run, _)| run.model.clone()).collect();
-    let several = |model: &String| names.iter().filter(|name| *name == model).count() > 1;
-    runs.into_values()
-        .map(|(mut run, prompt)| {
-            if several(&run.model) {
-                run.model = format!("{} with “{}”", run.model, short(prompt));
-            }
-            run
-        })
-        .collect()
-}
-
-/// The start of a prompt, as part of a name.
-fn short(prompt: &str) -> String {
-    const CHARS: usize = 40;
-    let mut words = prompt.split_whitespace().collect::<Vec<_>>().join(" ");
-    if let Some((end, _)) = words.char_indices().nth(CHARS) {
-        words.truncate(end);
-        words.push('…');
-    }
-    words
+    let labels = columns
+        .values()
+        .map(|(first, _)| (first.provider(), first.prompt.name()));
+    let names = identity::names(&labels.collect::<Vec<_>>());
+    let named = columns
+        .into_iter()
+        .zip(names)
+        .map(|(((column, ..), (_, run)), model)| {
+            let (file, metric) = (path.to_owned(), metric.to_owned());
+            (
+                column,
+                Run {
+                    file,
+                    model,
+                    metric,
+                    ..run
+                },
+            )
+        });
+    named.collect()
 }
 
 impl Tested<'_> {
-    fn model(&self) -> &str {
-        if self.provider.label.0.is_empty() {
-            &self.provider.id.0
-        } else {
-            &self.provider.label.0
+    /// Empty in old versions.
+    fn provider(&self) -> &str {
+        match &self.provider {
+            Some(provider) if provider.label.0.is_empty() => &provider.id.0,
+            Some(provider) => &provider.label.0,
+            None => "",
         }
     }
 
-    /// Equal for repetitions of a test.
-    fn print(&self) -> u64 {
-        let asserted = self.test_case.as_ref().and_then(|test| test.assert);
-        let prompt = self.vars.0.is_empty().then_some(&self.prompt.raw.0);
-        let vars: Vec<(&str, &str)> = self
-            .vars
-            .0
-            .iter()
-            .map(|(name, value)| (&**name, &*value.0))
-            .collect();
-        print((vars, prompt, asserted.map(RawValue::get)))
+    /// Whether the provider returned an error instead of a response.
+    fn has_failed(&self) -> bool {
+        let has_output = self
+            .response
+            .as_ref()
+            .is_some_and(|response| response.output.is_some());
+        match self.failure_reason {
+            Some(reason) => reason == FAILED,
+            None => !self.success && !self.error.0.is_empty() && !has_output && self.grading_result.is_none(),
+        }
+    }
+
+    /// The variables of the test, without those that promptfoo adds while it runs.
+    fn variables(&self) -> BTreeMap<String, Value> {
+        let mut all: BTreeMap<String, Value> = match self.test_case.get("vars").and_then(Value::as_object) {
+            Some(vars) => vars.clone().into_iter().collect(),
+            None => self
+                .vars
+                .0
+                .iter()
+                .map(|(name, value)| (name.to_string(), value.clone()))
+                .collect(),
+        };
+        all.retain(|name, _| !name.starts_with("__") && name != "_conversation");
+        all
     }
 
     fn by(&self, metric: &str) -> Option<f64> {
         match metric {
             PASS => Some(f64::from(u8::from(self.success))),
-            SCORE => Some(self.score),
+            SCORE => self.score.or_else(|| self.by(PASS)),
             named => {
                 let (_, mark) = self.named_scores.0.iter().find(|(name, _)| name == named)?;
                 mark.score()
@@ -276,7 +383,7 @@ impl Tested<'_> {
         }
     }
 
-    fn found(&self, id: u32, score: f64) -> Found {
+    fn found(&self, record: Record, score: f64) -> Found {
         let response = self.response.as_ref();
         let usage = response.and_then(|response| response.token_usage.as_ref());
         let output = response.and_then(|response| response.output).map(RawValue::get);
@@ -286,15 +393,18 @@ impl Tested<'_> {
             .map(|output| serde_json::from_str::<String>(output).unwrap_or_else(|_| output.to_owned()));
         let cached = response.is_some_and(|response| response.cached);
         Found {
-            id: id.to_string().into(),
-            print: Some(self.print()),
+            id: record.id.to_string().into(),
+            view: None,
+            print: Some(record.print),
             text: kept(&self.text()),
             truth: self.truth().and_then(kept),
             answer: Answer {
                 score: narrowed(score),
                 text: text.and_then(|text| kept(&text)),
                 read: None,
-                is_unread: self.failure_reason == FAILED,
+                is_unread: self.has_failed(),
+                is_truncated: false,
+                error: kept(&self.error.0).filter(|_| self.has_failed()),
                 seconds: self
                     .latency_ms
                     .filter(|_| !cached)
@@ -307,13 +417,14 @@ impl Tested<'_> {
 
     /// The variables, or the prompt where there are none.
     fn text(&self) -> String {
+        let shown = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         match self.vars.0.as_slice() {
             [] => self.prompt.raw.0.to_string(),
-            [(_, value)] => value.0.to_string(),
+            [(_, value)] => shown(value),
             several => {
                 let lines: Vec<String> = several
                     .iter()
-                    .map(|(name, value)| format!("{name}: {}", value.0))
+                    .map(|(name, value)| format!("{name}: {}", shown(value)))
                     .collect();
                 lines.join("\n")
             }

@@ -21,17 +21,29 @@ pub(crate) struct Run {
     pub(crate) answers: Vec<Found>,
     /// Answers that are missing because the tool failed; they have the score 0.
     pub(crate) failed: usize,
+    /// Whether the scores must not be rescaled.
+    pub(crate) has_final_scale: bool,
 }
 
 /// One answer and what it is about. Several answers to a record have the same id.
 #[derive(Debug, Default)]
 pub(crate) struct Found {
     pub(crate) id: Box<str>,
+    /// Which row of the record it is, if a record has several.
+    pub(crate) view: Option<Box<View>>,
     /// Equal for equal records, where the tool tells enough.
     pub(crate) print: Option<u64>,
     pub(crate) text: Option<Box<str>>,
     pub(crate) truth: Option<Box<str>>,
     pub(crate) answer: Answer,
+}
+
+/// One of several rows of a record.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct View {
+    pub(crate) slice: Option<Box<str>>,
+    /// How many rows of the record precede it in this slice.
+    pub(crate) occurrence: u32,
 }
 
 /// What a file gave.

@@ -1,40 +1,100 @@
-//! Tables as people save them: an id, and a column of scores for each model.
+//! Tables of scores or predictions, as people and other tools save them.
 //!
 //! | table | models |
 //! | --- | --- |
-//! | a column for each model, with scores | the columns |
-//! | a column for each model, with answers, beside one with the truth | the columns; an answer that equals the truth is right |
-//! | a row for each answer, with a column that names the model | the names; other columns with scores are metrics |
+//! | a column of scores for each model | the columns |
+//! | a column of predictions for each model, beside the ground truth | the columns |
+//! | a row for each record and model, with a column that names the model | the names |
+//! | a column for each metric | the files |
+//!
+//! Where two of these readings are plausible, the table is refused with both and the flag that chooses.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
-use fieldmark_eval::Answer;
 use fieldmark_node_data::{ReadOptions, raw_table};
 use serde_json::Value;
 
 use crate::error::{ScoresError, list};
-use crate::metric::{Choice, lower_is_better};
-use crate::run::{FileRuns, Found, Run, kept, print};
+use crate::metric::lower_is_better;
+use crate::run::FileRuns;
+use crate::{Format, Options, parallel, predictions};
 
 mod cell;
 mod columns;
+mod keys;
+mod names;
+mod predicted;
+mod problem;
+mod runs;
+mod scored;
 
-use cell::Cell;
-use columns::{Columns, Role};
+use columns::{Column, names_of};
+use keys::Keys;
+use names::{Role, plain};
+pub use problem::TableProblem;
+use runs::Content;
 
-/// Reads a table. `metric` names what the scores are, or chooses a column where each row is one answer.
-pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<FileRuns, ScoresError> {
-    let table = raw_table(path, &ReadOptions::default())?;
-    let rows = table.rows.into_iter();
-    let mut read = of_cells(
-        path,
-        metric,
-        &table.names,
-        rows.map(|row| row.into_iter().map(cell).collect()),
-    )?;
-    read.notes.splice(0..0, table.notes);
-    Ok(read)
+/// Reads tables together, because what identifies a record may depend on all of them. Also returns whether they are
+/// [`Format::Table`] or [`Format::Predictions`].
+pub(crate) fn read(files: &[PathBuf], options: &Options) -> Result<(Format, Vec<FileRuns>), ScoresError> {
+    let (mut tables, mut predictions) = (Vec::new(), Vec::new());
+    for (path, loaded) in files
+        .iter()
+        .zip(parallel::each(files, |_, path| load(path, options))?)
+    {
+        match loaded {
+            Loaded::Table(table) => tables.push(table),
+            Loaded::Predictions(runs) => predictions.push((path, runs)),
+        }
+    }
+    match (tables.first(), predictions.first()) {
+        (Some(table), Some((path, _))) => Err(ScoresError::MixedFormats {
+            first: table.path.clone(),
+            first_format: Format::Table,
+            second: (*path).clone(),
+            second_format: Format::Predictions,
+        }),
+        (Some(_), None) => Ok((Format::Table, interpret(&tables, options)?)),
+        (None, _) => Ok((
+            Format::Predictions,
+            predictions.into_iter().map(|(_, runs)| runs).collect(),
+        )),
+    }
+}
+
+enum Loaded {
+    Table(Table),
+    Predictions(FileRuns),
+}
+
+fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
+    let metric = options.metric.as_deref();
+    if let Some(runs) = predictions::read(path, metric)? {
+        return Ok(Loaded::Predictions(runs));
+    }
+    let reading = ReadOptions {
+        // Several columns are looked up here.
+        id: options.reading.id.clone().filter(|id| !id.contains(',')),
+        ..options.reading.clone()
+    };
+    // Below lines such as `sep=;`, a header of model names is found only by its `id`.
+    let raw = raw_table(path, &reading).or_else(|error| {
+        let id = reading.id.clone().or_else(|| Some("id".to_owned()));
+        raw_table(path, &ReadOptions { id, ..reading }).map_err(|_| error)
+    })?;
+    let rows = raw
+        .rows
+        .into_iter()
+        .map(|row| row.into_iter().map(cell).collect());
+    let rows: Vec<Vec<String>> = rows.collect();
+    if let Some(mut runs) = predictions::read_resaved(path, metric, &raw.names, &rows)? {
+        runs.notes.splice(0..0, raw.notes);
+        return Ok(Loaded::Predictions(runs));
+    }
+    let mut table = Table::new(path, &raw.names, rows, options)?;
+    table.notes.splice(0..0, raw.notes);
+    Ok(Loaded::Table(table))
 }
 
 /// A value as the text that a table has for it.
@@ -46,220 +106,262 @@ fn cell(value: Value) -> String {
     }
 }
 
-fn of_cells(
-    path: &Path,
-    metric: Option<&str>,
-    names: &[String],
-    rows: impl Iterator<Item = Vec<String>>,
-) -> Result<FileRuns, ScoresError> {
-    let rows: Vec<Vec<String>> = rows.collect();
-    let columns = Columns::of(names, &rows);
-    let table = Table {
-        path,
-        names,
-        rows: &rows,
-        columns: &columns,
+fn interpret(tables: &[Table], options: &Options) -> Result<Vec<FileRuns>, ScoresError> {
+    let contents: Vec<Content<'_>> = (tables.iter())
+        .map(|table| table.content(options))
+        .collect::<Result<_, _>>()?;
+    let scores = || {
+        tables
+            .iter()
+            .zip(&contents)
+            .filter_map(|(table, content)| match content {
+                Content::Scores(scores) => Some((table, scores)),
+                Content::Predictions(_) => None,
+            })
     };
-    let mut notes = Vec::new();
-    let runs = match (columns.with(Role::Model), columns.scores.as_slice()) {
-        (Some(model), [_, ..]) => table.by_row(model, metric, &mut notes)?,
-        (_, [_, ..]) => table.by_column(metric, &mut notes)?,
-        (_, []) => table.by_answer(&mut notes)?,
-    };
-    if columns.with(Role::Id).is_none() {
-        notes.push(format!(
-            "{} has no `id` column, so records are identified by row number.",
-            path.display()
-        ));
-    }
-    Ok(FileRuns { runs, notes })
-}
-
-struct Table<'t> {
-    path: &'t Path,
-    names: &'t [String],
-    rows: &'t [Vec<String>],
-    columns: &'t Columns,
-}
-
-impl Table<'_> {
-    fn name(&self, column: usize) -> &str {
-        self.names.get(column).map(|name| name.trim()).unwrap_or_default()
-    }
-
-    fn cell(&self, row: usize, column: usize) -> &str {
-        let cell = self.rows.get(row).and_then(|row| row.get(column));
-        cell.map(|cell| cell.trim()).unwrap_or_default()
-    }
-
-    /// A run with one score for each row that has one.
-    fn run(&self, model: String, metric: &str, texts: bool, score: impl Fn(usize) -> Option<Answer>) -> Run {
-        let mut run = Run {
-            file: self.path.to_owned(),
-            model,
-            metric: metric.to_owned(),
-            ..Run::default()
-        };
-        run.answers.reserve_exact(self.rows.len());
-        let answers = (0..self.rows.len()).filter_map(|row| Some((row, score(row)?)));
-        run.answers
-            .extend(answers.map(|(row, answer)| self.found(row, answer, texts)));
-        run
-    }
-
-    fn found(&self, row: usize, answer: Answer, texts: bool) -> Found {
-        let cell = |role| {
-            let column = self.columns.with(role)?;
-            Some(self.cell(row, column)).filter(|cell| !cell.is_empty())
-        };
-        Found {
-            id: cell(Role::Id).map_or_else(|| (row + 1).to_string().into(), Into::into),
-            print: cell(Role::Text).filter(|_| texts).map(print),
-            text: cell(Role::Text).filter(|_| texts).and_then(kept),
-            truth: cell(Role::Truth).filter(|_| texts).and_then(kept),
-            answer,
+    // Files with the same columns are usually one model each.
+    let mut seen = BTreeSet::new();
+    let tasks = keys::task_columns(tables);
+    for (table, scores) in scores().filter(|(_, scores)| scores.columns.len() > 1) {
+        let is_unnamed =
+            options.metric.is_none() && scores.columns.iter().all(|column| column.metric.is_none());
+        if !seen.insert(BTreeSet::from_iter(names_of(&scores.columns))) && is_unnamed && tasks.is_empty() {
+            return Err(table.error(scored::models_or_metrics(&scores.columns)));
         }
     }
-
-    /// Columns are models.
-    fn by_column(&self, metric: Option<&str>, notes: &mut Vec<String>) -> Result<Vec<Run>, ScoresError> {
-        let scores = &self.columns.scores;
-        let all_or_nothing = scores.iter().all(|column| column.right_or_wrong);
-        let metric = metric.unwrap_or(if all_or_nothing { "accuracy" } else { "score" });
+    let generic = generic_metric(scores().flat_map(|(_, scores)| scores.columns.iter().copied()));
+    let runs = tables.iter().zip(&contents).map(|(table, content)| {
+        let metric = match content {
+            Content::Scores(scores) => table
+                .metric
+                .as_deref()
+                .or(scores.metric.as_deref())
+                .unwrap_or(generic),
+            Content::Predictions(_) => "accuracy",
+        };
         if lower_is_better(metric) {
             return Err(ScoresError::LowerIsBetter {
-                path: self.path.to_owned(),
+                path: table.path.clone(),
                 metric: metric.to_owned(),
                 others: Vec::new(),
             });
         }
-        self.tell_others(notes);
-        self.tell_truth_like_scores(notes);
-        let runs = scores.iter().enumerate().map(|(at, column)| {
-            self.run(self.model(column.at), metric, at == 0, |row| {
-                score(self.cell(row, column.at))
-            })
-        });
-        Ok(runs.collect())
-    }
+        let keys = Keys::of(table, &tasks, content.columns(), options.reading.id.is_some());
+        runs::of(
+            table,
+            content,
+            &keys.map_err(|problem| table.error(problem))?,
+            metric,
+        )
+    });
+    runs.collect()
+}
 
-    /// A single column that is called `correct` or the like belongs to the model that the file is named after.
-    fn model(&self, column: usize) -> String {
-        let name = self.name(column);
-        let is_metric = columns::is_metric(name) && self.columns.scores.len() == 1;
-        match self.path.file_stem() {
-            Some(stem) if is_metric => stem.to_string_lossy().into_owned(),
-            _ => name.to_owned(),
-        }
-    }
-
-    fn tell_others(&self, notes: &mut Vec<String>) {
-        let names: Vec<String> = self
-            .columns
-            .others
-            .iter()
-            .map(|&column| self.name(column).to_owned())
-            .collect();
-        if !names.is_empty() {
-            notes.push(format!(
-                "These columns of {} do not look like the other score columns and are ignored: {}.",
-                self.path.display(),
-                list(&names)
-            ));
-        }
-    }
-
-    /// A truth of 0 and 1 beside columns of 0 and 1: they could be answers as well.
-    fn tell_truth_like_scores(&self, notes: &mut Vec<String>) {
-        let Some(truth) = self.columns.with(Role::Truth) else {
-            return;
-        };
-        let alike =
-            (0..self.rows.len()).all(|row| matches!(self.cell(row, truth), "0" | "1" | "0.0" | "1.0" | ""));
-        if alike {
-            notes.push(format!(
-                "`{}` contains only 0 and 1, like the model columns. The model columns are read as scores, where 1 means \
-                 correct. If they are predictions, use class names instead of 0 and 1.",
-                self.name(truth)
-            ));
-        }
-    }
-
-    /// Each row is an answer of the model that it names.
-    fn by_row(
-        &self,
-        model: usize,
-        metric: Option<&str>,
-        notes: &mut Vec<String>,
-    ) -> Result<Vec<Run>, ScoresError> {
-        let mut choice = Choice::new(metric);
-        let metrics = self.columns.scores.iter().map(|column| self.name(column.at));
-        let chosen = choice.of(self.path, metrics)?.unwrap_or_default().to_owned();
-        notes.extend(choice.note());
-        let column = self
-            .columns
-            .scores
-            .iter()
-            .find(|column| self.name(column.at) == chosen);
-        let column = column.map(|column| column.at).unwrap_or_default();
-        let mut runs: BTreeMap<&str, Run> = BTreeMap::new();
-        for row in 0..self.rows.len() {
-            let (name, Some(answer)) = (self.cell(row, model), score(self.cell(row, column))) else {
-                continue;
-            };
-            let run = runs.entry(name).or_insert_with(|| Run {
-                file: self.path.to_owned(),
-                model: name.to_owned(),
-                metric: chosen.clone(),
-                ..Run::default()
-            });
-            run.answers.push(self.found(row, answer, true));
-        }
-        Ok(runs.into_values().collect())
-    }
-
-    /// Columns have what the models answered, and are compared with the truth.
-    fn by_answer(&self, notes: &mut Vec<String>) -> Result<Vec<Run>, ScoresError> {
-        let truth = self
-            .columns
-            .with(Role::Truth)
-            .filter(|_| !self.columns.answers.is_empty());
-        let Some(truth) = truth else {
-            return Err(ScoresError::NoScores {
-                path: self.path.to_owned(),
-                reason: format!(
-                    ": expected one column per model with 0 and 1, fractions or percentages, found {}",
-                    list(self.names)
-                ),
-            });
-        };
-        notes.push(format!(
-            "The model columns are read as predictions, which are correct if they equal `{}`.",
-            self.name(truth)
-        ));
-        let runs = self.columns.answers.iter().enumerate().map(|(at, &column)| {
-            self.run(self.name(column).to_owned(), "accuracy", at == 0, |row| {
-                let answer = self.cell(row, column);
-                (!self.cell(row, truth).is_empty()).then(|| Answer {
-                    score: f32::from(u8::from(answer == self.cell(row, truth))),
-                    text: kept(answer),
-                    read: kept(answer),
-                    is_unread: answer.is_empty(),
-                    ..Answer::default()
-                })
-            })
-        });
-        Ok(runs.collect())
+/// The name of a metric that a table does not name.
+fn generic_metric<'t>(mut columns: impl Iterator<Item = &'t Column>) -> &'static str {
+    match columns.all(|column| column.cells.is_binary()) {
+        true => "accuracy",
+        false => "score",
     }
 }
 
-fn score(cell: &str) -> Option<Answer> {
-    match Cell::of(cell) {
-        Cell::Score(score) => Some(Answer {
-            score,
-            ..Answer::default()
-        }),
-        Cell::Empty | Cell::Text => None,
+/// The cells of a file, with what its columns are.
+struct Table {
+    path: PathBuf,
+    columns: Vec<Column>,
+    rows: Vec<Vec<String>>,
+    /// The columns that identify a record.
+    ids: Vec<usize>,
+    /// The column that `--label` names.
+    label: Option<usize>,
+    /// The metric whose rows were kept, if a column names the metric of each row.
+    metric: Option<String>,
+    notes: Vec<String>,
+}
+
+impl Table {
+    fn new(
+        path: &Path,
+        names: &[String],
+        rows: Vec<Vec<String>>,
+        options: &Options,
+    ) -> Result<Self, ScoresError> {
+        let metric = options.metric.as_deref();
+        let columns = names.iter().enumerate();
+        let mut table = Self {
+            path: path.to_owned(),
+            columns: columns
+                .map(|(at, name)| Column::named(at, name, metric))
+                .collect(),
+            rows,
+            ids: Vec::new(),
+            label: None,
+            metric: None,
+            notes: Vec::new(),
+        };
+        table
+            .assign_roles(&options.reading)
+            .map_err(|problem| table.error(problem))?;
+        table.drop_summary_rows();
+        table.keep_one_metric(metric)?;
+        for row in &table.rows {
+            for column in &mut table.columns {
+                column.cells.add(column.cell(row));
+            }
+        }
+        Ok(table)
+    }
+
+    fn assign_roles(&mut self, reading: &ReadOptions) -> Result<(), TableProblem> {
+        self.label = reading
+            .label
+            .as_deref()
+            .map(|name| self.position("--label", name))
+            .transpose()?;
+        self.ids = keys::id_columns(self, reading.id.as_deref())?;
+        for column in &mut self.columns {
+            if self.label == Some(column.at) {
+                column.role = Role::Target;
+            } else if self.ids.contains(&column.at) && column.role != Role::Text {
+                column.role = Role::Id;
+            }
+        }
+        Ok(())
+    }
+
+    /// Spreadsheets often end with a row of means, under a word such as `Average` or without an id.
+    fn drop_summary_rows(&mut self) {
+        let Some(id) = self.id_columns().first().map(|column| (*column).clone()) else {
+            return;
+        };
+        while let [.., before, last] = self.rows.as_slice() {
+            let is_unnamed = id.cell(last).is_empty()
+                && !id.cell(before).is_empty()
+                && self
+                    .all(Role::Text)
+                    .chain(self.all(Role::Target))
+                    .all(|c| c.cell(last).is_empty());
+            if !is_unnamed && !names::is_summary(id.cell(last)) {
+                break;
+            }
+            self.notes.push(format!(
+                "The row `{}` at the end of {} looks like a summary and was skipped.",
+                last.join(", "),
+                self.path.display()
+            ));
+            self.rows.pop();
+        }
+    }
+
+    /// Where a record has a row for each metric, keeps the rows of one.
+    fn keep_one_metric(&mut self, requested: Option<&str>) -> Result<(), ScoresError> {
+        const METRICS_MAX: usize = 1000;
+        let Some(column) = self.with(Role::MetricName).cloned() else {
+            return Ok(());
+        };
+        let metrics: BTreeSet<&str> = self.rows.iter().map(|row| column.cell(row)).collect();
+        let roles = [Role::Id, Role::Model, Role::Task, Role::Group, Role::Repetition];
+        let key: Vec<&Column> = self.columns.iter().filter(|c| roles.contains(&c.role)).collect();
+        let is_repeated = metrics.len() > 1 && keys::distinct(self, &key) < self.rows.len();
+        let is_named =
+            |name: &&str| lower_is_better(name) || requested.is_some_and(|own| plain(own) == plain(name));
+        if metrics.len() > METRICS_MAX || !(is_repeated || metrics.iter().any(is_named)) {
+            return Ok(());
+        }
+        let (chosen, note) = scored::choose(self, metrics.into_iter(), requested)?;
+        self.rows.retain(|row| plain(column.cell(row)) == plain(&chosen));
+        self.notes.extend(note);
+        self.metric = Some(chosen);
+        for column in self
+            .columns
+            .iter_mut()
+            .filter(|column| plain(&column.name) == "value")
+        {
+            *column = Column::named(column.at, &column.name, Some("value"));
+        }
+        Ok(())
+    }
+
+    fn content(&self, options: &Options) -> Result<Content<'_>, ScoresError> {
+        if let Some(found) = predicted::find(self, options).map_err(|problem| self.error(problem))? {
+            return match options.metric.as_deref() {
+                Some(metric) if !names::is_generic(metric) => Err(ScoresError::UnknownMetric {
+                    path: self.path.clone(),
+                    asked: metric.to_owned(),
+                    known: vec!["accuracy".to_owned()],
+                }),
+                _ => Ok(Content::Predictions(found)),
+            };
+        }
+        let requested = options.metric.as_deref().filter(|_| self.metric.is_none());
+        scored::find(self, requested, options.scale).map(Content::Scores)
+    }
+
+    fn all(&self, role: Role) -> impl Iterator<Item = &Column> {
+        self.columns.iter().filter(move |column| column.role == role)
+    }
+
+    /// The first column with this role.
+    fn with(&self, role: Role) -> Option<&Column> {
+        self.all(role).next()
+    }
+
+    fn id_columns(&self) -> Vec<&Column> {
+        self.ids.iter().filter_map(|at| self.columns.get(*at)).collect()
+    }
+
+    /// The columns that may hold the ground truth, the likeliest first. Some tools call the response `answer`.
+    fn targets(&self) -> Vec<&Column> {
+        let is_filled = |column: &&Column| column.cells.scores + column.cells.texts > 0;
+        let mut targets: Vec<&Column> = self.all(Role::Target).filter(is_filled).collect();
+        targets.sort_by_key(|column| (self.label != Some(column.at), plain(&column.name) == "answer"));
+        targets
+    }
+
+    /// The column that a flag names.
+    fn position(&self, flag: &'static str, name: &str) -> Result<usize, TableProblem> {
+        let exact = self.columns.iter().find(|column| column.name == name.trim());
+        let alike = || (self.columns.iter()).find(|column| fieldmark_node_data::alike(&column.name, name));
+        let found = exact.or_else(alike).map(|column| column.at);
+        found.ok_or_else(|| TableProblem::UnknownColumn {
+            flag,
+            name: name.to_owned(),
+            known: self.names(),
+        })
+    }
+
+    fn names(&self) -> Vec<String> {
+        self.columns.iter().map(|column| column.name.clone()).collect()
+    }
+
+    fn error(&self, problem: TableProblem) -> ScoresError {
+        ScoresError::table(&self.path, problem)
+    }
+
+    fn invalid_cell(&self, column: &Column, at: usize, expected: &'static str) -> TableProblem {
+        let row = self.rows.get(at).map(Vec::as_slice).unwrap_or_default();
+        let id = self
+            .id_columns()
+            .last()
+            .map(|id| id.cell(row))
+            .filter(|id| !id.is_empty());
+        TableProblem::Cell {
+            column: column.name.clone(),
+            row: id.map_or_else(|| format!("row {}", at + 1), |id| format!("record `{id}`")),
+            value: column.cell(row).chars().take(60).collect(),
+            expected,
+        }
+    }
+
+    fn without_scores(&self) -> ScoresError {
+        ScoresError::NoScores {
+            path: self.path.clone(),
+            reason: format!(
+                ": expected one column per model with 0 and 1, fractions or percentages, or with predictions beside the \
+                 ground truth that --label names; found {}",
+                list(&self.names())
+            ),
+        }
     }
 }
 

@@ -32,7 +32,7 @@ impl Archive {
         })
     }
 
-    fn has(&self, part: &str) -> bool {
+    pub(super) fn has(&self, part: &str) -> bool {
         self.zip.index_for_name(part).is_some()
     }
 

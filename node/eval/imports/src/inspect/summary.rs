@@ -1,21 +1,19 @@
 //! Summaries of samples become answers.
 
 use std::borrow::Cow;
-use std::path::Path;
 
 use fieldmark_eval::Answer;
 use serde::Deserialize;
 
-use crate::error::ScoresError;
 use crate::json::{Fields, Mark, Words};
-use crate::metric::Choice;
-use crate::run::{Found, kept, narrowed, print};
+use crate::run::{Found, kept, print};
 
 /// What is needed of a sample.
 #[derive(Deserialize)]
 pub(super) struct Summary<'a> {
     #[serde(borrow)]
     id: Words<'a>,
+    epoch: Option<u32>,
     #[serde(borrow, default)]
     input: Words<'a>,
     #[serde(borrow, default)]
@@ -72,79 +70,96 @@ impl<'a> Target<'a> {
     }
 }
 
-/// The answers of a log so far.
-pub(super) struct Answers<'p> {
-    path: &'p Path,
-    pub(super) choice: Choice<'p>,
-    pub(super) found: Vec<Found>,
-    pub(super) failed: usize,
-}
-
-impl<'p> Answers<'p> {
-    pub(super) fn new(path: &'p Path, metric: Option<&'p str>) -> Self {
-        Self {
-            path,
-            choice: Choice::new(metric),
-            found: Vec::new(),
-            failed: 0,
-        }
-    }
-
-    pub(super) fn take(&mut self, summary: Summary<'_>) -> Result<(), ScoresError> {
-        // Not the model's fault: another sample failed, or somebody stopped the run.
-        if summary.error.0.starts_with("CancelledError") {
-            return Ok(());
-        }
-        let metrics = metrics(&summary.scores);
-        let names = metrics.iter().map(|metric| metric.name);
-        let chosen = self.choice.of(self.path, names)?;
-        let metric = metrics.iter().find(|metric| Some(metric.name) == chosen);
-        self.failed += usize::from(metric.is_none());
-        let answer = metric.and_then(|metric| kept(metric.answer));
-        let usage = &summary.model_usage.0;
-        let tokens = |of: fn(&Usage) -> u32| {
-            (!usage.is_empty()).then(|| usage.iter().map(|(_, usage)| of(usage)).sum())
-        };
-        self.found.push(Found {
-            id: summary.id.0.into(),
-            print: Some(print(&*summary.input.0)),
-            text: kept(&summary.input.0),
-            truth: kept(&summary.target.text()),
-            answer: Answer {
-                score: metric.map_or(0.0, |metric| narrowed(metric.score)),
-                text: answer.clone(),
-                read: answer,
-                is_unread: metric.is_none(),
-                seconds: summary.working_time.or(summary.total_time),
-                tokens_in: tokens(|usage| usage.input_tokens),
-                tokens_out: tokens(|usage| usage.output_tokens),
-            },
-        });
-        Ok(())
-    }
+/// One epoch of a sample, before a metric is chosen.
+pub(super) struct Sample {
+    pub(super) found: Found,
+    pub(super) epoch: Option<u32>,
+    pub(super) metrics: Vec<Metric>,
 }
 
 /// A score by its name in Inspect's results.
-struct Metric<'a> {
-    name: &'a str,
-    score: f64,
-    answer: &'a str,
+#[derive(Debug, Clone)]
+pub(super) struct Metric {
+    pub(super) name: String,
+    pub(super) scorer: String,
+    /// Its key, if the scorer returns several values.
+    pub(super) part: Option<String>,
+    /// False if the scorer left the sample unscored.
+    pub(super) has_value: bool,
+    /// `None` if there is no value, or the value is not a score.
+    pub(super) score: Option<f64>,
+    pub(super) answer: Option<Box<str>>,
 }
 
-/// All scores of a sample; each part of one that has parts.
-fn metrics<'a>(scores: &'a Fields<'_, Score<'_>>) -> Vec<Metric<'a>> {
-    let mut all = Vec::new();
-    for (name, score) in &scores.0 {
-        let mut add = |name: &'a str, mark: &Mark<'_>| {
-            all.extend(mark.score().map(|number| Metric {
-                name,
-                score: number,
-                answer: &score.answer.0,
-            }));
+impl Metric {
+    /// The score of this metric in another value of its scorer.
+    pub(super) fn score_in(&self, value: &Mark<'_>) -> Option<f64> {
+        match (value, &self.part) {
+            (Mark::Parts(parts), Some(part)) => parts.iter().find(|(name, _)| name == part)?.1.score(),
+            _ => value.score(),
+        }
+    }
+}
+
+impl Summary<'_> {
+    pub(super) fn into_sample(self) -> Sample {
+        let usage = &self.model_usage.0;
+        let tokens = |of: fn(&Usage) -> u32| {
+            usage
+                .iter()
+                .map(|(_, usage)| of(usage))
+                .reduce(u32::saturating_add)
+        };
+        // A cancelled sample says nothing about the model, whatever was scored.
+        let is_cancelled = self.error.0.starts_with("CancelledError");
+        Sample {
+            epoch: self.epoch,
+            metrics: if is_cancelled {
+                Vec::new()
+            } else {
+                metrics(&self.scores)
+            },
+            found: Found {
+                id: self.id.0.into(),
+                view: None,
+                print: Some(print(&*self.input.0)),
+                text: kept(&self.input.0),
+                truth: kept(&self.target.text()),
+                answer: Answer {
+                    error: kept(&self.error.0),
+                    seconds: self.working_time.or(self.total_time),
+                    tokens_in: tokens(|usage| usage.input_tokens),
+                    tokens_out: tokens(|usage| usage.output_tokens),
+                    ..Answer::default()
+                },
+            },
+        }
+    }
+}
+
+/// All scores of a sample; each part of one that has parts. A name that is taken gets the scorer as a prefix.
+fn metrics(scores: &Fields<'_, Score<'_>>) -> Vec<Metric> {
+    let mut all: Vec<Metric> = Vec::new();
+    for (scorer, score) in &scores.0 {
+        let mut add = |part: Option<&str>, mark: &Mark<'_>| {
+            let name = part.unwrap_or(scorer);
+            let is_taken = all.iter().any(|other| other.name == name);
+            all.push(Metric {
+                name: if is_taken {
+                    format!("{scorer}/{name}")
+                } else {
+                    name.to_owned()
+                },
+                scorer: scorer.to_string(),
+                part: part.map(str::to_owned),
+                has_value: *mark != Mark::Nothing,
+                score: mark.score(),
+                answer: kept(&score.answer.0),
+            });
         };
         match &score.value {
-            Mark::Parts(parts) => parts.iter().for_each(|(name, mark)| add(name, mark)),
-            mark => add(name, mark),
+            Mark::Parts(parts) => parts.iter().for_each(|(name, mark)| add(Some(name), mark)),
+            mark => add(None, mark),
         }
     }
     all

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use super::*;
+use crate::testing::{self, assert_noted, summary};
 
 fn fixture(file: &str) -> PathBuf {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/lm_eval");
@@ -62,7 +63,13 @@ fn filters_are_not_repetitions() {
 fn a_file_is_named_after_its_model_wherever_that_is_told() {
     let folder = tempfile::tempdir().unwrap();
     let name = "samples_arc_easy_2026-12-24T10-00-00.5.jsonl";
-    let of = |path: &Path| model(path, &FileName::of(path));
+    let of = |path: &Path| {
+        model(
+            path,
+            &FileName::of(path),
+            &Results::beside(path, &FileName::of(path)),
+        )
+    };
     let path = folder.path().join("org__model").join(name);
     assert_eq!(FileName::of(&path).task, "arc_easy");
     assert_eq!(of(&path), "org/model");
@@ -88,4 +95,54 @@ fn broken_lines_are_named_and_a_half_last_one_is_told() {
         broken.starts_with("line 2 of ") && broken.contains("is not in the format of lm-eval"),
         "{broken}"
     );
+}
+
+const SAMPLES: &str = "samples_t_2024-05-01T10-00-00.jsonl";
+const RESULTS: &str = "results_2024-05-01T10-00-00.json";
+
+#[test]
+fn unnamed_filters_are_not_averaged() {
+    let lines = [(0, 0), (1, 1), (0, 1), (1, 1)]
+        .map(|(id, score)| format!(r#"{{"doc_id": {id}, "doc": {{}}, "em": {score}}}"#));
+    for (name, text) in [
+        ("m.jsonl", lines.join("\n")),
+        ("m.json", format!("[\n{}\n]", lines.join(",\n"))),
+    ] {
+        let first = testing::read(&[(name, &text)], "").unwrap();
+        assert_eq!(summary(&first), "m 50 of 2");
+        assert_noted(&first, "`--metric em,2`");
+        assert_eq!(
+            summary(&testing::read(&[(name, &text)], "--metric em,2").unwrap()),
+            "m 100 of 2"
+        );
+    }
+    let results =
+        r#"{"model_name": "m", "configs": {"t": {"filter_list": [{"name": "strict"}, {"name": "loose"}]}}}"#;
+    let named = testing::read(
+        &[(SAMPLES, &lines.join("\n")), (RESULTS, results)],
+        "--metric em,loose",
+    );
+    assert_eq!(summary(&named.unwrap()), "m 100 of 2");
+}
+
+#[test]
+fn the_results_beside_the_samples_are_checked() {
+    let read = |results| {
+        testing::read(
+            &[
+                (SAMPLES, r#"{"doc_id": 0, "filter": "none", "bias": 1}"#),
+                (RESULTS, results),
+            ],
+            "",
+        )
+    };
+    let equal = read(r#"{"results": {"t": {"bias,none": 1}}, "n-samples": {"t": {"effective": 1}}}"#);
+    assert_eq!(equal.unwrap().notes, [""; 0]);
+    let other =
+        read(r#"{"results": {"t": {"bias,none": 0.5, "x": NaN}}, "n-samples": {"t": {"effective": 8}}}"#)
+            .unwrap();
+    assert_noted(&other, "contains 1 results, but the run reports 8");
+    assert_noted(&other, "reports `bias` as 0.5000");
+    let error = read(r#"{"higher_is_better": {"t": {"bias": false}}}"#).unwrap_err();
+    assert!(error.contains("lower-is-better"), "{error}");
 }

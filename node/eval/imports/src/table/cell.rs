@@ -1,5 +1,9 @@
 //! What people write for right, wrong and in between.
 
+use std::borrow::Cow;
+
+use icu_normalizer::ComposingNormalizerBorrowed;
+
 /// What a cell says.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Cell {
@@ -56,7 +60,9 @@ const WRONG: [&str; 21] = [
     "falso",
     "error",
 ];
-const EMPTY: [&str; 9] = ["", "na", "n/a", "nan", "null", "none", "-", "–", "?"];
+const EMPTY: [&str; 13] = [
+    "", "na", "n/a", "#n/a", "#nv", "<na>", "—", "nan", "null", "none", "-", "–", "?",
+];
 
 impl Cell {
     pub(super) fn of(cell: &str) -> Self {
@@ -68,6 +74,7 @@ impl Cell {
             "" => return Self::Empty,
             _ => {}
         }
+        let cell = &*normalized(cell);
         if let Some(number) = number(cell) {
             return Self::Score(number);
         }
@@ -83,6 +90,26 @@ impl Cell {
             Self::Text
         }
     }
+}
+
+/// A text with composed accents and ASCII for full-width characters.
+fn normalized(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() {
+        return text.into();
+    }
+    let narrow = |c: char| match c {
+        '！'..='～' => char::from_u32(u32::from(c) - 0xFEE0).unwrap_or(c),
+        _ => c,
+    };
+    let composed = ComposingNormalizerBorrowed::new_nfc().normalize_iter(text.chars().map(narrow));
+    composed.collect::<String>().into()
+}
+
+/// A name or a label as it is compared, apart from case: [`normalized`], and without a final full stop.
+pub(super) fn comparable(text: &str) -> String {
+    let text = normalized(text);
+    let bare = text.strip_suffix(['.', '。']).filter(|bare| !bare.is_empty());
+    bare.unwrap_or(&text).to_owned()
 }
 
 /// A number, a percentage or a fraction, also with a decimal comma.
@@ -122,6 +149,7 @@ mod tests {
             ("25 %", 0.25),
             ("62,5%", 0.625),
             ("3/4", 0.75),
+            ("０．７５", 0.75),
             ("True", 1.0),
             ("NO", 0.0),
             ("✓", 1.0),

@@ -1,196 +1,111 @@
-//! Which columns are models, and what the others are.
-
-use std::collections::HashSet;
+//! The columns of a table: what each is called, and a profile of its cells.
 
 use super::cell::Cell;
+use super::names::{self, MetricName, Role};
 
-/// What a column is by its name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
-    Id,
-    /// The number of a row, as pandas saves it; an id where there is no better one.
-    Row,
-    Text,
-    Truth,
-    /// Names the model of the row.
-    Model,
-}
-
-const NAMES: [(Role, &[&str]); 5] = [
-    (
-        Role::Id,
-        &[
-            "id",
-            "recordid",
-            "sampleid",
-            "docid",
-            "questionid",
-            "exampleid",
-            "itemid",
-            "record",
-            "key",
-        ],
-    ),
-    (Role::Row, &["index", "", "unnamed:0", "row", "rowid", "idx"]),
-    (
-        Role::Text,
-        &[
-            "text", "input", "question", "prompt", "sentence", "content", "query", "message",
-        ],
-    ),
-    (
-        Role::Truth,
-        &[
-            "label",
-            "truth",
-            "target",
-            "answer",
-            "expected",
-            "gold",
-            "reference",
-            "class",
-            "groundtruth",
-            "correctanswer",
-        ],
-    ),
-    (Role::Model, &["model", "modelname", "modelid"]),
-];
-
-/// Names of a single column of scores that are not a model's.
-const METRICS: [&str; 9] = [
-    "score",
-    "scores",
-    "correct",
-    "iscorrect",
-    "accuracy",
-    "acc",
-    "exactmatch",
-    "right",
-    "result",
-];
-
-/// A column with a score in every row that is not empty.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct ScoreColumn {
+/// A column with its role.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Column {
     pub(super) at: usize,
-    /// Whether there are no scores in between.
-    pub(super) right_or_wrong: bool,
-    highest: f32,
+    pub(super) name: String,
+    pub(super) role: Role,
+    pub(super) metric: Option<MetricName>,
+    pub(super) cells: Profile,
 }
 
-/// What the columns of a table are.
-#[derive(Debug, Default)]
-pub(super) struct Columns {
-    roles: Vec<(Role, usize)>,
-    pub(super) scores: Vec<ScoreColumn>,
-    /// Columns whose values are mostly those of the truth.
-    pub(super) answers: Vec<usize>,
-    /// What is neither.
-    pub(super) others: Vec<usize>,
+/// Counts of the cells of a column.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(super) struct Profile {
+    /// Cells that can be read as a score.
+    pub(super) scores: usize,
+    /// Cells that are neither a score nor empty.
+    pub(super) texts: usize,
+    /// Scores written as words, such as `yes`.
+    pub(super) words: usize,
+    /// Scores written as a percentage or a fraction, which state their own scale.
+    pub(super) ratios: usize,
+    pub(super) zeros: usize,
+    pub(super) ones: usize,
+    pub(super) hundreds: usize,
+    /// Scores that are not whole numbers.
+    pub(super) fractional: usize,
+    /// Scores by [`magnitude`].
+    magnitudes: [usize; 3],
+    pub(super) highest: f32,
 }
 
-fn plain(name: &str) -> String {
-    name.chars()
-        .filter(|c| !matches!(c, ' ' | '_' | '-'))
-        .flat_map(char::to_lowercase)
-        .collect()
+/// 0 for a score from 0 to 1, 1 for one up to 100, and 2 for a larger one.
+pub(super) fn magnitude(score: f32) -> usize {
+    usize::from(score.abs() > 1.0 + crate::scale::ROUNDING) + usize::from(score.abs() > 100.0)
 }
 
-/// Whether a column's name says what is measured instead of who.
-pub(super) fn is_metric(name: &str) -> bool {
-    METRICS.contains(&plain(name).as_str())
-}
-
-impl Columns {
-    pub(super) fn of(names: &[String], rows: &[Vec<String>]) -> Self {
-        let mut columns = Self::default();
-        let mut rest = Vec::new();
-        for (at, name) in names.iter().enumerate() {
-            let name = plain(name.trim());
-            match NAMES.iter().find(|(_, names)| names.contains(&name.as_str())) {
-                Some((role, _)) => columns.roles.push((*role, at)),
-                None => rest.push(at),
-            }
+impl Column {
+    /// A column whose cells have not been counted yet.
+    pub(super) fn named(at: usize, name: &str, metric: Option<&str>) -> Self {
+        let name = name.trim();
+        let (role, metric) = names::role(name, metric);
+        Self {
+            at,
+            name: name.to_owned(),
+            role,
+            metric,
+            cells: Profile::default(),
         }
-        if columns.with(Role::Id).is_none()
-            && let Some((role, _)) = columns.roles.iter_mut().find(|(role, _)| *role == Role::Row)
-        {
-            *role = Role::Id;
-        }
-        let truths = columns.truths(rows);
-        for at in rest {
-            if let Some(score) = score_column(rows, at) {
-                columns.scores.push(score);
-            } else {
-                columns.others.push(at);
-                if is_answer(rows, at, &truths) {
-                    columns.answers.push(at);
-                }
-            }
-        }
-        columns.keep_one_scale();
-        columns
     }
 
-    /// The first column with this role.
-    pub(super) fn with(&self, role: Role) -> Option<usize> {
-        let of_role = self.roles.iter().find(|(has, _)| *has == role);
-        of_role.map(|(_, column)| *column)
+    pub(super) fn cell<'r>(&self, row: &'r [String]) -> &'r str {
+        row.get(self.at).map(|cell| cell.trim()).unwrap_or_default()
     }
 
-    fn truths<'r>(&self, rows: &'r [Vec<String>]) -> HashSet<&'r str> {
-        let Some(truth) = self.with(Role::Truth) else {
-            return HashSet::new();
+    /// Whether the column may hold the scores of a model.
+    pub(super) fn may_be_scores(&self) -> bool {
+        let Profile { scores, texts, .. } = self.cells;
+        scores > 0 && (self.role == Role::Metric || (self.role == Role::Other && scores >= texts))
+    }
+
+    pub(super) fn is_bare_metric(&self) -> bool {
+        self.metric.as_ref().is_some_and(|metric| metric.is_bare)
+    }
+
+    /// The metric in its name, or else its whole name.
+    pub(super) fn metric_name(&self) -> &str {
+        self.metric.as_ref().map_or(&self.name, |metric| &metric.name)
+    }
+}
+
+/// The names of some columns.
+pub(super) fn names_of(columns: &[&Column]) -> Vec<String> {
+    columns.iter().map(|column| column.name.clone()).collect()
+}
+
+impl Profile {
+    pub(super) fn add(&mut self, cell: &str) {
+        let score = match Cell::of(cell) {
+            Cell::Score(score) => score,
+            Cell::Empty => return,
+            Cell::Text => return self.texts += 1,
         };
-        let cells = rows.iter().filter_map(|row| row.get(truth));
-        cells.map(|cell| cell.trim()).collect()
-    }
-
-    /// Numbers on another scale than most, such as the length of a text, are no scores.
-    fn keep_one_scale(&mut self) {
-        let scale = |column: &ScoreColumn| match column.highest {
-            highest if highest <= 1.0 => 0,
-            highest if highest <= 100.0 => 1,
-            _ => 2,
-        };
-        let count = |of: i32| self.scores.iter().filter(|column| scale(column) == of).count();
-        let Some(most) = (0..3).rev().max_by_key(|of| count(*of)) else {
-            return;
-        };
-        let other = |column: &ScoreColumn| scale(column) != most;
-        self.others.extend(
-            self.scores
-                .iter()
-                .filter(|column| other(column))
-                .map(|column| column.at),
-        );
-        self.others.sort_unstable();
-        self.scores.retain(|column| !other(column));
-    }
-}
-
-fn score_column(rows: &[Vec<String>], at: usize) -> Option<ScoreColumn> {
-    let mut column = ScoreColumn {
-        at,
-        right_or_wrong: true,
-        highest: f32::MIN,
-    };
-    for cell in rows.iter().filter_map(|row| row.get(at)) {
-        match Cell::of(cell) {
-            Cell::Score(score) => {
-                column.highest = column.highest.max(score);
-                column.right_or_wrong &= matches!(score, 0.0 | 1.0);
-            }
-            Cell::Empty => {}
-            Cell::Text => return None,
+        self.scores += 1;
+        self.words += usize::from(!cell.contains(char::is_numeric));
+        self.ratios += usize::from(cell.contains(['%', '％', '/', '／']));
+        self.zeros += usize::from(score == 0.0);
+        self.ones += usize::from(matches!(score, 1.0));
+        self.hundreds += usize::from(matches!(score, 100.0));
+        self.fractional += usize::from(score.fract() != 0.0);
+        self.highest = self.highest.max(score);
+        if let Some(count) = self.magnitudes.get_mut(magnitude(score)) {
+            *count += 1;
         }
     }
-    (column.highest > f32::MIN).then_some(column)
-}
 
-/// Whether most cells are values of the truth.
-fn is_answer(rows: &[Vec<String>], at: usize, truths: &HashSet<&str>) -> bool {
-    let cells = rows.iter().filter_map(|row| row.get(at));
-    let known = cells.filter(|cell| truths.contains(cell.trim())).count();
-    known * 2 > rows.len()
+    /// Whether every score is 0 or 1.
+    pub(super) fn is_binary(&self) -> bool {
+        self.scores > 0 && self.zeros + self.ones == self.scores
+    }
+
+    /// The [`magnitude`] that four of five scores keep to, so that a mistyped cell does not change it.
+    pub(super) fn usual_magnitude(&self) -> usize {
+        let [_, medium, large] = self.magnitudes;
+        usize::from((medium + large) * 5 > self.scores) + usize::from(large * 5 > self.scores)
+    }
 }

@@ -1,108 +1,325 @@
-//! Tables as people save them.
+//! Tables as people save them. In the tables of these tests, a space separates rows.
 
-use super::*;
+use fieldmark_eval::Samples;
 
-fn table(text: &str) -> Result<FileRuns, String> {
-    let mut lines = text.lines().map(|line| {
-        let cells = line.split(';').map(|cell| cell.trim().to_owned());
-        cells.collect::<Vec<_>>()
-    });
-    let names = lines.next().unwrap();
-    of_cells(Path::new("scores.csv"), None, &names, lines).map_err(|error| error.to_string())
+use crate::testing::{self, assert_noted, summary};
+
+fn tables(files: &[(&str, &str)], flags: &str) -> Result<Samples, String> {
+    let texts: Vec<String> = files.iter().map(|(_, rows)| rows.replace(' ', "\n")).collect();
+    let files: Vec<(&str, &str)> = files
+        .iter()
+        .zip(&texts)
+        .map(|((name, _), text)| (*name, &**text))
+        .collect();
+    testing::read(&files, flags)
 }
 
-/// Each model with its scores by id.
-fn scores(read: &FileRuns) -> Vec<(&str, Vec<(&str, f32)>)> {
-    let of = |found: &'_ Found| found.answer.score;
-    read.runs
-        .iter()
-        .map(|run| {
-            let answers = run.answers.iter().map(|found| (&*found.id, of(found)));
-            (run.model.as_str(), answers.collect())
-        })
-        .collect()
+fn table(rows: &str, flags: &str) -> Samples {
+    tables(&[("scores.csv", rows)], flags).unwrap_or_else(|error| panic!("{rows}: {error}"))
+}
+
+#[track_caller]
+fn assert_read(rows: &str, flags: &str, expected: &str) {
+    assert_eq!(summary(&table(rows, flags)), expected, "{rows}");
+}
+
+#[track_caller]
+fn assert_refused(rows: &str, flags: &str, parts: &[&str]) {
+    let error = tables(&[("scores.csv", rows)], flags)
+        .map(|read| summary(&read))
+        .expect_err(rows);
+    assert!(parts.iter().all(|part| error.contains(part)), "{rows}: {error}");
 }
 
 #[test]
 fn columns_of_scores_are_models() {
-    let read = table("id;text;label;gpt2;llama;length\na;Hi;ham;1;yes;2\nb;Win!;spam;;no;4\n").unwrap();
-    assert_eq!(
-        scores(&read),
-        [
-            ("gpt2", vec![("a", 1.0)]),
-            ("llama", vec![("a", 1.0), ("b", 0.0)])
-        ]
+    let read = table(
+        "id;text;label;gpt2;llama;length a;Hi;ham;1;yes;2 b;Win!;spam;;no;4",
+        "",
     );
-    assert_eq!(read.runs[0].metric, "accuracy");
-    let first = &read.runs[0].answers[0];
+    assert_eq!(
+        (&*summary(&read), &*read.metric),
+        ("gpt2 100, llama 100 of 1", "accuracy")
+    );
+    let first = &read.records[0];
     assert_eq!(
         (first.text.as_deref(), first.truth.as_deref()),
         (Some("Hi"), Some("ham"))
     );
     assert_eq!(
         read.notes,
-        ["These columns of scores.csv do not look like the other score columns and are ignored: `length`."]
+        [
+            "These columns of scores.csv do not look like the other score columns and are ignored: `length`.",
+            "1 of 2 records have no response from gpt2 and are excluded."
+        ]
     );
+    assert_read("id,left,right 1,1,0 2,1,1", "", "left 100, right 50 of 2");
+    assert_read(
+        "id,a_score,b_score 1,1,0 2,1,1",
+        "",
+        "a_score 100, b_score 50 of 2",
+    );
+    assert_read("id,a,b,age 1,1,1,34 2,1,1,51", "", "a 100, b 100 of 2");
+    assert_read("id,label,a,a_answer 1,x,1,x 2,y,0,x", "", "a 50 of 2");
 }
 
 #[test]
 fn rows_without_ids_are_known_by_their_number() {
-    let read = table("gpt2;llama\n0,5;25%\n").unwrap();
+    let read = table("gpt2;llama 0,5;25%", "");
     assert_eq!(
-        scores(&read),
-        [("gpt2", vec![("1", 0.5)]), ("llama", vec![("1", 0.25)])]
+        (&*summary(&read), &*read.metric),
+        ("gpt2 50, llama 25 of 1", "score")
     );
-    assert_eq!(read.runs[0].metric, "score");
-    assert!(read.notes[0].contains("no `id` column"), "{:?}", read.notes);
+    assert_eq!(read.records[0].id, "1");
+    assert_noted(&read, "no `id` column");
+    assert_read(",model,score 0,a,1 1,a,1 2,b,0 3,b,1", "", "a 100, b 50 of 2");
+    assert_refused("model,accuracy a,0.9 b,0.8", "", &["aggregate"]);
 }
 
 #[test]
-fn answers_are_compared_with_the_truth() {
-    let read = table("id;label;gpt2;llama\n1;spam;spam;ham\n2;ham;ham;\n3;ham;ham;ham\n").unwrap();
-    assert_eq!(
-        scores(&read),
-        [
-            ("gpt2", vec![("1", 1.0), ("2", 1.0), ("3", 1.0)]),
-            ("llama", vec![("1", 0.0), ("2", 0.0), ("3", 1.0)])
-        ]
-    );
-    assert!(
-        read.notes[0].contains("correct if they equal `label`"),
-        "{:?}",
-        read.notes
-    );
+fn predictions_are_compared_with_the_ground_truth() {
+    let read = table("id;label;gpt2;llama 1;spam;Spam;ham 2;ham;ham; 3;ham;ham;ham", "");
+    assert_eq!(summary(&read), "gpt2 100, llama 33 of 3");
+    assert_noted(&read, "correct if they equal `label`");
+    for (rows, expected) in [
+        (
+            "id,answer,strong,weak 1,Rome,Rome,Rome 2,Oslo,Oslo,no-idea 3,Bern,Bern,no-idea",
+            "strong 100, weak 33 of 3",
+        ),
+        (
+            "id,label,a,b 1,yes,yes,yes 2,maybe,maybe,yes 3,no,no,yes",
+            "a 100, b 33 of 3",
+        ),
+        ("id,label,a,b,age 1,x,x,y,31 2,y,y,y,45", "a 100, b 50 of 2"),
+        (
+            "id,model,label,prediction 1,a,1,1.0 2,a,0,0.0 1,b,1,0 2,b,0,0",
+            "a 100, b 50 of 2",
+        ),
+        (
+            "id,y_true,a_pred,b_pred 1,1,1,0 2,0,0,0",
+            "a_pred 100, b_pred 50 of 2",
+        ),
+        (
+            "id,label,response,prediction 1,x,x!,x 2,y,y,x",
+            "prediction 50 of 2",
+        ),
+    ] {
+        assert_read(rows, "", expected);
+    }
+    assert_noted(&table("id,label,a,b 1,x,x,u 2,y,y,v", ""), "are ignored: `b`");
+}
+
+#[test]
+fn columns_like_the_ground_truth_need_a_flag() {
+    for [yes, no] in [["yes", "no"], ["True", "False"], ["1", "0"], ["ja", "nein"]] {
+        let rows = format!("id,label,careful,eager 1,{yes},{yes},{yes} 2,{no},{no},{yes}");
+        assert_refused(
+            &rows,
+            "",
+            &[
+                "answers or their scores",
+                "`--label label`",
+                "`--metric accuracy`",
+            ],
+        );
+        assert_read(&rows, "--label label", "careful 100, eager 50 of 2");
+        assert_read(&rows, "--metric accuracy", "careful 50, eager 100 of 2");
+    }
+    let stars = "id,label,a,b 1,5,5,4 2,1,1,1";
+    assert_refused(stars, "", &["--label"]);
+    assert_read(stars, "--label label", "a 100, b 50 of 2");
+    let confidence = "id,label,prediction,score 1,x,x,0.9 2,y,x,0.9 3,x,x,0.7 4,y,x,0.7";
+    assert_refused(confidence, "", &["--label label", "--metric score"]);
+    assert_read(confidence, "--label label", "prediction 50 of 4");
+    assert_read(confidence, "--metric score", "scores 80 of 4");
+    let spelled = "id,label,a 1,yes,1 2,no,0";
+    assert_noted(&table(spelled, ""), "use `--label label`");
+    assert_read(spelled, "--label label", "a 100 of 2");
+    assert_read("id,label,correct 1,1,1 2,0,1", "", "scores 100 of 2");
+    assert_read("id,answer,a,b 1,0,1,0 2,1,1,1 3,72,1,0", "", "a 100, b 33 of 3");
+}
+
+#[test]
+fn the_ground_truth_is_not_guessed() {
+    let rows = "id,model,answer,expected 1,a,x,x 2,a,x,y";
+    assert_refused(rows, "", &["`expected`, `answer`", "--label"]);
+    assert_read(rows, "--label expected", "a 50 of 2");
+    assert_refused("id,class,label,a 1,x,u,x 2,y,v,y", "", &["--label"]);
+    assert_read("id,Wahrheit,a 1,x,x 2,y,x", "--label Wahrheit", "a 50 of 2");
 }
 
 #[test]
 fn rows_may_name_their_model() {
-    let read = table("id;model;latency;correct;f1\n1;gpt2;3;1;0.5\n1;llama;2;0;0.1\n2;gpt2;3;0;0\n").unwrap();
-    assert_eq!(
-        scores(&read),
-        [
-            ("gpt2", vec![("1", 1.0), ("2", 0.0)]),
-            ("llama", vec![("1", 0.0)])
-        ]
+    let read = table(
+        "id;model;latency;correct;f1 1;gpt2;3;1;0.5 1;llama;2;0;0.1 2;gpt2;3;0;0",
+        "",
     );
-    assert_eq!(read.runs[0].metric, "correct");
+    assert_eq!(
+        (&*summary(&read), &*read.metric),
+        ("gpt2 100, llama 0 of 1", "accuracy")
+    );
+    assert_noted(&read, "compared by `correct`");
+    for first in ["temperature", "dropout", "f1"] {
+        assert_read(
+            &format!("id,model,{first},score 1,a,0.2,1 1,b,0.7,0"),
+            "",
+            "a 100, b 0 of 1",
+        );
+    }
+    let unknown = "id,model,dropout,tone 1,a,0.2,1 1,b,0.7,0";
+    assert_refused(unknown, "", &["`dropout`, `tone`", "--metric"]);
+    assert_read(unknown, "--metric Tone", "a 100, b 0 of 1");
+    assert_read(
+        "id,question_id,model,score 1,q,a,1 2,q,b,0",
+        "",
+        "a 100, b 0 of 1",
+    );
+    assert_refused(
+        "id,model,score 1,a,1 2,,0",
+        "",
+        &["record `2`", "name of a model"],
+    );
 }
 
 #[test]
 fn a_table_per_model_is_named_after_its_file() {
-    let read = table("id;correct\n1;✓\n2;✗\n").unwrap();
-    assert_eq!(scores(&read), [("scores", vec![("1", 1.0), ("2", 0.0)])]);
+    assert_read("id;correct 1;✓ 2;✗", "", "scores 50 of 2");
+    let files = [("a.csv", "id,score 1,1 2,0"), ("b.csv", "id,score 1,0.5 2,1")];
+    assert_eq!(summary(&tables(&files, "").unwrap()), "a 50, b 75 of 2");
 }
 
 #[test]
-fn what_cannot_be_told_is_said() {
-    let read = table("id;label;gpt2;llama\n1;1;1;0\n2;0;1;1\n").unwrap();
-    assert!(
-        read.notes[0].contains("`label` contains only 0 and 1"),
-        "{:?}",
-        read.notes
+fn metrics_are_not_ranked_as_models() {
+    for [one, other] in [
+        ["faithfulness", "answer_relevancy"],
+        ["tone", "style"],
+        ["rouge_l", "tone"],
+    ] {
+        let rows =
+            |first, second| format!("user_input,{one},{other} Q1,{first},{second} Q2,{first},{second}");
+        let (new, old) = (rows(0.9, 0.6), rows(0.5, 0.75));
+        let files = [("new.csv", &*new), ("old.csv", &*old)];
+        let read = tables(&files, &format!("--metric {one}")).unwrap();
+        assert_eq!((&*summary(&read), &*read.metric), ("new 90, old 50 of 2", one));
+        let error = tables(&files, "").unwrap_err();
+        assert!(error.contains("--metric") && error.contains(other), "{error}");
+    }
+    assert_refused(
+        "id,faithfulness,fluency 1,1,0",
+        "--metric bleu",
+        &["has no metric `bleu`"],
     );
-    let refused = table("id;text\n1;Hello\n").unwrap_err();
-    assert!(
-        refused.contains("expected one column per model") && refused.ends_with("found `id`, `text`"),
-        "{refused}"
+    assert_refused("id,response,tone,style 1,Hi,1,0", "", &["models, or metrics"]);
+    let both = "id,a_f1,a_bleu,b_f1,b_bleu 1,0.9,0.1,0.5,0.2";
+    assert_refused(both, "", &["`f1`, `bleu`"]);
+    assert_read(both, "--metric f1", "a_f1 90, b_f1 50 of 1");
+    assert_refused("id,a_wer,b_wer 1,0.1,0.2", "", &["lower-is-better"]);
+    let runs = [("x.csv", "id,a,b 1,1,0"), ("y.csv", "id,a,b 1,1,1")];
+    assert_eq!(tables(&runs, "--metric accuracy").unwrap().models.len(), 4);
+}
+
+#[test]
+fn rows_of_different_metrics_are_not_averaged() {
+    let rows = "id,model,metric,value 1,a,f1,0.9 1,a,bleu,0.1 1,b,f1,0.5 1,b,bleu,0.3";
+    assert_refused(rows, "", &["`bleu`, `f1`", "--metric"]);
+    assert_read(rows, "--metric f1", "a 90, b 50 of 1");
+}
+
+#[test]
+fn a_model_is_not_dropped_for_its_cells() {
+    assert_refused(
+        "id,a,b 1,1,1 2,0,timeout 3,1,0",
+        "",
+        &["`b` of record `2` is `timeout`"],
+    );
+    assert_refused("id,a,b 1,0.5,62.5 2,1,80", "", &["`a`", "`b`", "--scale"]);
+    assert_refused("id,a,b 1,1,1 2,0,0 3,1,1 4,1,1 5,0,11", "", &["--scale"]);
+    assert_refused("id,a 1,50% 2,75", "", &["mixes percentages"]);
+    assert_read("id,a,b 1,5,1 2,3,1", "", "a 75, b 0 of 2");
+    assert_noted(
+        &table("id,a 1,1 2, 3,0", ""),
+        "1 of 3 rows of scores.csv have no score",
+    );
+}
+
+#[test]
+fn means_of_grades_need_their_scale() {
+    let rows = "id,large,small 1,4.33,3.33 2,4.67,3 3,5,2.67";
+    assert_refused(rows, "", &["2.67 to 5", "1..5", "--scale"]);
+    assert_read(rows, "--scale 1..5", "large 92, small 50 of 3");
+    assert_read("id,a 1,50% 2,100%", "--scale 0..100", "a 75 of 2");
+}
+
+#[test]
+fn ids_that_start_again_are_different_records() {
+    let rows = |name: &str| format!("{name},id,model,score x,0,a,1 x,1,a,1 x,2,a,1 y,0,a,0");
+    for name in ["task", "Subject", "split"] {
+        assert_read(&rows(name), "", "a 75 of 4");
+    }
+    assert_refused(&rows("Fach"), "", &["`--id Fach,id`", "`--id id`"]);
+    assert_read(&rows("Fach"), "--id Fach,id", "a 75 of 4");
+    assert_read(&rows("Fach"), "--id id", "a 83 of 3");
+    assert_refused(&rows("question"), "", &["`--id question,id`"]);
+    assert_read(&rows("question"), "--id question,id", "a 75 of 4");
+    assert_noted(&table(&rows("epoch"), ""), "averaged as repetitions");
+    assert_read(
+        "task,id,a,b x,0,1,0 x,1,1,0 y,0,0,1 y,1,1,1",
+        "",
+        "a 75, b 50 of 4",
+    );
+    assert_read(
+        "id,model,category,score 1,a,ok,1 1,b,typo,0",
+        "",
+        "a 100, b 0 of 1",
+    );
+    let files = [
+        ("x.csv", "task,id,a,b x,0,1,0 x,1,1,0"),
+        ("y.csv", "task,id,a,b y,0,0,1"),
+    ];
+    assert_eq!(summary(&tables(&files, "").unwrap()), "a 67, b 33 of 3");
+}
+
+#[test]
+fn configurations_of_a_model_are_not_averaged() {
+    let rows = "id,model,temperature,score 1,a,0,1 1,a,0.7,0";
+    assert_read(rows, "", "a (temperature 0) 100, a (temperature 0.7) 0 of 1");
+    assert_read("id,system,score 1,new,1 1,old,0", "", "new 100, old 0 of 1");
+    assert_read("id,a,a 1,1,0", "", "a (1) 100, a (2) 0 of 1");
+}
+
+#[test]
+fn spelling_does_not_change_a_score() {
+    assert_read("sep=; id;a;b 1;1;0", "", "a 100, b 0 of 1");
+    assert_read(
+        "id,label,a 1,café,cafe\u{301} 2,ham,ｈａｍ 3,ham,Ham. 4,C++,C#",
+        "",
+        "a 75 of 4",
+    );
+    let tasks = "task,id,model,CORRECT é,0,a,1 y,0,a,0 E\u{301},0,b,1 y,0,b,1";
+    let read = table(tasks, "");
+    assert_eq!(
+        (&*summary(&read), &*read.metric),
+        ("a 50, b 100 of 2", "accuracy")
+    );
+}
+
+#[test]
+fn a_row_of_means_is_not_a_record() {
+    for id in ["Average", ""] {
+        let read = table(&format!("id,a,b 1,1,0 2,1,1 {id},1,0.5"), "");
+        assert_eq!(
+            (&*summary(&read), &*read.metric),
+            ("a 100, b 50 of 2", "accuracy")
+        );
+        assert_noted(&read, "summary");
+    }
+}
+
+#[test]
+fn a_table_without_scores_is_refused_with_its_columns() {
+    assert_refused(
+        "id;text 1;Hello",
+        "",
+        &["expected one column per model", "found `id`, `text`"],
     );
 }

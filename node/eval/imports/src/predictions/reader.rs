@@ -1,0 +1,292 @@
+//! Reads a predictions file back, also after another program has saved it again.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{BufReader, Read as _};
+use std::path::Path;
+
+use fieldmark_eval::Answer;
+use fieldmark_tables::ParquetReader;
+use serde::de::{Deserialize as _, IgnoredAny};
+
+use super::{ABSOLUTE_ERROR, COLUMNS, COLUMNS_REQUIRED, FileType, OK, TRUNCATED, unescaped};
+use crate::TableProblem;
+use crate::error::ScoresError;
+use crate::format::Format;
+use crate::json::{self, Fields, Words};
+use crate::lines;
+use crate::run::{FileRuns, Found, Run, View, print};
+
+/// Most bytes that are read to recognise the header of a CSV file.
+const HEADER_BYTES_MAX: u64 = 4096;
+
+/// The fields of a row in the order of [`COLUMNS`]; empty where there is no value.
+type Row<'a> = [&'a str; COLUMNS.len()];
+
+/// The run, the id and the slice of a row.
+type RowKey = (usize, Box<str>, Box<str>);
+
+/// Reads a file in one of the formats that are written; `None` if it is some other file.
+pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<Option<FileRuns>, ScoresError> {
+    let open = || File::open(path).map_err(ScoresError::io(path));
+    let mut runs = Runs::new(path);
+    let is_read = match FileType::of(path) {
+        Some(FileType::Csv) => runs.read_csv(open()?.take(HEADER_BYTES_MAX), open()?)?,
+        Some(FileType::Parquet) => runs.read_parquet(open()?)?,
+        Some(FileType::JsonLines) => runs.read_json(open()?)?,
+        None => false,
+    };
+    is_read.then(|| runs.finish(metric)).transpose()
+}
+
+/// Reads the cells of any table, such as a workbook; `None` if it has other columns.
+pub(crate) fn read_resaved(
+    path: &Path,
+    metric: Option<&str>,
+    names: &[String],
+    rows: &[Vec<String>],
+) -> Result<Option<FileRuns>, ScoresError> {
+    let Some(places) = Places::of(names.iter().map(String::as_str)) else {
+        return Ok(None);
+    };
+    let mut runs = Runs::new(path);
+    for row in rows {
+        runs.add(places.row(|at| row.get(at).map(|cell| unescaped(cell))))?;
+    }
+    runs.finish(metric).map(Some)
+}
+
+/// Where each of the [`COLUMNS`] is in a file.
+struct Places([Option<usize>; COLUMNS.len()]);
+
+impl Places {
+    fn of<'n>(names: impl Iterator<Item = &'n str> + Clone) -> Option<Self> {
+        let places = COLUMNS.map(|column| names.clone().position(|name| name == column));
+        places
+            .iter()
+            .take(COLUMNS_REQUIRED)
+            .all(Option::is_some)
+            .then_some(Self(places))
+    }
+
+    fn row<'a>(&self, field: impl Fn(usize) -> Option<&'a str>) -> Row<'a> {
+        self.0.map(|place| place.and_then(&field).unwrap_or_default())
+    }
+}
+
+/// The rows so far, by model.
+struct Runs<'p> {
+    path: &'p Path,
+    runs: Vec<Run>,
+    rows: usize,
+    /// The last repetition, and how often the repetitions have started again. A record may have
+    /// several rows in one slice.
+    seen: HashMap<RowKey, (u32, u32)>,
+    notes: Vec<String>,
+}
+
+impl<'p> Runs<'p> {
+    fn new(path: &'p Path) -> Self {
+        Self {
+            path,
+            runs: Vec::new(),
+            rows: 0,
+            seen: HashMap::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    fn read_csv(&mut self, start: impl std::io::Read, file: File) -> Result<bool, ScoresError> {
+        let mut start = csv::Reader::from_reader(start);
+        let Some(places) = start.headers().ok().and_then(|names| Places::of(names.iter())) else {
+            return Ok(false);
+        };
+        let (mut file, mut record) = (csv::Reader::from_reader(file), csv::StringRecord::new());
+        loop {
+            match file.read_record(&mut record) {
+                Ok(true) => self.add(places.row(|at| record.get(at).map(unescaped)))?,
+                Ok(false) => return Ok(true),
+                // The reader of tables knows other encodings.
+                Err(error) if matches!(error.kind(), csv::ErrorKind::Utf8 { .. }) => return Ok(false),
+                Err(error) => return Err(ScoresError::io(self.path)(error.into())),
+            }
+        }
+    }
+
+    fn read_parquet(&mut self, file: File) -> Result<bool, ScoresError> {
+        let Ok(file) = ParquetReader::open(file) else {
+            return Ok(false);
+        };
+        let Some(places) = Places::of(file.names().iter().map(String::as_str)) else {
+            return Ok(false);
+        };
+        for row in file.rows() {
+            let row = row.map_err(|error| ScoresError::io(self.path)(std::io::Error::other(error)))?;
+            self.add(places.row(|at| row.get(at).map(String::as_str)))?;
+        }
+        Ok(true)
+    }
+
+    fn read_json(&mut self, file: File) -> Result<bool, ScoresError> {
+        let mut start = serde_json::Deserializer::from_reader(BufReader::new(file));
+        let first = Fields::<IgnoredAny>::deserialize(&mut start).unwrap_or_default();
+        if Places::of(first.0.iter().map(|(name, _)| &**name)).is_none() {
+            return Ok(false);
+        }
+        let torn = lines::each(self.path, Format::Predictions, |line| {
+            let Fields::<Words<'_>>(fields) = json::line(line)?;
+            let field = |column| fields.iter().find(|(name, _)| name == column);
+            Ok(self.add(COLUMNS.map(|column| field(column).map_or("", |(_, value)| &*value.0)))?)
+        })?;
+        self.notes.extend(torn);
+        Ok(true)
+    }
+
+    fn add(&mut self, row: Row<'_>) -> Result<(), ScoresError> {
+        // Concatenated files repeat the header, and spreadsheets add empty rows.
+        if row
+            .iter()
+            .take(COLUMNS_REQUIRED)
+            .eq(COLUMNS.iter().take(COLUMNS_REQUIRED))
+            || row == Row::default()
+        {
+            return Ok(());
+        }
+        self.rows += 1;
+        let [id, model, _, _, _, _, target, metric, slice, repetition, ..] = row;
+        let answer = self.answer(row)?;
+        let place = self
+            .runs
+            .iter()
+            .position(|run| run.model == model && run.metric == metric);
+        let place = place.unwrap_or_else(|| {
+            self.runs.push(Run {
+                file: self.path.to_owned(),
+                model: model.to_owned(),
+                metric: metric.to_owned(),
+                has_final_scale: true,
+                ..Run::default()
+            });
+            self.runs.len() - 1
+        });
+        let repetition = count(repetition).unwrap_or(1);
+        let (_, occurrence) = *(self.seen.entry((place, id.into(), slice.into())))
+            .and_modify(|(last, occurrence)| {
+                *occurrence += u32::from(repetition <= *last);
+                *last = repetition;
+            })
+            .or_insert((repetition, 0));
+        let view = View {
+            slice: text(slice),
+            occurrence,
+        };
+        if let Some(run) = self.runs.get_mut(place) {
+            run.failed +=
+                usize::from(answer.error.is_some() && !answer.is_truncated && metric != ABSOLUTE_ERROR);
+            run.answers.push(Found {
+                id: id.into(),
+                view: (view != View::default()).then(|| Box::new(view)),
+                print: Some(target_print(target)),
+                text: None,
+                truth: text(target),
+                answer,
+            });
+        }
+        Ok(())
+    }
+
+    fn answer(&self, row: Row<'_>) -> Result<Answer, ScoresError> {
+        let [
+            _,
+            _,
+            prediction,
+            score,
+            latency,
+            error,
+            _,
+            metric,
+            _,
+            _,
+            response,
+            status,
+            input,
+            output,
+        ] = row;
+        let (is_valid, expected): (fn(f32) -> bool, _) = match metric {
+            ABSOLUTE_ERROR => (|score| score >= 0.0 || score.is_nan(), "an error of 0 or more"),
+            _ => (|score| (0.0..=1.0).contains(&score), "a score from 0 to 1"),
+        };
+        let value = if score.is_empty() {
+            Some(f32::NAN)
+        } else {
+            number(score)
+        };
+        let Some(value) = value.filter(|value| is_valid(*value)) else {
+            let problem = TableProblem::Cell {
+                column: "score".to_owned(),
+                row: format!("row {}", self.rows),
+                value: score.to_owned(),
+                expected,
+            };
+            return Err(ScoresError::table(self.path, problem));
+        };
+        let is_parsed = status == OK || (status.is_empty() && error.is_empty());
+        Ok(Answer {
+            score: value,
+            text: text(response),
+            read: text(prediction).filter(|_| is_parsed || prediction != response),
+            is_unread: !is_parsed && status != TRUNCATED,
+            is_truncated: status == TRUNCATED,
+            error: text(error),
+            seconds: number(latency),
+            tokens_in: count(input),
+            tokens_out: count(output),
+        })
+    }
+
+    fn finish(self, requested: Option<&str>) -> Result<FileRuns, ScoresError> {
+        let Self {
+            path, runs, notes, ..
+        } = self;
+        let path = path.to_owned();
+        match (runs.first(), requested) {
+            (None, _) => Err(ScoresError::NoScores {
+                path,
+                reason: ": it has no rows".to_owned(),
+            }),
+            (Some(run), Some(metric)) if run.metric != metric => Err(ScoresError::UnknownMetric {
+                path,
+                asked: metric.to_owned(),
+                known: vec![run.metric.clone()],
+            }),
+            _ => Ok(FileRuns { runs, notes }),
+        }
+    }
+}
+
+fn text(field: &str) -> Option<Box<str>> {
+    (!field.is_empty()).then(|| field.into())
+}
+
+/// Spreadsheets may save a decimal comma.
+fn number(field: &str) -> Option<f32> {
+    field
+        .parse()
+        .or_else(|_| field.trim().replacen(',', ".", 1).parse())
+        .ok()
+}
+
+/// pandas saves whole numbers as `3.0` beside missing values.
+fn count(field: &str) -> Option<u32> {
+    field.strip_suffix(".0").unwrap_or(field).parse().ok()
+}
+
+/// Equal for equal targets, also where another program has saved `3` as `3.0`.
+fn target_print(target: &str) -> u64 {
+    print(
+        target
+            .strip_suffix(".0")
+            .filter(|whole| whole.parse::<i64>().is_ok())
+            .unwrap_or(target),
+    )
+}

@@ -1,0 +1,232 @@
+//! Predictions files are written and read back.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+
+use fieldmark_eval::{Answer, Samples, Scored};
+
+use super::*;
+use crate::testing::{self, assert_noted, summary};
+
+const EXTENSIONS: [&str; 3] = ["csv", "parquet", "jsonl"];
+
+fn answer(score: f32, text: &str) -> Answer {
+    Answer {
+        score,
+        text: Some(text.into()),
+        read: Some(text.into()),
+        ..Answer::default()
+    }
+}
+
+fn record(id: &str, view: Option<&str>, truth: &str, answers: Vec<Vec<Answer>>) -> Scored {
+    Scored {
+        id: id.to_owned(),
+        truth: Some(truth.into()),
+        view: view.map(Into::into),
+        answers,
+        ..Scored::default()
+    }
+}
+
+fn write(path: PathBuf, metric: &str, models: &[&str], records: &[Scored]) -> PathBuf {
+    let models: Vec<String> = models.iter().map(|name| (*name).to_owned()).collect();
+    let mut writer = PredictionsWriter::create(&path, metric, &models).unwrap();
+    records.iter().for_each(|record| writer.push(record).unwrap());
+    assert!(!path.exists());
+    writer.finish().unwrap();
+    path
+}
+
+fn read_back(files: &[PathBuf]) -> Result<Samples, String> {
+    crate::read(files, &crate::Options::default()).map_err(|error| error.to_string())
+}
+
+fn awkward_records() -> Vec<Scored> {
+    let long = "x".repeat(5000);
+    let texts = [
+        "=1+1",
+        "'=1",
+        "''@a",
+        "'a",
+        "-5",
+        "- a",
+        "+49",
+        " a\r\n\"b\", c ",
+        "NA",
+        "Total",
+        "007",
+        "日本",
+        &long,
+    ];
+    let by_text = |text| {
+        record(
+            text,
+            None,
+            text,
+            vec![vec![answer(0.3, text)], vec![answer(1.0, text)]],
+        )
+    };
+    let unread = |is_truncated: bool, error: Option<&str>| Answer {
+        text: error.is_none().then(|| "Let me think".into()),
+        is_unread: !is_truncated,
+        is_truncated,
+        error: error.map(Into::into),
+        ..Answer::default()
+    };
+    let timed = Answer {
+        read: Some("B".into()),
+        seconds: Some(0.012_345_6),
+        tokens_in: Some(12),
+        tokens_out: Some(0),
+        ..answer(1.0 / 3.0, "It is B.")
+    };
+    let repeated = vec![
+        vec![unread(true, None), unread(false, None)],
+        vec![unread(false, Some("HTTP 500")), timed],
+    ];
+    let mut records = Vec::from(texts.map(by_text));
+    for view in ["clean", "noise", "clean"] {
+        records.push(record("views", Some(view), "B", repeated.clone()));
+    }
+    records
+}
+
+#[test]
+fn every_format_is_read_back_exactly() {
+    let (folder, records) = (tempfile::tempdir().unwrap(), awkward_records());
+    for extension in EXTENSIONS {
+        let path = write(
+            folder.path().join(format!("a.{extension}")),
+            "pass",
+            &["z", "@a"],
+            &records,
+        );
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        let read = read_back(&[path]).unwrap();
+        assert_eq!(
+            (&*read.metric, &read.models),
+            ("pass", &vec!["z".to_owned(), "@a".to_owned()])
+        );
+        assert_eq!(read.records, records, "{extension}");
+    }
+    let csv = fs::read_to_string(folder.path().join("a.csv")).unwrap();
+    assert!(
+        csv.starts_with("id,model,prediction,score,latency,error,target,metric,slice,repetition,response,")
+    );
+    assert!(
+        csv.contains("\n'=1+1,z,'=1+1,0.3,") && csv.contains("\n-5,'@a,-5,1,"),
+        "{csv}"
+    );
+}
+
+#[test]
+fn errors_of_regression_are_not_rescaled() {
+    let folder = tempfile::tempdir().unwrap();
+    let by_error = |error: f32| {
+        record(
+            &error.to_string(),
+            None,
+            "-2.5",
+            vec![vec![answer(error, "-1e-7")]],
+        )
+    };
+    let records = [0.0, 3.0, 1234.5, f32::INFINITY].map(by_error);
+    for extension in EXTENSIONS {
+        let path = write(
+            folder.path().join(format!("a.{extension}")),
+            ABSOLUTE_ERROR,
+            &["a"],
+            &records,
+        );
+        let read = read_back(&[path]).unwrap();
+        assert_eq!(
+            (&*read.metric, &*read.records, read.notes.len()),
+            (ABSOLUTE_ERROR, &records[..], 0)
+        );
+    }
+}
+
+#[test]
+fn separate_runs_are_joined_by_id_and_slice() {
+    let folder = tempfile::tempdir().unwrap();
+    let row = |id, view, truth, score| record(id, Some(view), truth, vec![vec![answer(score, "x")]]);
+    let file =
+        |name: &str, metric, rows: &[Scored]| write(folder.path().join(name), metric, &[&name[..1]], rows);
+    let rows = [
+        row("1", "clean", "x", 1.0),
+        row("2", "clean", "y", 1.0),
+        row("1", "noise", "x", 0.0),
+    ];
+    let first = file("a.csv", "accuracy", &rows);
+    let mut others = vec![row("3", "clean", "x", 1.0)];
+    others.extend(rows.iter().rev().cloned());
+    let read = read_back(&[first.clone(), file("b.parquet", "accuracy", &others)]).unwrap();
+    let keys: Vec<_> = (read.records.iter())
+        .map(|row| (&*row.id, row.view.as_deref().unwrap(), row.score(1)))
+        .collect();
+    assert_eq!(
+        keys,
+        [("1", "clean", 1.0), ("1", "noise", 0.0), ("2", "clean", 1.0)]
+    );
+    assert_noted(&read, "1 of 4 records have no response from a");
+    let error = read_back(&[
+        first.clone(),
+        file("c.jsonl", "accuracy", &[row("2", "clean", "z", 1.0)]),
+    ])
+    .unwrap_err();
+    assert!(
+        error.starts_with("record `2` has the target `y` in") && error.contains("but `z` in"),
+        "{error}"
+    );
+    let error = read_back(&[first, file("d.csv", "f1", &rows)]).unwrap_err();
+    assert!(error.contains("uses the metric `accuracy`"), "{error}");
+}
+
+#[test]
+fn parquet_spans_several_row_groups() {
+    let folder = tempfile::tempdir().unwrap();
+    let text = "x".repeat(3 << 20);
+    let records = ["1", "2", "3", "4"].map(|id| record(id, None, "x", vec![vec![answer(1.0, &text)]]));
+    let path = write(folder.path().join("a.parquet"), "accuracy", &["a"], &records);
+    assert!(read_back(&[path]).unwrap().records == records);
+}
+
+#[test]
+fn no_file_is_overwritten_or_left_incomplete() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a.CSV");
+    let create =
+        |path: &Path| PredictionsWriter::create(path, "accuracy", &[]).map_err(|error| error.to_string());
+    drop(create(&path).unwrap());
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    let late = create(&path).unwrap();
+    fs::write(&path, "mine").unwrap();
+    assert!(late.finish().unwrap_err().to_string().contains("already exists"));
+    assert!(create(&path).unwrap_err().contains("already exists"));
+    assert_eq!(fs::read_to_string(&path).unwrap(), "mine");
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    assert!(
+        create(&folder.path().join("none/a.csv"))
+            .unwrap_err()
+            .starts_with("cannot write")
+    );
+    let error = PredictionsWriter::check(Path::new("a.xlsx"))
+        .unwrap_err()
+        .to_string();
+    assert!(error.ends_with(".csv, .parquet or .jsonl"), "{error}");
+}
+
+#[test]
+fn a_file_that_a_spreadsheet_saved_again_is_recognised() {
+    let header = COLUMNS.join(";");
+    let file =
+        |score| format!("{header}\r\n1;a;x;{score};0,1;;x;f1;;1;x;ok;;\r\n1;b;y;0;0,9;;x;f1;;1;y;ok;;\r\n");
+    let read = testing::read(&[("a.csv", &file("0,5"))], "").unwrap();
+    assert_eq!((&*summary(&read), &*read.metric), ("a 50, b 0 of 1", "f1"));
+    let error = testing::read(&[("a.csv", &file("5"))], "").unwrap_err();
+    assert!(error.contains("`score` of row 1 is `5`"), "{error}");
+    let error = testing::read(&[("a.csv", &file("1")), ("b.csv", "id,c\n1,1\n")], "").unwrap_err();
+    assert!(error.contains("a.csv is a predictions file"), "{error}");
+}

@@ -1,0 +1,292 @@
+//! Writes a predictions file as a stream, into a temporary file that gets its name when it is complete.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, BufWriter, Write as _};
+use std::path::{Path, PathBuf};
+
+use fieldmark_eval::{Answer, Scored};
+use fieldmark_tables::{ParquetWriter, Table, Values};
+use tempfile::TempPath;
+
+use super::{COLUMNS, FAILED, FileType, OK, TRUNCATED, UNPARSED, escaped};
+use crate::error::ScoresError;
+
+/// A Parquet row group ends at this many rows or bytes of text, which bounds the memory.
+const GROUP_ROWS_MAX: usize = 1 << 15;
+const GROUP_BYTES_MAX: usize = 16 << 20;
+
+/// Writes one row for each record, model and repetition; [`crate::read`] reads the file back.
+///
+/// The file is readable only by its owner, and appears when [`Self::finish`] succeeds. Dropping the writer leaves no file.
+/// Memory does not grow with the number of rows.
+pub struct PredictionsWriter {
+    path: PathBuf,
+    temporary: TempPath,
+    metric: String,
+    models: Vec<String>,
+    sink: Sink,
+}
+
+impl fmt::Debug for PredictionsWriter {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PredictionsWriter")
+            .field("path", &self.path)
+            .finish_non_exhaustive()
+    }
+}
+
+impl PredictionsWriter {
+    /// Checks the extension of a path, without touching the file system.
+    ///
+    /// # Errors
+    /// If it is not `.csv`, `.parquet` or `.jsonl`.
+    pub fn check(path: &Path) -> Result<(), ScoresError> {
+        file_type(path).map(drop)
+    }
+
+    /// Starts a file. `models` names the entries of [`Scored::answers`], in their order.
+    ///
+    /// # Errors
+    /// If the extension is not supported, the file exists, or its directory cannot be written to.
+    pub fn create(path: &Path, metric: &str, models: &[String]) -> Result<Self, ScoresError> {
+        let file_type = file_type(path)?;
+        if path.symlink_metadata().is_ok() {
+            return Err(failure(path, io::ErrorKind::AlreadyExists.into()));
+        }
+        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let temporary = tempfile::Builder::new()
+            .prefix(".predictions-")
+            .tempfile_in(directory.unwrap_or(Path::new(".")));
+        // The kind alone, because the full error names the temporary file.
+        let (file, temporary) = temporary
+            .map_err(|error| failure(path, error.kind().into()))?
+            .into_parts();
+        Ok(Self {
+            path: path.to_owned(),
+            temporary,
+            metric: metric.to_owned(),
+            models: models.to_vec(),
+            sink: Sink::new(file_type, file).map_err(|error| failure(path, error))?,
+        })
+    }
+
+    /// Appends the rows of a record. Repetitions are numbered from 1.
+    ///
+    /// # Errors
+    /// If writing fails; the writer should then be dropped.
+    pub fn push(&mut self, record: &Scored) -> Result<(), ScoresError> {
+        for (model, answers) in self.models.iter().zip(&record.answers) {
+            for (answer, repetition) in answers.iter().zip(1..) {
+                let row = row(record, model, &self.metric, answer, repetition);
+                self.sink.push(&row).map_err(|error| failure(&self.path, error))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Completes the file and gives it its name.
+    ///
+    /// # Errors
+    /// If writing fails, or a file of that name has appeared since [`Self::create`].
+    pub fn finish(self) -> Result<(), ScoresError> {
+        let written = self.sink.finish().and_then(|file| file.sync_all());
+        written
+            .and_then(|()| {
+                self.temporary
+                    .persist_noclobber(&self.path)
+                    .map_err(|error| error.error)
+            })
+            .map_err(|error| failure(&self.path, error))
+    }
+}
+
+fn file_type(path: &Path) -> Result<FileType, ScoresError> {
+    FileType::of(path).ok_or_else(|| ScoresError::Extension {
+        path: path.to_owned(),
+    })
+}
+
+fn failure(path: &Path, source: io::Error) -> ScoresError {
+    let path = path.to_owned();
+    match source.kind() {
+        io::ErrorKind::AlreadyExists => ScoresError::Exists { path },
+        _ => ScoresError::Write { path, source },
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Field<'a> {
+    Text(Option<&'a str>),
+    Number(Option<f32>),
+    Count(Option<u32>),
+}
+
+type Row<'a> = [Field<'a>; COLUMNS.len()];
+
+fn row<'a>(
+    record: &'a Scored,
+    model: &'a str,
+    metric: &'a str,
+    answer: &'a Answer,
+    repetition: u32,
+) -> Row<'a> {
+    let status = match answer {
+        Answer {
+            is_truncated: true, ..
+        } => TRUNCATED,
+        Answer { error: Some(_), .. } => FAILED,
+        Answer { is_unread: true, .. } => UNPARSED,
+        _ => OK,
+    };
+    [
+        Field::Text(Some(&record.id)),
+        Field::Text(Some(model)),
+        Field::Text(answer.read.as_deref().or(answer.text.as_deref())),
+        Field::Number(Some(answer.score).filter(|score| !score.is_nan())),
+        Field::Number(answer.seconds),
+        Field::Text(answer.error.as_deref()),
+        Field::Text(record.truth.as_deref()),
+        Field::Text(Some(metric)),
+        Field::Text(record.view.as_deref()),
+        Field::Count(Some(repetition)),
+        Field::Text(answer.text.as_deref()),
+        Field::Text(Some(status)),
+        Field::Count(answer.tokens_in),
+        Field::Count(answer.tokens_out),
+    ]
+}
+
+enum Sink {
+    Csv(Box<csv::Writer<File>>),
+    JsonLines(BufWriter<File>),
+    Parquet(Box<ParquetWriter<File>>, Group),
+}
+
+impl Sink {
+    fn new(file_type: FileType, file: File) -> io::Result<Self> {
+        Ok(match file_type {
+            FileType::Csv => {
+                let mut csv = csv::Writer::from_writer(file);
+                csv.write_record(COLUMNS)?;
+                Self::Csv(Box::new(csv))
+            }
+            FileType::JsonLines => Self::JsonLines(BufWriter::new(file)),
+            FileType::Parquet => {
+                let writer =
+                    ParquetWriter::new(file, &Group::new().into_table()?).map_err(io::Error::other)?;
+                Self::Parquet(Box::new(writer), Group::new())
+            }
+        })
+    }
+
+    fn push(&mut self, row: &Row<'_>) -> io::Result<()> {
+        match self {
+            Self::Csv(csv) => write_csv(csv, row),
+            Self::JsonLines(file) => write_json(file, row),
+            Self::Parquet(writer, group) => {
+                group.push(row);
+                if group.rows < GROUP_ROWS_MAX && group.bytes < GROUP_BYTES_MAX {
+                    return Ok(());
+                }
+                let full = std::mem::replace(group, Group::new());
+                writer.append(&full.into_table()?).map_err(io::Error::other)
+            }
+        }
+    }
+
+    fn finish(self) -> io::Result<File> {
+        match self {
+            Self::Csv(csv) => csv.into_inner().map_err(csv::IntoInnerError::into_error),
+            Self::JsonLines(file) => file.into_inner().map_err(io::IntoInnerError::into_error),
+            Self::Parquet(mut writer, group) => {
+                if group.rows > 0 {
+                    writer.append(&group.into_table()?).map_err(io::Error::other)?;
+                }
+                writer.finish().map_err(io::Error::other)
+            }
+        }
+    }
+}
+
+fn write_csv(csv: &mut csv::Writer<File>, row: &Row<'_>) -> io::Result<()> {
+    for field in row {
+        match field {
+            Field::Text(Some(text)) => csv.write_field(&*escaped(text)),
+            Field::Number(Some(number)) => csv.write_field(number.to_string()),
+            Field::Count(Some(count)) => csv.write_field(count.to_string()),
+            _ => csv.write_field(""),
+        }?;
+    }
+    Ok(csv.write_record(None::<&[u8]>)?)
+}
+
+fn write_json(file: &mut BufWriter<File>, row: &Row<'_>) -> io::Result<()> {
+    let mut separator = '{';
+    for (name, field) in COLUMNS.iter().zip(row) {
+        write!(file, "{separator}\"{name}\":")?;
+        separator = ',';
+        match field {
+            Field::Text(text) => serde_json::to_writer(&mut *file, text),
+            // JSON has no infinity.
+            Field::Number(Some(number)) if number.is_infinite() => {
+                serde_json::to_writer(&mut *file, &number.to_string())
+            }
+            Field::Number(number) => serde_json::to_writer(&mut *file, number),
+            Field::Count(count) => serde_json::to_writer(&mut *file, count),
+        }?;
+    }
+    file.write_all(b"}\n")
+}
+
+/// The rows of the next Parquet row group.
+struct Group {
+    columns: Vec<Values>,
+    rows: usize,
+    bytes: usize,
+}
+
+impl Group {
+    fn new() -> Self {
+        let empty = |field| match field {
+            Field::Text(_) => Values::Text(Vec::new()),
+            Field::Number(_) => Values::Number(Vec::new()),
+            Field::Count(_) => Values::Whole(Vec::new()),
+        };
+        Self {
+            columns: row(&Scored::default(), "", "", &Answer::default(), 1)
+                .map(empty)
+                .into(),
+            rows: 0,
+            bytes: 0,
+        }
+    }
+
+    fn push(&mut self, row: &Row<'_>) {
+        self.rows += 1;
+        for (column, field) in self.columns.iter_mut().zip(row) {
+            match (column, *field) {
+                (Values::Text(values), Field::Text(text)) => {
+                    self.bytes += text.map_or(0, str::len);
+                    values.push(text.map(str::to_owned));
+                }
+                (Values::Number(values), Field::Number(number)) => values.push(number.map(widened)),
+                (Values::Whole(values), Field::Count(count)) => values.push(count.map(i64::from)),
+                _ => {}
+            }
+        }
+    }
+
+    fn into_table(self) -> io::Result<Table> {
+        let columns = COLUMNS.map(str::to_owned).into_iter().zip(self.columns);
+        Table::new(columns.collect()).map_err(io::Error::other)
+    }
+}
+
+/// The number that the other formats hold: 0.3, not 0.30000001192092896.
+fn widened(number: f32) -> f64 {
+    match number.fract() == 0.0 {
+        true => number.into(),
+        false => number.to_string().parse().unwrap_or(number.into()),
+    }
+}

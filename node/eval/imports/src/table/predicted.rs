@@ -1,0 +1,250 @@
+//! Tables that hold predictions beside the ground truth, and how they are told from tables of scores.
+
+use std::collections::HashSet;
+
+use super::cell::{Cell, comparable};
+use super::columns::{Column, names_of};
+use super::names::{Role, is_bare_prediction, plain};
+use super::{Table, TableProblem};
+use crate::Options;
+
+/// The column with the ground truth, and how predictions are compared with it.
+pub(super) struct Target<'t> {
+    pub(super) column: &'t Column,
+    /// Its values, as [`Self::spelling`] gives them.
+    values: HashSet<String>,
+    /// Whether two of its values differ only in case.
+    is_case_sensitive: bool,
+}
+
+/// Columns of predictions with their ground truth.
+pub(super) struct Predicted<'t> {
+    pub(super) target: Target<'t>,
+    pub(super) columns: Vec<&'t Column>,
+}
+
+/// How the cells of a column agree with the ground truth.
+struct Agreement<'t> {
+    column: &'t Column,
+    filled: usize,
+    /// Cells that are the ground truth of some record.
+    known: usize,
+    /// Cells that are the ground truth of their own record, and cannot be read as a score.
+    correct_texts: usize,
+}
+
+/// The columns that hold predictions; `None` if the table holds scores.
+pub(super) fn find<'t>(table: &'t Table, options: &Options) -> Result<Option<Predicted<'t>>, TableProblem> {
+    let targets = table.targets();
+    let is_stated = options.reading.label.is_some();
+    let considered = if is_stated { 1 } else { targets.len() };
+    let mut found = None;
+    for column in targets.iter().take(considered) {
+        let target = Target::of(table, column);
+        let columns = target.predictions(table, options)?;
+        if !columns.is_empty() {
+            found = Some(Predicted { target, columns });
+            break;
+        }
+    }
+    let has_scores = table.columns.iter().any(Column::may_be_scores);
+    if targets.len() > 1 && !is_stated && (found.is_some() || !has_scores) {
+        return Err(TableProblem::SeveralTargets(names_of(&targets)));
+    }
+    // Beside a stated ground truth, a column such as `answer` is the prediction.
+    if let (None, false, [target, others @ ..]) = (&found, has_scores, targets.as_slice())
+        && !others.is_empty()
+    {
+        found = Some(Predicted {
+            target: Target::of(table, target),
+            columns: others.to_vec(),
+        });
+    }
+    found.map(|found| found.with_one_per_model(table)).transpose()
+}
+
+impl Predicted<'_> {
+    /// Of `response` and `prediction`, only the second is compared.
+    fn with_one_per_model(mut self, table: &Table) -> Result<Self, TableProblem> {
+        let is_long = table.with(Role::Model).is_some();
+        let is_rival = |column: &Column| is_long || is_bare_prediction(&column.name);
+        let rivals: Vec<&Column> = self.columns.iter().copied().filter(|c| is_rival(c)).collect();
+        if rivals.len() > 1 {
+            let mut named = rivals
+                .iter()
+                .filter(|column| plain(&column.name).contains("pred"));
+            let (Some(chosen), None) = (named.next(), named.next()) else {
+                return Err(TableProblem::SeveralPredictions(names_of(&rivals)));
+            };
+            self.columns
+                .retain(|column| !is_rival(column) || column.at == chosen.at);
+        }
+        Ok(self)
+    }
+}
+
+impl<'t> Target<'t> {
+    fn of(table: &Table, column: &'t Column) -> Self {
+        let cells = table.rows.iter().map(|row| column.cell(row));
+        let exact: HashSet<&str> = cells.filter(|cell| !cell.is_empty()).collect();
+        let folded: HashSet<String> = exact.iter().map(|cell| cell.to_lowercase()).collect();
+        let mut target = Self {
+            column,
+            values: HashSet::new(),
+            is_case_sensitive: folded.len() < exact.len() && column.cells.texts > 0,
+        };
+        target.values = exact.iter().map(|cell| target.spelling(cell)).collect();
+        target
+    }
+
+    /// A value without what does not change its meaning: case, Unicode form, a full stop, and the `.0` that pandas adds beside missing values.
+    fn spelling(&self, cell: &str) -> String {
+        let whole = cell
+            .strip_suffix(".0")
+            .filter(|whole| whole.parse::<i64>().is_ok());
+        match whole {
+            Some(whole) => whole.to_owned(),
+            None if self.is_case_sensitive => comparable(cell),
+            None => comparable(cell).to_lowercase(),
+        }
+    }
+
+    /// Whether a prediction equals the ground truth. For two classes, `1`, `yes` and `True` are the same.
+    pub(super) fn is_correct(&self, prediction: &str, truth: &str) -> bool {
+        prediction == truth
+            || self.spelling(prediction) == self.spelling(truth)
+            || (is_binary(self.column)
+                && !prediction.eq_ignore_ascii_case("error")
+                && Cell::of(prediction) == Cell::of(truth))
+    }
+
+    fn agreement(&self, table: &Table, column: &'t Column) -> Agreement<'t> {
+        let mut found = Agreement {
+            column,
+            filled: 0,
+            known: 0,
+            correct_texts: 0,
+        };
+        for row in &table.rows {
+            let cell = column.cell(row);
+            found.filled += usize::from(!cell.is_empty());
+            if self.values.contains(&self.spelling(cell)) {
+                found.known += 1;
+                let is_correct = self.is_correct(cell, self.column.cell(row));
+                found.correct_texts += usize::from(is_correct && Cell::of(cell) == Cell::Text);
+            }
+        }
+        found
+    }
+
+    /// The columns that hold predictions of this ground truth; none if the table holds scores.
+    fn predictions(&self, table: &'t Table, options: &Options) -> Result<Vec<&'t Column>, TableProblem> {
+        let pool = table.columns.iter();
+        let pool = pool.filter(|column| matches!(column.role, Role::Other | Role::Prediction));
+        let pool: Vec<Agreement<'_>> = pool.map(|column| self.agreement(table, column)).collect();
+        let scores: Vec<&Column> = table.columns.iter().filter(|c| c.may_be_scores()).collect();
+        let predictions: Vec<&Column> = (pool.iter())
+            .filter(|found| self.may_be_predictions(found))
+            .map(|found| found.column)
+            .collect();
+        let has_classes = pool.iter().any(Agreement::is_clearly_predictions);
+        let has_doubts = pool.iter().any(|found| self.is_doubtful(found));
+        let metrics: Vec<&Column> = scores
+            .iter()
+            .copied()
+            .filter(|c| c.role == Role::Metric)
+            .collect();
+        let is_ambiguous = match metrics.as_slice() {
+            // Classifiers call their confidence `score`.
+            [only] if plain(&only.name) == "score" && table.metric.is_none() => {
+                has_classes && only.cells.fractional > 0 && self.values.len() * 2 <= table.rows.len()
+            }
+            [_, ..] => false,
+            [] if scores.is_empty() => {
+                let is_related = is_binary(self.column) || pool.iter().any(|found| found.known > 0);
+                return Ok(if is_related { predictions } else { Vec::new() });
+            }
+            [] if has_classes => {
+                let is_left = |c: &&Column| c.cells.usual_magnitude() == 0 && !predictions.contains(c);
+                if !scores.iter().any(is_left) {
+                    return Ok(predictions);
+                }
+                true
+            }
+            [] if options.reading.label.is_some()
+                && scores.iter().all(|c| is_binary(c))
+                && is_binary(self.column) =>
+            {
+                return Ok(scores);
+            }
+            [] => has_doubts,
+        };
+        if !is_ambiguous || (options.metric.is_some() && options.reading.label.is_none()) {
+            return Ok(Vec::new());
+        }
+        if options.reading.label.is_some() {
+            return Ok(predictions);
+        }
+        let is_involved = |c: &&Column| predictions.contains(c) || scores.contains(c);
+        let involved: Vec<&Column> = table.columns.iter().filter(is_involved).collect();
+        Err(TableProblem::PredictionsOrScores {
+            columns: names_of(&involved),
+            target: self.column.name.clone(),
+            metric: match scores.as_slice() {
+                [only] => only.name.clone(),
+                several => super::generic_metric(several.iter().copied()).to_owned(),
+            },
+        })
+    }
+
+    /// Whether the column is a model, in a table of predictions.
+    fn may_be_predictions(&self, found: &Agreement<'_>) -> bool {
+        let column = found.column;
+        found.filled > 0
+            && (column.role == Role::Prediction
+                || found.is_mostly_known()
+                || found.correct_texts > 0
+                || self.has_range_of(column)
+                || (self.column.cells.words > 0 && column.cells.words > 0))
+    }
+
+    /// Whether a column that can be read as scores can be read as predictions too.
+    fn is_doubtful(&self, found: &Agreement<'_>) -> bool {
+        let cells = &found.column.cells;
+        let is_alike = match cells.is_binary() {
+            // Beside many classes, only 0 and 1 are scores.
+            true => found.is_mostly_known() && (is_binary(self.column) || cells.words > 0),
+            false => found.known == found.filled && self.values.len() * 2 <= found.filled,
+        };
+        found.column.may_be_scores() && (is_alike || self.has_range_of(found.column))
+    }
+
+    /// Whether both columns hold numbers of a similar size above 1, such as stars or prices.
+    fn has_range_of(&self, column: &Column) -> bool {
+        let (own, other) = (&self.column.cells, &column.cells);
+        own.scores > own.texts
+            && !is_binary(self.column)
+            && column.may_be_scores()
+            && other.highest > 1.0 + crate::scale::ROUNDING
+            && other.highest * 2.0 >= own.highest
+    }
+}
+
+/// Whether a column holds nothing but two classes that could also mean correct and incorrect.
+pub(super) fn is_binary(column: &Column) -> bool {
+    column.cells.is_binary() && column.cells.texts == 0
+}
+
+impl Agreement<'_> {
+    fn is_mostly_known(&self) -> bool {
+        self.known * 2 > self.filled
+    }
+
+    /// `gpt2_answer` does not count: it often accompanies the scores in `gpt2`.
+    fn is_clearly_predictions(&self) -> bool {
+        match self.column.role {
+            Role::Prediction => is_bare_prediction(&self.column.name) && self.is_mostly_known(),
+            _ => self.correct_texts > 0 || (self.is_mostly_known() && !self.column.may_be_scores()),
+        }
+    }
+}

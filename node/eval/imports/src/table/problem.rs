@@ -1,0 +1,102 @@
+//! Why the columns or rows of a table cannot be interpreted.
+
+use crate::error::list;
+
+/// What is ambiguous or invalid in a table, with the fix.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TableProblem {
+    /// Columns hold the same kind of values as the ground truth.
+    #[error(
+        "{} could hold the models' answers or their scores. Use `--label {}` to compare predictions with the ground \
+         truth in `{target}`, or `--metric {}` to read scores",
+        list(columns),
+        argument(target),
+        argument(metric)
+    )]
+    PredictionsOrScores {
+        columns: Vec<String>,
+        target: String,
+        metric: String,
+    },
+    /// Columns may be the models, or the metrics of one model.
+    #[error(
+        "the columns {} could be models, or metrics of one model. Use `--metric COLUMN` to compare files by one of \
+         them, or `--metric {generic}` to read each column as a model",
+        list(columns)
+    )]
+    ModelsOrMetrics {
+        columns: Vec<String>,
+        generic: &'static str,
+    },
+    /// No metric stands out.
+    #[error("several metrics could be compared: {}. Choose one with --metric", list(.0))]
+    SeveralMetrics(Vec<String>),
+    /// No column stands out as the ground truth.
+    #[error("several columns could hold the ground truth: {}. Choose one with --label", list(.0))]
+    SeveralTargets(Vec<String>),
+    /// No column stands out as the prediction.
+    #[error("several columns could hold the prediction: {}. Name one of them `prediction`", list(.0))]
+    SeveralPredictions(Vec<String>),
+    /// Score columns on different scales.
+    #[error(
+        "`{unit}` has scores from 0 to 1, but `{other}` has scores up to {highest}. Put all scores on one scale, state it \
+         with --scale LOW..HIGH, or remove the column that does not hold scores"
+    )]
+    MixedScales {
+        unit: String,
+        other: String,
+        highest: f32,
+    },
+    /// Percentages beside plain numbers above 1.
+    #[error("`{0}` mixes percentages or fractions with scores above 1. Write all scores in the same way")]
+    MixedNotation(String),
+    /// A cell that its column cannot hold.
+    #[error("`{column}` of {row} is `{value}`: expected {expected}. Correct the cell")]
+    Cell {
+        column: String,
+        row: String,
+        value: String,
+        expected: &'static str,
+    },
+    /// One id for different records.
+    #[error(
+        "rows with the id `{id}` differ in `{column}`, so the id does not identify a record. Use `--id {}` to \
+         identify records by both",
+        argument(&format!("{column},{id_column}"))
+    )]
+    ReusedId {
+        id: String,
+        id_column: String,
+        column: String,
+    },
+    /// Rows with one id may be repetitions, or not.
+    #[error(
+        "rows with the id `{id}` differ in `{column}`, so they could be different records or repetitions. Use `--id {}` \
+         for different records, or `--id {}` to average repetitions. If `{column}` names the model, rename it to `model`",
+        argument(&format!("{column},{id_column}")), argument(id_column)
+    )]
+    RecordsOrRepetitions {
+        id: String,
+        id_column: String,
+        column: String,
+    },
+    /// A flag names a column that is not there.
+    #[error(
+        "{flag} names the column `{name}`, which was not found. Available columns: {}",
+        list(known)
+    )]
+    UnknownColumn {
+        flag: &'static str,
+        name: String,
+        known: Vec<String>,
+    },
+}
+
+/// A name as it is typed in a shell.
+fn argument(name: &str) -> String {
+    match name.chars().all(|c| c.is_alphanumeric() || "_-.,@".contains(c)) {
+        true => name.to_owned(),
+        false => format!("\"{name}\""),
+    }
+}

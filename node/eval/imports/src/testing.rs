@@ -1,0 +1,52 @@
+//! Helpers for tests that read files as a user passes them.
+
+use fieldmark_eval::Samples;
+
+use crate::Options;
+
+/// Writes files, given by name and content, and reads those that are not `results_*`. `flags` are as on the command line.
+pub(crate) fn read(files: &[(&str, &str)], flags: &str) -> Result<Samples, String> {
+    let folder = tempfile::tempdir().unwrap();
+    let mut paths = Vec::new();
+    for (name, content) in files {
+        std::fs::write(folder.path().join(name), content).unwrap();
+        paths.extend((!name.starts_with("results_")).then(|| folder.path().join(name)));
+    }
+    let flag = |name: &str| {
+        let mut words = flags.split(' ').skip_while(|word| *word != name);
+        words.nth(1).map(str::to_owned)
+    };
+    let mut options = Options {
+        metric: flag("--metric"),
+        scale: flag("--scale").map(|scale| scale.parse().unwrap()),
+        ..Options::default()
+    };
+    (options.reading.label, options.reading.id) = (flag("--label"), flag("--id"));
+    let prefix = format!("{}/", folder.path().display());
+    let mut samples =
+        crate::read(&paths, &options).map_err(|error| error.to_string().replace(&prefix, ""))?;
+    for note in &mut samples.notes {
+        *note = note.replace(&prefix, "");
+    }
+    Ok(samples)
+}
+
+/// The score of each model in percent, and the number of records: `a 50, b 100 of 2`.
+pub(crate) fn summary(samples: &Samples) -> String {
+    let count = samples.records.len();
+    let scores = samples.models.iter().enumerate().map(|(model, name)| {
+        let sum: f32 = samples.records.iter().map(|record| record.score(model)).sum();
+        format!("{name} {:.0}", 100.0 * sum / count as f32)
+    });
+    format!("{} of {count}", scores.collect::<Vec<_>>().join(", "))
+}
+
+/// Asserts that a note contains the text.
+#[track_caller]
+pub(crate) fn assert_noted(samples: &Samples, text: &str) {
+    assert!(
+        samples.notes.iter().any(|note| note.contains(text)),
+        "{:?}",
+        samples.notes
+    );
+}
