@@ -51,6 +51,7 @@ struct About {
     model: String,
     task: String,
     first_id: String,
+    results: usize,
 }
 
 impl About {
@@ -59,6 +60,7 @@ impl About {
             file: run.file.clone(),
             model: run.model.clone(),
             task: run.task.clone(),
+            results: run.answers.len(),
             first_id: run
                 .answers
                 .first()
@@ -67,9 +69,11 @@ impl About {
         }
     }
 
-    /// The task where the other has another one, or else an example of the ids.
+    /// The model if both are in one file, else the task where the other has another one, else an example of the ids.
     fn unlike(&self, other: &Self) -> String {
-        if self.task == other.task {
+        if self.file == other.file {
+            format!("{} records for the model `{}`", self.results, self.model)
+        } else if self.task == other.task {
             format!("records such as `{}`", self.first_id)
         } else {
             format!("`{}`", self.task)
@@ -306,8 +310,8 @@ fn nothing_common(about: &[About]) -> ScoresError {
             .filter(|other| first.is_some_and(|first| first.model != other.model))
     };
     let second = others()
-        .find(|other| first.is_some_and(|first| first.task != other.task))
-        .or_else(|| others().next());
+        .find(|other| first.is_some_and(|first| first.task != other.task && first.file != other.file))
+        .or_else(|| others().min_by_key(|other| other.results));
     match (first, second) {
         (Some(first), Some(second)) => ScoresError::NothingCommon {
             first: first.file.clone(),

@@ -93,7 +93,7 @@ impl Cell {
 }
 
 /// A text with composed accents and ASCII for full-width characters.
-fn normalized(text: &str) -> Cow<'_, str> {
+pub(super) fn normalized(text: &str) -> Cow<'_, str> {
     if text.is_ascii() {
         return text.into();
     }

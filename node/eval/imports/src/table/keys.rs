@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use super::cell::comparable;
+use super::cell::{comparable, normalized};
 use super::columns::{Column, names_of};
 use super::names::{Role, plain};
 use super::{Table, TableProblem};
@@ -279,7 +279,7 @@ fn models(table: &Table) -> Result<Vec<Model>, TableProblem> {
     };
     let model = |(at, row): (usize, &Vec<String>)| match column.cell(row) {
         "" => Err(table.invalid_cell(column, at, "the name of a model")),
-        name => Ok((name.to_owned(), String::new())),
+        name => Ok((normalized(name).into_owned(), String::new())),
     };
     table.rows.iter().enumerate().map(model).collect()
 }

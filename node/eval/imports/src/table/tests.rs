@@ -295,6 +295,12 @@ fn spelling_does_not_change_a_score() {
         "",
         "a 75 of 4",
     );
+    assert_read("id,model,score 1,é,1 2,e\u{301},0", "", "é 50 of 2");
+    assert_refused(
+        "id,model,score 1,a,1 2,a.,1 1,b,0 2,b,0 3,a,1",
+        "",
+        &["1 records for the model `a.`"],
+    );
     let tasks = "task,id,model,CORRECT é,0,a,1 y,0,a,0 E\u{301},0,b,1 y,0,b,1";
     let read = table(tasks, "");
     assert_eq!(
