@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_eval::{Samples, Scored};
 
 use crate::error::ScoresError;
-use crate::run::{Found, Run};
+use crate::run::{Found, Run, View};
 
 /// Joins runs by the ids of their records. Those that a model lacks are left out and counted.
 ///
@@ -51,6 +51,7 @@ struct About {
     model: String,
     task: String,
     first_id: String,
+    results: usize,
 }
 
 impl About {
@@ -59,6 +60,7 @@ impl About {
             file: run.file.clone(),
             model: run.model.clone(),
             task: run.task.clone(),
+            results: run.answers.len(),
             first_id: run
                 .answers
                 .first()
@@ -67,9 +69,11 @@ impl About {
         }
     }
 
-    /// The task where the other has another one, or else an example of the ids.
+    /// The model if both are in one file, else the task where the other has another one, else an example of the ids.
     fn unlike(&self, other: &Self) -> String {
-        if self.task == other.task {
+        if self.file == other.file {
+            format!("{} records for the model `{}`", self.results, self.model)
+        } else if self.task == other.task {
             format!("records such as `{}`", self.first_id)
         } else {
             format!("`{}`", self.task)
@@ -129,6 +133,14 @@ fn tell_apart(runs: &mut [Run]) {
             for run in runs.iter_mut().filter(|run| run.model == name) {
                 run.model = format!("{name} ({})", way(run));
             }
+        } else {
+            // Two runs are never merged, even if nothing distinguishes them.
+            let mut counts: HashMap<String, usize> = HashMap::new();
+            for run in runs.iter_mut().filter(|run| run.model == name) {
+                let count = counts.entry(run.task.clone()).or_default();
+                *count += 1;
+                run.model = format!("{name} ({count})");
+            }
         }
     }
 }
@@ -143,7 +155,8 @@ struct Joined {
     /// What tells that an id means the same record, and the file that says so.
     prints: Vec<Option<(u64, usize)>>,
     files: Vec<PathBuf>,
-    places: HashMap<Box<str>, usize>,
+    views: Vec<Option<Box<View>>>,
+    places: HashMap<(Box<str>, Option<Box<View>>), usize>,
 }
 
 impl Joined {
@@ -174,17 +187,20 @@ impl Joined {
             .records
             .get(next)
             .is_some_and(|record| *record.id == *found.id)
+            && self.views.get(next) == Some(&found.view)
         {
             return next;
         }
-        if let Some(&place) = self.places.get(&found.id) {
+        let key = (found.id.clone(), found.view.clone());
+        let place = *self.places.entry(key).or_insert(self.records.len());
+        if place < self.records.len() {
             return place;
         }
-        let place = self.records.len();
-        self.places.insert(found.id.clone(), place);
+        self.views.push(found.view.clone());
         self.prints.push(None);
         self.records.push(Scored {
             id: found.id.to_string(),
+            view: found.view.as_ref().and_then(|view| view.slice.clone()),
             ..Scored::default()
         });
         place
@@ -199,10 +215,25 @@ impl Joined {
             return Ok(());
         }
         let file = |at: usize| self.files.get(at).cloned().unwrap_or_default();
-        Err(ScoresError::DifferentRecords {
-            record: found.id.to_string(),
-            first: file(first),
-            second: file(self.files.len() - 1),
+        let (record, first, second) = (found.id.to_string(), file(first), file(self.files.len() - 1));
+        let target = self.records.get(place).and_then(|record| record.truth.clone());
+        Err(match (target, found.truth.clone()) {
+            (Some(first_target), Some(second_target))
+                if found.text.is_none() && first_target != second_target =>
+            {
+                ScoresError::DifferentTargets {
+                    record,
+                    first,
+                    first_target,
+                    second,
+                    second_target,
+                }
+            }
+            _ => ScoresError::DifferentRecords {
+                record,
+                first,
+                second,
+            },
         })
     }
 
@@ -247,6 +278,9 @@ impl Joined {
         if records.is_empty() {
             return Err(nothing_common(about));
         }
+        if self.views.iter().any(Option::is_some) {
+            group_by_id(&mut records);
+        }
         for (model, lacking) in self.models.iter().zip(lacking) {
             if lacking > 0 {
                 notes.push(format!(
@@ -258,6 +292,15 @@ impl Joined {
     }
 }
 
+/// Makes the rows of a record consecutive, where its first row is.
+fn group_by_id(records: &mut [Scored]) {
+    let mut first: HashMap<String, usize> = HashMap::new();
+    for (at, record) in records.iter().enumerate() {
+        first.entry(record.id.clone()).or_insert(at);
+    }
+    records.sort_by_cached_key(|record| first.get(&record.id).copied());
+}
+
 /// Names two files of different models, if possible of different tasks.
 fn nothing_common(about: &[About]) -> ScoresError {
     let first = about.first();
@@ -267,8 +310,8 @@ fn nothing_common(about: &[About]) -> ScoresError {
             .filter(|other| first.is_some_and(|first| first.model != other.model))
     };
     let second = others()
-        .find(|other| first.is_some_and(|first| first.task != other.task))
-        .or_else(|| others().next());
+        .find(|other| first.is_some_and(|first| first.task != other.task && first.file != other.file))
+        .or_else(|| others().min_by_key(|other| other.results));
     match (first, second) {
         (Some(first), Some(second)) => ScoresError::NothingCommon {
             first: first.file.clone(),
