@@ -161,7 +161,11 @@ impl Answers {
 
     /// Rows so far.
     #[must_use]
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is a count")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "it is a count"
+    )]
     pub fn rows(&self) -> usize {
         self.ones.sum() as usize
     }
@@ -220,7 +224,9 @@ impl Answers {
     /// Balanced accuracy: the mean over classes of the mean score. `None` for numbers.
     #[must_use]
     pub fn balanced(&self, model: usize) -> Option<f64> {
-        let rates: Vec<f64> = (0..self.classes.len()).filter_map(|class| self.on_class(model, class)).collect();
+        let rates: Vec<f64> = (0..self.classes.len())
+            .filter_map(|class| self.on_class(model, class))
+            .collect();
         (!rates.is_empty()).then(|| rates.iter().sum::<f64>() / rates.len() as f64)
     }
 
@@ -241,7 +247,11 @@ impl Answers {
             apart => *self.pairs.get(low * (2 * models - low - 1) / 2 + apart - 1)?,
         };
         // A smaller error is better.
-        let sign = if (first < second) == self.explained.is_none() { 1.0 } else { -1.0 };
+        let sign = if (first < second) == self.explained.is_none() {
+            1.0
+        } else {
+            -1.0
+        };
         let centred = sums.centred(&self.ones);
         // Adding 0 turns −0 into 0.
         let (value, effect) = (sign * centred.mean + 0.0, self.design_effect(centred));

@@ -52,7 +52,10 @@ fn storage(error: impl std::fmt::Display) -> CommandError {
 
 /// Starts to read a dataset, but nothing while models work.
 async fn read_in_turn(node: &NodeHandle, data: &Dataset) -> Result<Reading, CommandError> {
-    Ok(Reading::in_turn(file(node, data).await?, &node.home.dataset_secret))
+    Ok(Reading::in_turn(
+        file(node, data).await?,
+        &node.home.dataset_secret,
+    ))
 }
 
 fn interrupted() -> CommandError {
@@ -79,7 +82,12 @@ fn fit(
 /// # Errors
 /// `storage` if its stored options cannot be read.
 pub fn registered(data: &Dataset) -> Result<Registered, CommandError> {
-    let unreadable = |error| storage(format!("cannot read the stored read options of dataset '{}': {error}", data.name));
+    let unreadable = |error| {
+        storage(format!(
+            "cannot read the stored read options of dataset '{}': {error}",
+            data.name
+        ))
+    };
     Ok(Registered {
         name: data.name.clone(),
         path: data.path.clone().into(),

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fieldmark_explain::{
-    Answer, Budget, Column, Example, ExplainError, Explanation, Form, Input, Model, Place, Setting,
-    Shape, Weight, explain,
+    Answer, Budget, Column, Example, ExplainError, Explanation, Form, Input, Model, Place, Setting, Shape,
+    Weight, explain,
 };
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::View;
@@ -75,7 +75,10 @@ impl Served {
         }
         let decoder = Decoder::of(signature);
         if matches!(decoder, Decoder::Vector(_)) {
-            return Err(invalid(format!("{} predicts neither classes, numbers nor text", signature.title)));
+            return Err(invalid(format!(
+                "{} predicts neither classes, numbers nor text",
+                signature.title
+            )));
         }
         let weight = Weight::of(
             self.release.artifacts.iter().map(|file| file.size).sum(),
@@ -280,7 +283,11 @@ impl Model for Asked<'_> {
                 .map_err(Ended)?;
             let read = self.decoder.decode(&outputs, some.len());
             let read = read.map_err(|error| Ended(CommandError::new("runner", error.to_string())))?;
-            answers.extend(read.into_iter().take(some.len()).map(|prediction| Answer::of(&self.decoder, prediction)));
+            answers.extend(
+                read.into_iter()
+                    .take(some.len())
+                    .map(|prediction| Answer::of(&self.decoder, prediction)),
+            );
         }
         Ok(answers)
     }

@@ -164,7 +164,11 @@ const LAYERS: &[Layer] = &[
         &[BASE, DATASETS, RUNTIME, &[STORE, SKIP]],
     ),
     // It compares variants with their original.
-    layer(COMPRESS, "node/models/compress", &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE]]),
+    layer(
+        COMPRESS,
+        "node/models/compress",
+        &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE]],
+    ),
     // An exported page carries the preprocessing of `prediction`.
     layer(
         EXPORT,
@@ -172,7 +176,11 @@ const LAYERS: &[Layer] = &[
         &[BASE, DATASETS, RUNTIME, MODELS, &[PREDICTION]],
     ),
     layer(EVAL, "node/eval", &[BASE]),
-    layer(PIPELINE, "node/eval/pipeline", &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE]]),
+    layer(
+        PIPELINE,
+        "node/eval/pipeline",
+        &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE]],
+    ),
     layer(SCORERS, "node/eval/scorers", &[]),
     layer(PREDICTION, "node/eval/prediction", &[BASE, DATASETS, &[TENSORS]]),
     layer(PROMPTS, "node/eval/prompts", &[DATASETS, &[SCORERS]]),

@@ -68,8 +68,8 @@ pub(crate) struct Language {
     pub(crate) forget: bool,
     /// Compare scores saved by other tools instead of running models
     ///
-    /// Accepts promptfoo JSON, Inspect .eval logs, lm-eval samples_*.jsonl, Every Eval Ever samples, or a table with one column
-    /// per model.
+    /// Accepts promptfoo JSON, Inspect .eval logs, lm-eval samples_*.jsonl, Every Eval Ever samples, files written by
+    /// --predictions, or a table of scores.
     #[arg(
         long,
         value_name = "FILE",
@@ -82,6 +82,9 @@ pub(crate) struct Language {
     /// Metric to read from the --scores files
     #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true, help_heading = IMPORTED)]
     pub(crate) metric: Option<String>,
+    /// Worst and best possible score in the --scores files, such as 1..5 [default: inferred if unambiguous]
+    #[arg(long, value_name = "LOW..HIGH", requires = "scores", allow_hyphen_values = true, hide_short_help = true, help_heading = IMPORTED)]
+    pub(crate) scale: Option<fieldmark_imports::Scale>,
     /// Write every record's prediction and score to a .csv, .parquet or .jsonl file
     ///
     /// The columns include id, model, prediction, score, latency and error. --scores reads such files, so separate runs can be

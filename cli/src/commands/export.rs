@@ -59,7 +59,11 @@ struct Work<'a> {
 /// `model export`
 pub(crate) fn export(global: &Global, args: &Export, out: &Output) -> anyhow::Result<()> {
     let spinner = out.spinner("reading the model");
-    let models = Models::find(&host::new(global, &args.runner, out), std::slice::from_ref(&args.reference), &spinner)?;
+    let models = Models::find(
+        &host::new(global, &args.runner, out),
+        std::slice::from_ref(&args.reference),
+        &spinner,
+    )?;
     let (_, folder, release) = models.first().context("there is no model")?;
     let work = Work {
         global,
@@ -173,7 +177,11 @@ impl Work<'_> {
         description.tokens = Tokens::new(self.package, onnx, &echo)?;
         if let Some(tokens) = &mut description.tokens {
             let named = [echo.to_string_lossy().into_owned()];
-            let echo = Models::find(&host::new(self.global, &self.args.runner, self.out), &named, self.spinner)?;
+            let echo = Models::find(
+                &host::new(self.global, &self.args.runner, self.out),
+                &named,
+                self.spinner,
+            )?;
             let questions = tokens.questions();
             // A tokenizer may refuse some texts, such as those with words that it does not know.
             for (question, answer) in questions.iter().zip(answers(&echo, &questions)?) {

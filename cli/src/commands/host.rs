@@ -54,7 +54,12 @@ impl Command {
     fn detail(&self, name: &str) -> Option<ReleaseDetail> {
         let data = data_dir(&self.global).ok()?;
         let client = Client::new(Endpoint::find(&data).ok()?, &data);
-        Some(client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name))).ok()?.into_read())
+        Some(
+            client
+                .get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))
+                .ok()?
+                .into_read(),
+        )
     }
 }
 
@@ -80,7 +85,11 @@ impl Host for Command {
         let flag = self.interrupted.get_or_init(Arc::default);
         if is_first {
             // The second Ctrl-C ends the command at once.
-            signal_hook::flag::register_conditional_shutdown(SIGINT, Exit::Interrupted.code().into(), Arc::clone(flag))?;
+            signal_hook::flag::register_conditional_shutdown(
+                SIGINT,
+                Exit::Interrupted.code().into(),
+                Arc::clone(flag),
+            )?;
             signal_hook::flag::register(SIGINT, Arc::clone(flag))?;
         }
         Ok(Arc::clone(flag))
@@ -100,7 +109,9 @@ impl Host for Command {
 
     fn generates_text(&self, name: &str) -> bool {
         let Some(release) = self.detail(name) else {
-            let package = releases::laid_out(&self.global, name).ok().and_then(|folder| Package::read(&folder).ok());
+            let package = releases::laid_out(&self.global, name)
+                .ok()
+                .and_then(|folder| Package::read(&folder).ok());
             return package.is_some_and(|package| Signature::of(package.manifest()).writes());
         };
         let are_texts = release.outputs.iter().all(|output| output.datatype == "BYTES");
@@ -127,9 +138,15 @@ impl Host for Command {
     }
 
     fn dataset(&self, name: &str) -> anyhow::Result<Option<Registered>> {
-        let known = Client::connect(&self.global).ok().and_then(|client| client.get::<Datasets>("datasets").ok());
+        let known = Client::connect(&self.global)
+            .ok()
+            .and_then(|client| client.get::<Datasets>("datasets").ok());
         let dataset = match (known, self.home()) {
-            (Some(known), _) => known.into_read().datasets.into_iter().find(|dataset| dataset.name == name),
+            (Some(known), _) => known
+                .into_read()
+                .datasets
+                .into_iter()
+                .find(|dataset| dataset.name == name),
             (None, Some(home)) => datasets::dataset(&RocksStore::read_only(&home.ledger_dir())?, name)?,
             (None, None) => None,
         };

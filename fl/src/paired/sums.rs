@@ -58,10 +58,15 @@ impl Sums {
         ones.close(ones.open);
         let mean = self.sum / ones.sum;
         let rows = self.squares - mean * self.sum;
-        let records = self.record_squares - 2.0 * mean * self.record_weighted + mean * mean * ones.record_squares;
+        let records =
+            self.record_squares - 2.0 * mean * self.record_weighted + mean * mean * ones.record_squares;
         Centred {
             mean,
-            rows: if rows <= ROUNDING * self.squares { 0.0 } else { rows },
+            rows: if rows <= ROUNDING * self.squares {
+                0.0
+            } else {
+                rows
+            },
             records: records.max(0.0),
         }
     }
@@ -92,7 +97,10 @@ impl Products {
         let open = std::mem::take(&mut self.open);
         for ((products, total), first) in self.products.iter_mut().zip(&mut self.total).zip(open) {
             *total += first;
-            products.iter_mut().zip(open).for_each(|(product, second)| *product += first * second);
+            products
+                .iter_mut()
+                .zip(open)
+                .for_each(|(product, second)| *product += first * second);
         }
     }
 }
@@ -109,7 +117,11 @@ impl Explained {
         let target = target - *self.shift.get_or_insert(target);
         for (model, error) in self.models.iter_mut().zip(errors) {
             let terms = [error * error, target * target, target, 1.0];
-            model.open.iter_mut().zip(terms).for_each(|(sum, term)| *sum += term);
+            model
+                .open
+                .iter_mut()
+                .zip(terms)
+                .for_each(|(sum, term)| *sum += term);
         }
     }
 
@@ -127,7 +139,13 @@ impl Explained {
         let left = errors / spread;
         // A record's influence is its squared errors minus `left` times its squared distances from the mean.
         let weights = [1.0, -left, 2.0 * left * mean, -left * mean * mean];
-        let dot = |terms: Terms| terms.iter().zip(weights).map(|(term, weight)| term * weight).sum::<f64>();
+        let dot = |terms: Terms| {
+            terms
+                .iter()
+                .zip(weights)
+                .map(|(term, weight)| term * weight)
+                .sum::<f64>()
+        };
         let influence = dot(sums.products.map(dot)).max(0.0);
         (spread > 0.0).then(|| (1.0 - left, influence.sqrt() / spread))
     }

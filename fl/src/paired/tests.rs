@@ -57,7 +57,13 @@ fn rows_of_one_source_count_as_little_as_they_say() {
     for record in 0..100 {
         four.begin_record();
         for _ in 0..4 {
-            four.class(0, [record < 20 || (28..88).contains(&record), (20..88).contains(&record)]);
+            four.class(
+                0,
+                [
+                    record < 20 || (28..88).contains(&record),
+                    (20..88).contains(&record),
+                ],
+            );
         }
     }
     for (found, expected) in [

@@ -19,7 +19,8 @@ use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{
-    Aggregator, EXCHANGE_VERSION, SCORER_VERSION, Eligibility, Privacy, ScoreKind, Statistics, Task, TaskError,
+    Aggregator, EXCHANGE_VERSION, Eligibility, Privacy, SCORER_VERSION, ScoreKind, Statistics, Task,
+    TaskError,
 };
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -258,9 +259,13 @@ fn version(store: &dyn Read, statistics: &Statistics) -> Result<u32, SpecError> 
         if let Some(view) = catalogue::release(store, id)? {
             let (classes, labels) = (&statistics.extra.classes, &view.release.labels);
             // Earlier versions compare free text exactly, and break ties in the task's order of classes.
-            let is_scored_differently =
-                crate::served::text::is_free(&view.release) || !classes.is_empty() && !labels.is_empty() && classes != labels;
-            version = version.max(if is_scored_differently { SCORER_VERSION } else { view.release.task_version() });
+            let is_scored_differently = crate::served::text::is_free(&view.release)
+                || !classes.is_empty() && !labels.is_empty() && classes != labels;
+            version = version.max(if is_scored_differently {
+                SCORER_VERSION
+            } else {
+                view.release.task_version()
+            });
         }
     }
     Ok(version)

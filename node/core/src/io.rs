@@ -8,7 +8,6 @@ pub use fieldmark_api::datasets::Dataset;
 pub use fieldmark_api::node::Event;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 pub use fieldmark_ledger::frontier::Holdings;
-pub use fieldmark_results::CommandError;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::endorsement::Endorsement;
@@ -19,6 +18,7 @@ use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId, ServedId};
+pub use fieldmark_results::CommandError;
 
 use crate::campaigns;
 use crate::compute::{Job, JobResult};

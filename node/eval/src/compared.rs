@@ -40,7 +40,11 @@ pub fn compared(dataset: &str, samples: &Samples) -> Evaluated {
         scores.clear();
         scores.extend((0..samples.models.len()).map(|model| f64::from(record.score(model))));
         slices.clear();
-        slices.extend((0..).zip(&record.slices).filter_map(|(at, is_in)| is_in.then_some(at)));
+        slices.extend(
+            (0..)
+                .zip(&record.slices)
+                .filter_map(|(at, is_in)| is_in.then_some(at)),
+        );
         let target = record.truth.as_deref().and_then(|truth| match is_regression {
             true => truth.parse().ok().map(Target::Value),
             false => Some(Target::Text(truth)),
@@ -60,7 +64,10 @@ pub fn compared(dataset: &str, samples: &Samples) -> Evaluated {
         found.records = samples.records.len() as u64;
     }
     for (at, model) in found.models.iter_mut().enumerate() {
-        model.overall.iter_mut().for_each(|overall| overall.records = found.records);
+        model
+            .overall
+            .iter_mut()
+            .for_each(|overall| overall.records = found.records);
         model.answering = answering(&samples.records, at);
     }
     found.notes.splice(0..0, samples.notes.iter().cloned());
@@ -169,22 +176,32 @@ mod tests {
             ..Samples::default()
         };
         let notes = compared("payments.csv", &samples).notes;
-        assert!(matches!(notes.as_slice(), [note] if note.contains("constant predicts 'fine' for 100%")), "{notes:?}");
+        assert!(
+            matches!(notes.as_slice(), [note] if note.contains("constant predicts 'fine' for 100%")),
+            "{notes:?}"
+        );
     }
 
     #[test]
     fn absolute_errors_give_r_squared() {
         // scikit-learn: r2_score([3, -0.5, 2, 7], [2.5, 0.0, 2, 8])
-        let rows = [("3", 0.5), ("-0.5", 0.5), ("2", 0.0), ("7", 1.0)].into_iter().enumerate();
+        let rows = [("3", 0.5), ("-0.5", 0.5), ("2", 0.0), ("7", 1.0)]
+            .into_iter()
+            .enumerate();
         let samples = Samples {
             models: vec!["a".into(), "b".into()],
             metric: "absolute_error".into(),
-            records: rows.map(|(at, (truth, error))| record(at, truth, [error, 0.0])).collect(),
+            records: rows
+                .map(|(at, (truth, error))| record(at, truth, [error, 0.0]))
+                .collect(),
             ..Samples::default()
         };
         let model = &compared("prices.csv", &samples).models[0];
         let overall = model.overall.as_ref().unwrap();
-        assert!(overall.metric == "r2" && (overall.value - 0.948_608_137).abs() < 1e-9, "{overall:?}");
+        assert!(
+            overall.metric == "r2" && (overall.value - 0.948_608_137).abs() < 1e-9,
+            "{overall:?}"
+        );
         assert_eq!(model.mean_absolute_error, Some(0.5));
     }
 

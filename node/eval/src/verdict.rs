@@ -100,7 +100,11 @@ impl Verdict {
         };
         for (model, score) in self.models.iter_mut().zip(row.scores) {
             for slice in row.slices {
-                model.slices.get_mut(*slice).into_iter().for_each(|sums| sums.add(value, *score));
+                model
+                    .slices
+                    .get_mut(*slice)
+                    .into_iter()
+                    .for_each(|sums| sums.add(value, *score));
             }
             if self.is_regression {
                 model.overall.add(value, *score);
@@ -120,7 +124,9 @@ impl Verdict {
 
     /// Counts the class that a model predicted for the last row, to notice a model that nearly always predicts the same.
     pub fn predicted(&mut self, model: usize, class: Option<&str>) {
-        let Some(((model, class), classes)) = self.models.get_mut(model).zip(class).zip(self.classes.as_ref()) else {
+        let Some(((model, class), classes)) =
+            self.models.get_mut(model).zip(class).zip(self.classes.as_ref())
+        else {
             return;
         };
         if let Some(count) = model.predicted.get_mut(class) {
@@ -164,12 +170,18 @@ impl Verdict {
         let size = |(name, index): (&String, &u16)| Some((name.clone(), *sizes.get(usize::from(*index))?));
         let counts: BTreeMap<String, u64> = classes.iter().filter_map(size).collect();
         let ranked = self.answers.ranks().into_iter().enumerate();
-        let models: Vec<LocalScores> = ranked.filter_map(|(at, ranks)| self.model(at, ranks, &classes)).collect();
-        let most = counts.iter().reduce(|most, next| if next.1 > most.1 { next } else { most });
-        let baseline = most.filter(|_| self.scope.metric == ACCURACY.name).map(|(class, count)| Baseline {
-            class: class.clone(),
-            score: *count as f64 / rows.max(1) as f64,
-        });
+        let models: Vec<LocalScores> = ranked
+            .filter_map(|(at, ranks)| self.model(at, ranks, &classes))
+            .collect();
+        let most = counts
+            .iter()
+            .reduce(|most, next| if next.1 > most.1 { next } else { most });
+        let baseline = most
+            .filter(|_| self.scope.metric == ACCURACY.name)
+            .map(|(class, count)| Baseline {
+                class: class.clone(),
+                score: *count as f64 / rows.max(1) as f64,
+            });
         let named = self.scope.models.iter().zip(&self.models);
         Evaluated {
             dataset: dataset.to_owned(),
@@ -178,7 +190,9 @@ impl Verdict {
             worst_class: worst(&counts, &models),
             baseline,
             disagreements: (models.len() > 1 && !self.is_regression).then_some(self.disagreements),
-            notes: named.filter_map(|(name, model)| nearly_constant(name, model, &counts)).collect(),
+            notes: named
+                .filter_map(|(name, model)| nearly_constant(name, model, &counts))
+                .collect(),
             classes: counts,
             models,
             ..Evaluated::default()
@@ -187,13 +201,24 @@ impl Verdict {
 
     fn model(&self, at: usize, ranks: [usize; 2], classes: &BTreeMap<String, u16>) -> Option<LocalScores> {
         let (tally, score) = (self.models.get(at)?, self.answers.score(at));
-        let of_slice = if self.is_regression { Errors::explained } else { Errors::mean_absolute };
-        let on_class = |(name, index): (&String, &u16)| Some((name.clone(), self.answers.on_class(at, usize::from(*index))?));
+        let of_slice = if self.is_regression {
+            Errors::explained
+        } else {
+            Errors::mean_absolute
+        };
+        let on_class = |(name, index): (&String, &u16)| {
+            Some((name.clone(), self.answers.on_class(at, usize::from(*index))?))
+        };
         let error = |error: Option<f64>| self.is_regression.then(|| error.unwrap_or(f64::NAN));
         Some(LocalScores {
             name: self.scope.models.get(at)?.clone(),
             overall: score.map(|score| Overall {
-                metric: if self.is_regression { "r2" } else { &self.scope.metric }.to_owned(),
+                metric: if self.is_regression {
+                    "r2"
+                } else {
+                    &self.scope.metric
+                }
+                .to_owned(),
                 value: score.value,
                 records: self.answers.records() as u64,
                 lo: score.low,
@@ -202,7 +227,13 @@ impl Verdict {
             balanced: self.answers.balanced(at).filter(|_| !classes.is_empty()),
             ranks: ranks.map(|rank| rank as u64),
             score: score.map(|score| score.value),
-            slices: self.scope.slices.iter().cloned().zip(tally.slices.iter().map(of_slice)).collect(),
+            slices: self
+                .scope
+                .slices
+                .iter()
+                .cloned()
+                .zip(tally.slices.iter().map(of_slice))
+                .collect(),
             classes: classes.iter().filter_map(on_class).collect(),
             mean_absolute_error: error(tally.overall.mean_absolute()),
             root_mean_squared_error: error(tally.overall.root_mean_squared()),
@@ -220,7 +251,11 @@ impl Verdict {
                 true => (second, first, self.difference(second, first)?),
                 false => (first, second, found),
             };
-            #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "positive, and saturates")]
+            #[expect(
+                clippy::cast_possible_truncation,
+                clippy::cast_sign_loss,
+                reason = "positive, and saturates"
+            )]
             let needed = found.records_needed.map(|needed| needed.ceil() as u64);
             Some(Compared {
                 better: better as u64,
@@ -245,7 +280,12 @@ pub(crate) fn is_disputed(scores: impl Iterator<Item = f64>) -> bool {
 
 /// The class on which all models together are worst.
 fn worst(counts: &BTreeMap<String, u64>, models: &[LocalScores]) -> Option<String> {
-    let together = |class: &str| models.iter().filter_map(|model| model.classes.get(class)).sum::<f64>();
+    let together = |class: &str| {
+        models
+            .iter()
+            .filter_map(|model| model.classes.get(class))
+            .sum::<f64>()
+    };
     let known = counts.iter().filter(|(_, count)| **count >= WORST_MIN);
     let (worst, _) = known.min_by(|one, other| together(one.0).total_cmp(&together(other.0)))?;
     let is_perfect = together(worst) >= models.len() as f64;
@@ -256,7 +296,10 @@ fn worst(counts: &BTreeMap<String, u64>, models: &[LocalScores]) -> Option<Strin
 fn nearly_constant(name: &str, model: &Tally, counts: &BTreeMap<String, u64>) -> Option<String> {
     let rows = counts.values().sum::<u64>() as f64;
     let (class, count) = model.predicted.iter().max_by_key(|(_, count)| **count)?;
-    let (predicted, actual) = (*count as f64 / rows, counts.get(class).map_or(0.0, |count| *count as f64 / rows));
+    let (predicted, actual) = (
+        *count as f64 / rows,
+        counts.get(class).map_or(0.0, |count| *count as f64 / rows),
+    );
     (rows >= CONSTANT.1 && predicted >= CONSTANT.0 && 5.0 * (1.0 - predicted) < 1.0 - actual).then(|| {
         format!(
             "warning: {name} predicts '{class}' for {:.0}% of the records, but that is the label of {:.0}%; check that it gets \

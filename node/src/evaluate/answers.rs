@@ -46,7 +46,14 @@ pub async fn answers(
     let place = column
         .map(|column| Place::find(name, &file, column))
         .transpose()?;
-    let (question, labels) = (Question { slices, extra, version: TASK_VERSION_MAX }, file.summary().labels.clone());
+    let (question, labels) = (
+        Question {
+            slices,
+            extra,
+            version: TASK_VERSION_MAX,
+        },
+        file.summary().labels.clone(),
+    );
     let titles: Vec<String> = entrants
         .iter()
         .map(|model| model.signature.title.clone())
@@ -58,7 +65,9 @@ pub async fn answers(
     let (mut outcomes, mut values) = (Vec::new(), Vec::new());
     let take = |predicted: &Predicted| {
         for (source, outputs) in predicted.records() {
-            if let Some(outcome) = question.outcome(source, &question.views(&titles, source, outputs)?, &titles) {
+            if let Some(outcome) =
+                question.outcome(source, &question.views(&titles, source, outputs)?, &titles)
+            {
                 outcomes.push(outcome);
                 values.extend(place.as_ref().map(|place| place.value(source)));
             }
@@ -100,7 +109,10 @@ fn candidate(
     let signature = &entrant.signature;
     let reference = entrant.reference.as_ref();
     let bins = reference.and_then(|reference| InputBins::new(reference, &Features::of(signature)));
-    Ok(Candidate::new(question.fit(signature, bins, data, given)?, entrant.model.clone()))
+    Ok(Candidate::new(
+        question.fit(signature, bins, data, given)?,
+        entrant.model.clone(),
+    ))
 }
 
 /// Where records have the value of a column.

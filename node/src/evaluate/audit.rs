@@ -262,8 +262,12 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
     let sources = curious.records(world);
     let model = Model::load(servable).await.unwrap();
     let views = if way == Way::Together {
-        let predicted = Predicted::new(&[Candidate::new(fit, model)], &slices, sources.clone(), &|_| {}).await.ok()?;
-        let views = predicted.records().map(|(source, outputs)| question.views(&[String::new()], source, outputs));
+        let predicted = Predicted::new(&[Candidate::new(fit, model)], &slices, sources.clone(), &|_| {})
+            .await
+            .ok()?;
+        let views = predicted
+            .records()
+            .map(|(source, outputs)| question.views(&[String::new()], source, outputs));
         views.collect::<Result<Vec<_>, _>>().ok()?.concat()
     } else {
         let sources = Arc::new(sources.clone());

@@ -55,11 +55,21 @@ impl Question<'_> {
         (dataset, labels): (&str, &[String]),
         given: &DatasetSchema,
     ) -> Result<Fit, CommandError> {
-        let decoder = self.decoder(signature, labels).and_then(|decoder| match &decoder {
-            Decoder::Class(classifier) => self.fits(&classifier.classes).map(|()| decoder).map_err(Unfit::Answer),
-            _ => Ok(decoder),
-        });
-        Fit::new(signature, decoder, bins.map(|bins| Box::new(bins) as Box<dyn Bins>), (dataset, given))
+        let decoder = self
+            .decoder(signature, labels)
+            .and_then(|decoder| match &decoder {
+                Decoder::Class(classifier) => self
+                    .fits(&classifier.classes)
+                    .map(|()| decoder)
+                    .map_err(Unfit::Answer),
+                _ => Ok(decoder),
+            });
+        Fit::new(
+            signature,
+            decoder,
+            bins.map(|bins| Box::new(bins) as Box<dyn Bins>),
+            (dataset, given),
+        )
     }
 
     /// Whether models have to be run at all.
@@ -90,12 +100,26 @@ impl Question<'_> {
     }
 
     /// The outcomes of a record's views from the outputs of `models` in turn, by slice. An unusable prediction is an error.
-    pub(super) fn views(&self, models: &[String], source: &Source, outputs: &[Option<Output>]) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
-        let names = models.iter().flat_map(|name| std::iter::repeat_n(name, self.slices.len()));
+    pub(super) fn views(
+        &self,
+        models: &[String],
+        source: &Source,
+        outputs: &[Option<Output>],
+    ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
+        let names = models
+            .iter()
+            .flat_map(|name| std::iter::repeat_n(name, self.slices.len()));
         let view = |(name, output): (&String, &Option<Output>)| {
-            let Some(Output { prediction, bin, .. }) = output else { return Ok(None) };
-            let view = self.view(&source.target, prediction).map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
-            Ok(Some(ViewOutcome { outlying: *bin, ..view }))
+            let Some(Output { prediction, bin, .. }) = output else {
+                return Ok(None);
+            };
+            let view = self
+                .view(&source.target, prediction)
+                .map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
+            Ok(Some(ViewOutcome {
+                outlying: *bin,
+                ..view
+            }))
         };
         names.zip(outputs).map(view).collect()
     }
@@ -104,7 +128,8 @@ impl Question<'_> {
     pub(super) fn view(&self, target: &Target, said: &Prediction) -> Result<ViewOutcome, String> {
         let nan = || "the model returned NaN".to_owned();
         let is_current = self.version >= SCORER_VERSION;
-        let is_correct = |scorer: &Scorer, truth| scorer.score(fieldmark_scorers::Target::Text(truth), said) == 1.0;
+        let is_correct =
+            |scorer: &Scorer, truth| scorer.score(fieldmark_scorers::Target::Text(truth), said) == 1.0;
         let (own, answer) = match (said, self.extra.target_range) {
             (Prediction::Value(prediction), Some(range)) => {
                 let target = target.value().ok_or("the dataset's labels are not numbers")?;
@@ -112,7 +137,10 @@ impl Question<'_> {
             }
             (Prediction::Text(_), None) => {
                 let truth = target.class().ok_or("the dataset's labels are not strings")?;
-                return Ok(of_text(is_correct(if is_current { &EXACT_MATCH } else { &EXACT_MATCH_V1 }, truth)));
+                return Ok(of_text(is_correct(
+                    if is_current { &EXACT_MATCH } else { &EXACT_MATCH_V1 },
+                    truth,
+                )));
             }
             (Prediction::Class(own, answer), None) => (&**own, answer),
             _ => return Err("the model's output type does not match what the task measures".to_owned()),

@@ -85,7 +85,9 @@ async fn tried(
     for id in releases.iter().filter(|_| question.needs_models()) {
         let signature = node.runners.signature(*id)?;
         let invalid = |error| CommandError::new("invalid", format!("{}: {error}", signature.title));
-        let decoder = question.decoder(&signature, labels).map_err(|error| invalid(error.to_string()))?;
+        let decoder = question
+            .decoder(&signature, labels)
+            .map_err(|error| invalid(error.to_string()))?;
         let (model, record, outputs) = node.runners.private(*id, (question.slices.len(), room)).await?;
         decoder
             .decode(&outputs, 1)
@@ -96,10 +98,22 @@ async fn tried(
     Ok((models, records))
 }
 
-fn question<'q>(node: &NodeHandle, batch: BatchId, slices: &'q [String], extra: &'q Extra) -> Result<Question<'q>, CommandError> {
+fn question<'q>(
+    node: &NodeHandle,
+    batch: BatchId,
+    slices: &'q [String],
+    extra: &'q Extra,
+) -> Result<Question<'q>, CommandError> {
     let view = tasks::task(&node.store, &batch.task).map_err(storage)?;
-    let version = view.ok_or_else(|| storage("the task is not in the store"))?.task.version;
-    Ok(Question { slices, extra, version })
+    let version = view
+        .ok_or_else(|| storage("the task is not in the store"))?
+        .task
+        .version;
+    Ok(Question {
+        slices,
+        extra,
+        version,
+    })
 }
 
 /// What the note on a dataset says that its records have; nothing in notes of old.
@@ -242,7 +256,9 @@ async fn window(
     let id = releases
         .first()
         .ok_or_else(|| invalid(&"the window has no release"))?;
-    let decoder = question.decoder(&*node.runners.signature(*id)?, &[]).map_err(|e| invalid(&e))?;
+    let decoder = question
+        .decoder(&*node.runners.signature(*id)?, &[])
+        .map_err(|e| invalid(&e))?;
     let models = match node.tried.take(&batch) {
         Some(models) => models,
         None => {
@@ -276,11 +292,7 @@ async fn window(
 }
 
 /// What counts of an answer, or of none.
-fn judged(
-    question: &Question<'_>,
-    source: &Source,
-    said: Option<Prediction>,
-) -> ViewOutcome {
+fn judged(question: &Question<'_>, source: &Source, said: Option<Prediction>) -> ViewOutcome {
     let read = said.and_then(|said| question.view(&source.target, &said).ok());
     read.unwrap_or_else(|| question.unanswered(source))
 }

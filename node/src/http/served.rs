@@ -52,7 +52,11 @@ pub(super) async fn keep(
 
 /// One answer for each row; `None` when the model gave neither words nor a probability for each of its labels.
 fn answers(signature: &Signature, inputs: &[Tensor], inferred: &Inferred) -> Option<Vec<NewPrediction>> {
-    let decoder = if signature.answers_in_words() { Decoder::Text } else { Decoder::of(signature) };
+    let decoder = if signature.answers_in_words() {
+        Decoder::Text
+    } else {
+        Decoder::of(signature)
+    };
     if decoder != Decoder::Text && (signature.labels.is_empty() || !decoder.has_probabilities()) {
         return None;
     }

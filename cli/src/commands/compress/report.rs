@@ -65,7 +65,10 @@ pub(super) fn text(report: &Report) -> String {
         "agreement-cosine" => "mean cosine similarity to the original's outputs",
         other => other,
     };
-    let (records, dataset) = (text::plural(report.records, "record"), text::plain(&report.dataset));
+    let (records, dataset) = (
+        text::plural(report.records, "record"),
+        text::plain(&report.dataset),
+    );
     lines.push(format!(
         "Size, latency per record on this machine, and {metric} on {records} of {dataset}, with paired 95% \
          confidence intervals."
@@ -88,20 +91,13 @@ pub(super) fn text(report: &Report) -> String {
 
 /// `−0.1 points [−0.4, +0.2]: not worse by more than 0.4`. The ends are rounded outwards.
 fn told(points: f64, [low, high]: [f64; 2]) -> String {
-    let (digits, scale) = if high - low < 0.3 {
-        (2, 100.0)
-    } else {
-        (1, 10.0)
-    };
+    let (digits, scale) = if high - low < 0.3 { (2, 100.0) } else { (1, 10.0) };
     let signed = |points: f64| match points {
         _ if points < 0.0 => format!("−{:.digits$}", -points),
         _ if points > 0.0 => format!("+{points:.digits$}"),
         _ => format!("{:.digits$}", 0.0),
     };
-    let (lo, hi) = (
-        (low * scale).floor() / scale,
-        (high * scale).ceil() / scale,
-    );
+    let (lo, hi) = ((low * scale).floor() / scale, (high * scale).ceil() / scale);
     let verdict = match () {
         () if lo >= 0.0 => "not worse".to_owned(),
         () if high < 0.0 => format!("worse, by at most {:.digits$}", -lo),
@@ -117,7 +113,13 @@ mod tests {
 
     #[test]
     fn a_difference_says_what_is_certain() {
-        assert_eq!(told(-3.0, [-4.25, -2.11]), " −3.0 points [−4.3, −2.1]: worse, by at most 4.3");
-        assert_eq!(told(0.0, [-0.38, 0.38]), "  0.0 points [−0.4, +0.4]: not worse by more than 0.4");
+        assert_eq!(
+            told(-3.0, [-4.25, -2.11]),
+            " −3.0 points [−4.3, −2.1]: worse, by at most 4.3"
+        );
+        assert_eq!(
+            told(0.0, [-0.38, 0.38]),
+            "  0.0 points [−0.4, +0.4]: not worse by more than 0.4"
+        );
     }
 }

@@ -14,7 +14,9 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 /// Refuses before anything is asked what could not be written in the end.
-pub(in crate::commands) fn check<'p>(paths: impl IntoIterator<Item = &'p Option<PathBuf>>) -> anyhow::Result<()> {
+pub(in crate::commands) fn check<'p>(
+    paths: impl IntoIterator<Item = &'p Option<PathBuf>>,
+) -> anyhow::Result<()> {
     for path in paths.into_iter().flatten() {
         if path.exists() {
             return Err(exists(path).into());

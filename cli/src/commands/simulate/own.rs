@@ -66,7 +66,10 @@ fn read(
     models: &Models,
 ) -> anyhow::Result<(DatasetFile, Vec<String>)> {
     if let Some(dataset) = host.dataset(data)? {
-        return Ok((dataset.open(|options| open_with(&dataset.path, options))?, Vec::new()));
+        return Ok((
+            dataset.open(|options| open_with(&dataset.path, options))?,
+            Vec::new(),
+        ));
     }
     let stated = ReadOptions {
         target: TargetKind::parse(contributor::target(extra)).unwrap_or_default(),

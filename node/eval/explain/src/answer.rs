@@ -42,7 +42,12 @@ impl Answer {
         let label = prediction.text().map_or_else(|| NONE.to_owned(), Into::into);
         let probabilities = match prediction {
             Prediction::Value(value) => return Self::Value(value),
-            Prediction::Text(text) if *decoder == Decoder::Text => return Self::Text { text, is_right: false },
+            Prediction::Text(text) if *decoder == Decoder::Text => {
+                return Self::Text {
+                    text,
+                    is_right: false,
+                };
+            }
             Prediction::Class(_, scores) if decoder.has_probabilities() => {
                 scores.probabilities().unwrap_or_else(|| vec![f32::NAN])
             }

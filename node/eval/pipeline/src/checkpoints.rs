@@ -55,7 +55,9 @@ impl Checkpoints {
     pub(crate) fn load(&self, inputs: &[Tensor], records: usize) -> Option<Vec<Tensor>> {
         let bytes = self.is_resuming.then(|| fs::read(self.path(inputs)))?.ok()?;
         let (hash, packed) = bytes.split_first_chunk::<32>()?;
-        let outputs = (blake3::hash(packed) == *hash).then(|| packed::decode(packed.to_vec().into()))?.ok()?;
+        let outputs = (blake3::hash(packed) == *hash)
+            .then(|| packed::decode(packed.to_vec().into()))?
+            .ok()?;
         self.reused.fetch_add(records, Ordering::Relaxed);
         Some(outputs)
     }
@@ -63,7 +65,10 @@ impl Checkpoints {
     /// Stores the outputs of a request if it was slow.
     pub(crate) fn store(&self, inputs: &[Tensor], outputs: &[Tensor], took: Duration) {
         let write = |packed: Vec<u8>| -> io::Result<()> {
-            DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
+            DirBuilder::new()
+                .recursive(true)
+                .mode(0o700)
+                .create(&self.directory)?;
             let mut file = NamedTempFile::new_in(&self.directory)?;
             file.write_all(blake3::hash(&packed).as_bytes())?;
             file.write_all(&packed)?;

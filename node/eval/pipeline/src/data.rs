@@ -11,7 +11,6 @@ use fieldmark_results::CommandError;
 
 use crate::host::{Host, absolute, invalid};
 
-
 /// Opens a registered dataset or any file for these models. Returns it with notes on what was decided.
 ///
 /// # Errors
@@ -31,14 +30,21 @@ pub fn open(
         ))
         .into());
     }
-    Ok((dataset.open(|options| open_with(&dataset.path, options))?, Vec::new()))
+    Ok((
+        dataset.open(|options| open_with(&dataset.path, options))?,
+        Vec::new(),
+    ))
 }
 
 /// As [`open`], for a file that is not registered.
 ///
 /// # Errors
 /// As [`open`].
-pub fn found(name: &str, stated: ReadOptions, models: &[&Signature]) -> anyhow::Result<(DatasetFile, Vec<String>)> {
+pub fn found(
+    name: &str,
+    stated: ReadOptions,
+    models: &[&Signature],
+) -> anyhow::Result<(DatasetFile, Vec<String>)> {
     let path = Path::new(name);
     if !path.exists() {
         let there = "list datasets with `fieldmark data list`";

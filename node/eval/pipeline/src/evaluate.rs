@@ -104,24 +104,35 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
         let data = Data::read(&**host, request)?;
         let models = language::Models::find(host, request, &prompted, data.judge(request)?)?;
         // Classifiers go first: they are fast, and may not fit the data.
-        let classified = (!packaged.is_empty()).then(|| classified(host, request, &packaged, &data)).transpose()?;
+        let classified = (!packaged.is_empty())
+            .then(|| classified(host, request, &packaged, &data))
+            .transpose()?;
         language::compared(&**host, request, &data, models, classified)?
     };
     if let Some(path) = &request.predictions {
         let mut writer = PredictionsWriter::create(path, &outcome.samples.metric, &outcome.samples.models)?;
-        outcome.samples.records.iter().try_for_each(|record| writer.push(record))?;
+        for record in &outcome.samples.records {
+            writer.push(record)?;
+        }
         writer.finish()?;
     }
     Ok(outcome)
 }
 
-fn imported(host: &dyn Host, files: &[PathBuf], options: &fieldmark_imports::Options, limit: Option<u32>) -> anyhow::Result<Outcome> {
+fn imported(
+    host: &dyn Host,
+    files: &[PathBuf],
+    options: &fieldmark_imports::Options,
+    limit: Option<u32>,
+) -> anyhow::Result<Outcome> {
     let spinner = host.spinner("reading scores");
     let mut samples = fieldmark_imports::read(files, options)?;
     spinner.finish_and_clear();
     let selection = Selection::limited(limit, samples.records.len());
     let mut places = 0..;
-    samples.records.retain(|_| places.next().is_some_and(|at| selection.contains(at)));
+    samples
+        .records
+        .retain(|_| places.next().is_some_and(|at| selection.contains(at)));
     samples.notes.extend(selection.note());
     let name = match files {
         [only] => only.display().to_string(),
@@ -135,7 +146,11 @@ fn imported(host: &dyn Host, files: &[PathBuf], options: &fieldmark_imports::Opt
 }
 
 /// Finds packaged models, and opens the data for them.
-fn open(host: &Context, names: &[String], data: (&str, &ReadOptions)) -> anyhow::Result<(Models, DatasetFile, Vec<String>)> {
+fn open(
+    host: &Context,
+    names: &[String],
+    data: (&str, &ReadOptions),
+) -> anyhow::Result<(Models, DatasetFile, Vec<String>)> {
     let spinner = host.spinner("loading the models");
     let models = Models::find(host, names, &spinner)?.on_gpus();
     spinner.set_message(format!("reading {}", data.0));
@@ -156,10 +171,14 @@ fn run(
     let run = Run {
         secret: host.secret(),
         selection,
-        checkpoints: host.cache().ok().map(|cache| (cache.join(CHECKPOINTS), !request.ignores_cache)),
+        checkpoints: host
+            .cache()
+            .ok()
+            .map(|cache| (cache.join(CHECKPOINTS), !request.ignores_cache)),
     };
     let advance = |done| bar.inc(done as u64);
-    let found = models.ask(async |entrants| compare(entrants, (request.data(), file), &run, &advance, sink).await);
+    let found =
+        models.ask(async |entrants| compare(entrants, (request.data(), file), &run, &advance, sink).await);
     bar.finish_and_clear();
     found
 }
@@ -167,37 +186,70 @@ fn run(
 /// Per-record results are streamed, because there may be more than memory holds.
 fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
     let (models, file, notes) = open(host, &request.models, (request.data(), &request.reading))?;
-    let scorer = if file.summary().target == TargetKind::Value { &ABSOLUTE_ERROR } else { &ACCURACY };
+    let scorer = if file.summary().target == TargetKind::Value {
+        &ABSOLUTE_ERROR
+    } else {
+        &ACCURACY
+    };
     let mut samples = Samples {
-        models: models.signatures().iter().map(|model| model.title.clone()).collect(),
+        models: models
+            .signatures()
+            .iter()
+            .map(|model| model.title.clone())
+            .collect(),
         metric: scorer.name.to_owned(),
         ..Samples::default()
     };
     let writer = request.predictions.as_ref();
-    let mut writer = writer.map(|path| PredictionsWriter::create(path, scorer.name, &samples.models)).transpose()?;
+    let mut writer = writer
+        .map(|path| PredictionsWriter::create(path, scorer.name, &samples.models).map_err(invalid))
+        .transpose()?;
     let wants_records = writer.is_some() || request.wants_samples;
     let mut sink = |record: Scored| {
-        writer.as_mut().map(|writer| writer.push(&record)).transpose().map_err(invalid)?;
+        if let Some(writer) = &mut writer {
+            writer.push(&record).map_err(invalid)?;
+        }
         if request.wants_samples && *scorer == ACCURACY && record.is_disputed() {
             samples.records.push(record);
         }
         Ok(())
     };
     let selection = Selection::limited(request.limit, usize::try_from(file.summary().records)?);
-    let mut found = run(&**host, request, (&models, file), selection, wants_records.then_some(&mut sink))?;
+    let mut found = run(
+        &**host,
+        request,
+        (&models, file),
+        selection,
+        wants_records.then_some(&mut sink),
+    )?;
     writer.map(PredictionsWriter::finish).transpose()?;
     found.notes.splice(0..0, notes);
-    Ok(Outcome { found, samples, failed: None })
+    Ok(Outcome {
+        found,
+        samples,
+        failed: None,
+    })
 }
 
 /// The results of packaged classifiers on the records that language models get, in the same order.
-fn classified(host: &Context, request: &Request, names: &[String], data: &Data) -> anyhow::Result<language::Classified> {
+fn classified(
+    host: &Context,
+    request: &Request,
+    names: &[String],
+    data: &Data,
+) -> anyhow::Result<language::Classified> {
     let refused = |why: &str| {
         let model = names.first().map_or("", String::as_str);
-        CommandError::usage(format!("'{model}' is not a text-generation model, and {why}; evaluate it separately"))
+        CommandError::usage(format!(
+            "'{model}' is not a text-generation model, and {why}; evaluate it separately"
+        ))
     };
-    let label = data.task.answer_column().filter(|_| !data.task.label_names().is_empty() && request.dataset.is_some());
-    let label = label.ok_or_else(|| refused("the language models' task is not to classify the rows of a table"))?;
+    let label = data
+        .task
+        .answer_column()
+        .filter(|_| !data.task.label_names().is_empty() && request.dataset.is_some());
+    let label =
+        label.ok_or_else(|| refused("the language models' task is not to classify the rows of a table"))?;
     let mut reading = request.reading.clone();
     if host.dataset(request.data())?.is_none() {
         // Slices are evaluated on the task's records.
@@ -209,26 +261,51 @@ fn classified(host: &Context, request: &Request, names: &[String], data: &Data) 
         return Err(refused("it does not read each row of the table as one record with a class").into());
     }
     let mut marks = vec![false; data.table_rows];
-    data.rows.iter().for_each(|row| marks.get_mut(*row).into_iter().for_each(|mark| *mark = true));
+    data.rows
+        .iter()
+        .for_each(|row| marks.get_mut(*row).into_iter().for_each(|mark| *mark = true));
     let mut records = Vec::with_capacity(data.rows.len());
     let mut sink = |record| {
         records.push(record);
         Ok(())
     };
-    let found = run(&**host, request, (&models, file), Selection::Marked(marks.into()), Some(&mut sink))?;
+    let found = run(
+        &**host,
+        request,
+        (&models, file),
+        Selection::Marked(marks.into()),
+        Some(&mut sink),
+    )?;
     // The results are in the order of the table.
     let mut order: Vec<usize> = (0..data.rows.len()).collect();
     order.sort_by_key(|at| data.rows.get(*at));
     let mut records: Vec<(usize, Scored)> = order.into_iter().zip(records).collect();
     records.sort_by_key(|(at, _)| *at);
     for ((_, own), record) in records.iter().zip(&data.records) {
-        let cell = record.fields.get(label).map(|cell| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned));
-        if !own.truth.as_deref().zip(cell).is_some_and(|(truth, cell)| is_same_label(truth, &cell)) {
-            return Err(refused(&format!("it reads another label for record '{}' than the task does", record.id)).into());
+        let cell = record
+            .fields
+            .get(label)
+            .map(|cell| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned));
+        if !own
+            .truth
+            .as_deref()
+            .zip(cell)
+            .is_some_and(|(truth, cell)| is_same_label(truth, &cell))
+        {
+            return Err(refused(&format!(
+                "it reads another label for record '{}' than the task does",
+                record.id
+            ))
+            .into());
         }
     }
     // The joint verdict repeats the warnings.
-    notes.extend(found.notes.into_iter().filter(|note| !note.starts_with("warning:")));
+    notes.extend(
+        found
+            .notes
+            .into_iter()
+            .filter(|note| !note.starts_with("warning:")),
+    );
     Ok(language::Classified {
         models: found.models,
         records: records.into_iter().map(|(_, record)| record).collect(),

@@ -7,7 +7,9 @@ mod records;
 
 use std::path::Path;
 
-use fieldmark_explain::{Budget, Example, Explanation, Form, Input, Model, Report, Setting, Weight, correlated, study};
+use fieldmark_explain::{
+    Budget, Example, Explanation, Form, Input, Model, Report, Setting, Weight, correlated, study,
+};
 use fieldmark_results::CommandError;
 
 use self::records::Records;
@@ -61,7 +63,8 @@ pub fn explain(host: &Context, request: &Request, mut args: Explain) -> anyhow::
     // Of one image there is nothing else to explain.
     let alone = request.dataset.as_deref().map(Path::new);
     let alone = alone.filter(|path| args.record.is_empty() && path.is_file() && is_image(path));
-    args.record.extend(alone.and_then(|path| Some(path.file_name()?.to_string_lossy().into_owned())));
+    args.record
+        .extend(alone.and_then(|path| Some(path.file_name()?.to_string_lossy().into_owned())));
     match is_packaged(&**host, request)? {
         true => packaged::explained(host, request, &args),
         false => prompted::explained(host, request, &args),

@@ -20,7 +20,10 @@ const IMAGES: [&str; 5] = ["png", "jpg", "jpeg", "bmp", "webp"];
 pub type Context = Rc<dyn Host>;
 
 /// The data directory, the running node if there is one, and the user's terminal.
-#[expect(clippy::missing_errors_doc, reason = "errors are the host's own, and are passed on")]
+#[expect(
+    clippy::missing_errors_doc,
+    reason = "errors are the host's own, and are passed on"
+)]
 pub trait Host: std::fmt::Debug {
     /// Shows a message next to the result.
     fn note(&self, text: &str);

@@ -65,7 +65,9 @@ pub(crate) fn compared(
     let mut columns = Vec::new();
     for (at, ((prompt, task), questions)) in data.prompts.iter().zip(&questions).enumerate() {
         let own = models.contestants.iter().zip(&responses);
-        let own: Vec<(&Asked, &Responses)> = own.filter_map(|(model, all)| Some((model, all.get(at)?))).collect();
+        let own: Vec<(&Asked, &Responses)> = own
+            .filter_map(|(model, all)| Some((model, all.get(at)?)))
+            .collect();
         let mut part = scored(data, (prompt, task), &own, repeat as usize)?;
         if let Some(judge) = &models.judge {
             let replies: Vec<&Responses> = own.iter().map(|(_, responses)| *responses).collect();
@@ -74,9 +76,21 @@ pub(crate) fn compared(
         join(&mut samples, part);
         columns.extend(own);
     }
-    let Classified { models: packaged, records, notes } = classified.unwrap_or_default();
+    let Classified {
+        models: packaged,
+        records,
+        notes,
+    } = classified.unwrap_or_default();
     let names = packaged.iter().map(|model| model.name.clone()).collect();
-    join(&mut samples, Samples { models: names, records, notes, ..Samples::default() });
+    join(
+        &mut samples,
+        Samples {
+            models: names,
+            records,
+            notes,
+            ..Samples::default()
+        },
+    );
     let mut found = fieldmark_eval::compared(&data.name, &samples);
     found.task = Some(data.task.title());
     found.label = data.task.answer_column().map(str::to_owned);
@@ -91,12 +105,17 @@ pub(crate) fn compared(
             ..model.about(known)
         });
     }
-    rows.zip(packaged).for_each(|(row, model)| row.release = model.release);
+    rows.zip(packaged)
+        .for_each(|(row, model)| row.release = model.release);
     // After a failure, the responses of the other models are kept for the next attempt.
     if failed.is_none() {
         asking.complete();
     }
-    Ok(Outcome { found, samples, failed })
+    Ok(Outcome {
+        found,
+        samples,
+        failed,
+    })
 }
 
 /// Adds the results of further models on the same records.
@@ -122,7 +141,8 @@ fn asked(
     let (mut all, mut failed) = (Vec::new(), None);
     for model in std::mem::take(&mut models.contestants) {
         let prompts = data.prompts.iter().zip(questions);
-        let responses = prompts.map(|((_, task), questions)| asking.responses(&model, questions, task.brief_tokens()));
+        let responses =
+            prompts.map(|((_, task), questions)| asking.responses(&model, questions, task.brief_tokens()));
         let responses: anyhow::Result<Vec<Responses>> = responses.collect();
         asking.unload(&model);
         match responses {
@@ -142,16 +162,28 @@ fn asked(
 
 /// Log-probabilities are used only if every server returns them and the labels begin differently, so that all responses of one
 /// comparison are read in the same way.
-fn check_likely(task: &Task, record: Option<&Record>, model: &str, responses: &Responses) -> Result<(), CommandError> {
-    let is_shared = |reply| record.is_some_and(|record| task.score(record, reply).unread == Some(Unread::SharedToken));
-    let why = if responses.replies.iter().flatten().any(|reply| reply.likely.is_empty()) {
+fn check_likely(
+    task: &Task,
+    record: Option<&Record>,
+    model: &str,
+    responses: &Responses,
+) -> Result<(), CommandError> {
+    let is_shared =
+        |reply| record.is_some_and(|record| task.score(record, reply).unread == Some(Unread::SharedToken));
+    let why = if responses
+        .replies
+        .iter()
+        .flatten()
+        .any(|reply| reply.likely.is_empty())
+    {
         format!("the server for {model} does not return log-probabilities")
     } else if responses.replies.iter().flatten().any(is_shared) {
         format!("several labels start with the same token for {model}")
     } else {
         return Ok(());
     };
-    let message = format!("{why}; remove read = \"likeliest\" from the task to parse the response text instead");
+    let message =
+        format!("{why}; remove read = \"likeliest\" from the task to parse the response text instead");
     Err(CommandError::new("unsupported", message))
 }
 
@@ -161,7 +193,12 @@ fn is_complete(task: &Task, reply: &Reply) -> bool {
 }
 
 /// The scored responses of all models to one prompt.
-fn scored(data: &Data, (prompt, task): (&str, &Task), models: &[(&Asked, &Responses)], repeat: usize) -> Result<Samples, CommandError> {
+fn scored(
+    data: &Data,
+    (prompt, task): (&str, &Task),
+    models: &[(&Asked, &Responses)],
+    repeat: usize,
+) -> Result<Samples, CommandError> {
     let mut samples = Samples {
         records: vec![Scored::default(); data.records.len()],
         ..Samples::default()
@@ -177,22 +214,46 @@ fn scored(data: &Data, (prompt, task): (&str, &Task), models: &[(&Asked, &Respon
         let mut companions: BTreeMap<&'static str, f64> = BTreeMap::new();
         let rows = data.records.iter().zip(&mut samples.records);
         for ((record, row), replies) in rows.zip(responses.replies.chunks(repeat)) {
-            row.answers.push(replies.iter().map(|reply| answer(task, record, reply, &mut companions)).collect());
+            row.answers.push(
+                replies
+                    .iter()
+                    .map(|reply| answer(task, record, reply, &mut companions))
+                    .collect(),
+            );
         }
         let percent = |sum: f64| 100.0 * sum / responses.replies.len().max(1) as f64;
         samples.notes.extend(responses.notes(&name));
-        if responses.replies.iter().flatten().any(|reply| !is_complete(task, reply)) {
-            samples.notes.push("truncated responses are not parsed, and count as incorrect".to_owned());
+        if responses
+            .replies
+            .iter()
+            .flatten()
+            .any(|reply| !is_complete(task, reply))
+        {
+            samples
+                .notes
+                .push("truncated responses are not parsed, and count as incorrect".to_owned());
         }
-        samples.notes.extend(companions.into_iter().map(|(metric, sum)| format!("{name}: {metric} {:.1}%", percent(sum))));
+        samples.notes.extend(
+            companions
+                .into_iter()
+                .map(|(metric, sum)| format!("{name}: {metric} {:.1}%", percent(sum))),
+        );
         samples.models.push(name);
     }
     Ok(samples)
 }
 
 /// Scores one response, and adds its companion scores, such as token F1 for exact match, to `companions`.
-#[expect(clippy::cast_possible_truncation, reason = "seven digits of a score and a time are enough")]
-fn answer(task: &Task, record: &Record, reply: &Result<Reply, String>, companions: &mut BTreeMap<&'static str, f64>) -> Answer {
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "seven digits of a score and a time are enough"
+)]
+fn answer(
+    task: &Task,
+    record: &Record,
+    reply: &Result<Reply, String>,
+    companions: &mut BTreeMap<&'static str, f64>,
+) -> Answer {
     let reply = match reply {
         Ok(reply) => reply,
         Err(error) => {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use fieldmark_fl::drift::Reference;
-use fieldmark_results::CommandError;
 use fieldmark_package::starter::{self, Start};
 use fieldmark_package::{Package, RunnerBuilder, Source};
 use fieldmark_prediction::Signature;
@@ -13,6 +12,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::RELEASES_MAX;
+use fieldmark_results::CommandError;
 use fieldmark_serving::{Model, Servable};
 use fieldmark_supervisor::Device;
 use indicatif::ProgressBar;
@@ -20,7 +20,6 @@ use tempfile::TempDir;
 
 use crate::host::{Context, absolute, block_on, is_path};
 use crate::packaged::Entrant;
-
 
 /// Models that are ready to be loaded.
 #[derive(Debug)]
@@ -126,10 +125,7 @@ impl Models {
     ///
     /// # Errors
     /// A model does not start, or `ask` fails.
-    pub fn ask<T>(
-        &self,
-        ask: impl AsyncFnOnce(&[Entrant]) -> Result<T, CommandError>,
-    ) -> anyhow::Result<T> {
+    pub fn ask<T>(&self, ask: impl AsyncFnOnce(&[Entrant]) -> Result<T, CommandError>) -> anyhow::Result<T> {
         block_on(Box::pin(async {
             let entrants = self.load().await?;
             let answered = ask(&entrants).await;
@@ -209,10 +205,13 @@ pub(crate) fn digest(release: &Release) -> String {
 
 /// A release with its files.
 fn held(host: &Context, named: &str) -> anyhow::Result<(RecordId, PathBuf)> {
-    host.release(named).with_context(|| match Path::new(named).exists() {
-        true => format!("'{named}' is treated as a release name; for the directory or file, use ./{named}"),
-        false => format!("'{named}' is treated as a release name; to use a model file, pass its path"),
-    })
+    host.release(named)
+        .with_context(|| match Path::new(named).exists() {
+            true => {
+                format!("'{named}' is treated as a release name; for the directory or file, use ./{named}")
+            }
+            false => format!("'{named}' is treated as a release name; to use a model file, pass its path"),
+        })
 }
 
 /// The package folder at `path`, or one in `into` that is made of the model there.

@@ -61,34 +61,52 @@ pub async fn compare(
 ) -> Result<Evaluated, CommandError> {
     let (summary, label) = (file.summary().clone(), file.label().map(str::to_owned));
     let candidate = |entrant: &Entrant| {
-        let mut candidate = Candidate::new(Fit::local(&entrant.signature, (name, &file), true)?, entrant.model.clone());
+        let mut candidate = Candidate::new(
+            Fit::local(&entrant.signature, (name, &file), true)?,
+            entrant.model.clone(),
+        );
         let checkpoints = run.checkpoints.as_ref().zip(entrant.digest.as_ref());
-        candidate.checkpoints = checkpoints.map(|((root, may_resume), model)| Checkpoints::new(root, model, &summary.version, *may_resume));
+        candidate.checkpoints = checkpoints
+            .map(|((root, may_resume), model)| Checkpoints::new(root, model, &summary.version, *may_resume));
         Ok(candidate)
     };
-    let candidates: Vec<Candidate> = entrants.iter().map(candidate).collect::<Result<_, CommandError>>()?;
+    let candidates: Vec<Candidate> = entrants
+        .iter()
+        .map(candidate)
+        .collect::<Result<_, CommandError>>()?;
     let mut scoring = Scoring::new(&candidates, &summary)?;
     // A record is done in parts, one for each model and view.
     let parts = candidates.len() as u128 * u128::from(summary.slice_records.iter().sum::<u64>());
-    let records = |done: usize| usize::try_from(done as u128 * u128::from(summary.records) / parts.max(1)).unwrap_or(0);
+    let records =
+        |done: usize| usize::try_from(done as u128 * u128::from(summary.records) / parts.max(1)).unwrap_or(0);
     let done = AtomicUsize::new(0);
     let advance = |more: usize| {
         let before = done.fetch_add(more, Ordering::Relaxed);
         advance(records(before + more) - records(before));
     };
     let take = |predicted: &Predicted| {
-        predicted.records().try_for_each(|(source, outputs)| scoring.add(source, outputs, &mut sink))
+        predicted
+            .records()
+            .try_for_each(|(source, outputs)| scoring.add(source, outputs, &mut sink))
     };
     let reading = Reading::ahead(file, &run.secret, run.selection.clone());
-    reading.predict(&candidates, &summary.slices, &advance, take).await?;
+    reading
+        .predict(&candidates, &summary.slices, &advance, take)
+        .await?;
     let mut notes: Vec<String> = run.selection.note().into_iter().collect();
     for Candidate { fit, checkpoints, .. } in &candidates {
         notes.extend(fit.notes.iter().cloned().chain(fit.finish()?));
         if let Some(reused @ 1..) = checkpoints.as_ref().map(Checkpoints::finish) {
-            notes.push(format!("{}: resumed an interrupted run, reusing {reused} predictions", fit.name));
+            notes.push(format!(
+                "{}: resumed an interrupted run, reusing {reused} predictions",
+                fit.name
+            ));
         }
     }
-    let mut found = Evaluated { label, ..scoring.finish(name) };
+    let mut found = Evaluated {
+        label,
+        ..scoring.finish(name)
+    };
     found.notes.splice(0..0, notes);
     for (model, entrant) in found.models.iter_mut().zip(entrants) {
         model.release = entrant.release;
@@ -111,7 +129,9 @@ struct Scoring<'s> {
 
 impl<'s> Scoring<'s> {
     fn new(candidates: &'s [Candidate], summary: &'s Summary) -> Result<Self, CommandError> {
-        let mut metrics = candidates.iter().map(|candidate| candidate.fit.decoder.scorer().name);
+        let mut metrics = candidates
+            .iter()
+            .map(|candidate| candidate.fit.decoder.scorer().name);
         let metric = metrics.next().unwrap_or_default();
         if let Some(other) = metrics.find(|other| *other != metric) {
             return Err(invalid(format!(
@@ -121,11 +141,18 @@ impl<'s> Scoring<'s> {
         Ok(Self {
             verdict: Verdict::new(Scope {
                 metric: metric.to_owned(),
-                models: candidates.iter().map(|candidate| candidate.fit.name.clone()).collect(),
+                models: candidates
+                    .iter()
+                    .map(|candidate| candidate.fit.name.clone())
+                    .collect(),
                 slices: summary.slices.clone(),
                 has_classes: true,
             }),
-            generated: summary.slices.iter().map(|slice| !summary.file_slices.contains(slice)).collect(),
+            generated: summary
+                .slices
+                .iter()
+                .map(|slice| !summary.file_slices.contains(slice))
+                .collect(),
             agreements: vec![Agreement::default(); candidates.len()],
             scores: Vec::new(),
             correct: vec![false; candidates.len() * summary.slices.len()],
@@ -134,12 +161,21 @@ impl<'s> Scoring<'s> {
         })
     }
 
-    fn add(&mut self, source: &Source, outputs: &[Option<Output>], sink: &mut Option<Sink<'_>>) -> Result<(), CommandError> {
+    fn add(
+        &mut self,
+        source: &Source,
+        outputs: &[Option<Output>],
+        sink: &mut Option<Sink<'_>>,
+    ) -> Result<(), CommandError> {
         let slices = self.summary.slices.len().max(1);
         let label = source.target.class().map(Target::Text);
         self.verdict.begin_record();
         for (slice, (name, is_generated)) in self.summary.slices.iter().zip(&self.generated).enumerate() {
-            let row = || self.candidates.iter().zip(outputs.iter().skip(slice).step_by(slices).flatten());
+            let row = || {
+                self.candidates
+                    .iter()
+                    .zip(outputs.iter().skip(slice).step_by(slices).flatten())
+            };
             self.scores.clear();
             for (candidate, output) in row() {
                 self.scores.push(candidate.fit.score(source, &output.prediction)?);
@@ -153,7 +189,13 @@ impl<'s> Scoring<'s> {
                 is_generated: *is_generated,
                 scores: &self.scores,
             });
-            for (correct, score) in self.correct.iter_mut().skip(slice).step_by(slices).zip(&self.scores) {
+            for (correct, score) in self
+                .correct
+                .iter_mut()
+                .skip(slice)
+                .step_by(slices)
+                .zip(&self.scores)
+            {
                 *correct = *score == 1.0;
             }
             if *is_generated {
@@ -161,13 +203,19 @@ impl<'s> Scoring<'s> {
             }
             for (model, (candidate, output)) in row().enumerate() {
                 let class = output.prediction.text();
-                self.verdict.predicted(model, class.as_deref().map(|class| candidate.fit.label(class)));
+                self.verdict
+                    .predicted(model, class.as_deref().map(|class| candidate.fit.label(class)));
             }
             if let Some(sink) = sink {
-                let answers = row().zip(&self.scores).map(|((candidate, output), score)| vec![answer(&candidate.fit, output, *score)]);
+                let answers = row()
+                    .zip(&self.scores)
+                    .map(|((candidate, output), score)| vec![answer(&candidate.fit, output, *score)]);
                 sink(Scored {
                     id: source.record_id.clone(),
-                    text: source.views.get(name.as_str()).and_then(|view| view.text().map(Into::into)),
+                    text: source
+                        .views
+                        .get(name.as_str())
+                        .and_then(|view| view.text().map(Into::into)),
                     truth: Some(source.target.to_string().into()),
                     view: (self.summary.file_slices.len() > 1).then(|| name.as_str().into()),
                     slices: Vec::new(),
@@ -182,10 +230,16 @@ impl<'s> Scoring<'s> {
     }
 
     fn finish(self, dataset: &str) -> Evaluated {
-        let Summary { records, slice_records, target, .. } = self.summary;
+        let Summary {
+            records,
+            slice_records,
+            target,
+            ..
+        } = self.summary;
         let is_complete = slice_records.iter().all(|present| present == records);
         let mut found = self.verdict.finish(dataset);
-        found.view_correlation = view_correlation(&self.agreements).filter(|_| is_complete && *target != TargetKind::Value);
+        found.view_correlation =
+            view_correlation(&self.agreements).filter(|_| is_complete && *target != TargetKind::Value);
         // As on a leaderboard, every slice has the same weight.
         for model in &mut found.models {
             let sum: Option<f64> = model.slices.values().copied().sum();
@@ -195,7 +249,10 @@ impl<'s> Scoring<'s> {
     }
 }
 
-#[expect(clippy::cast_possible_truncation, reason = "seven digits of a score are enough")]
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "seven digits of a score are enough"
+)]
 fn answer(fit: &Fit, output: &Output, score: f64) -> Answer {
     let read = match &output.prediction {
         Prediction::Value(value) => Some(value.to_string().into()),

@@ -69,7 +69,9 @@ impl Selection {
     /// Says that `--limit` left records out.
     pub(crate) fn note(&self) -> Option<String> {
         match self {
-            Self::Spaced { limit, all } => Some(format!("evaluating {limit} of {all} records, evenly spaced")),
+            Self::Spaced { limit, all } => {
+                Some(format!("evaluating {limit} of {all} records, evenly spaced"))
+            }
             _ => None,
         }
     }
@@ -98,11 +100,14 @@ impl Predicted {
         let mut outputs = vec![None; sources.len() * candidates.len() * slices.len()];
         for (model, candidate) in candidates.iter().enumerate() {
             for (slice, name) in slices.iter().enumerate() {
-                let has_view = |(at, source): (usize, &Source)| source.views.contains_key(name.as_str()).then_some(at);
+                let has_view =
+                    |(at, source): (usize, &Source)| source.views.contains_key(name.as_str()).then_some(at);
                 let records: Vec<usize> = sources.iter().enumerate().filter_map(has_view).collect();
                 let predicted = candidate.predict(&sources, name, advance).await?;
                 for (at, output) in records.into_iter().zip(predicted) {
-                    if let Some(place) = outputs.get_mut((at * candidates.len() + model) * slices.len() + slice) {
+                    if let Some(place) =
+                        outputs.get_mut((at * candidates.len() + model) * slices.len() + slice)
+                    {
                         *place = Some(output);
                     }
                 }
@@ -115,7 +120,10 @@ impl Predicted {
     pub fn records(&self) -> impl Iterator<Item = (&Source, &[Option<Output>])> {
         let each = self.outputs.len() / self.sources.len().max(1);
         let outputs = move |at: usize| self.outputs.get(at * each..(at + 1) * each).unwrap_or_default();
-        self.sources.iter().enumerate().map(move |(at, source)| (source, outputs(at)))
+        self.sources
+            .iter()
+            .enumerate()
+            .map(move |(at, source)| (source, outputs(at)))
     }
 }
 
@@ -147,7 +155,12 @@ impl Reading {
         }
     }
 
-    fn start(file: DatasetFile, secret: &[u8; 32], selection: Selection, wishes: Option<Receiver<()>>) -> Self {
+    fn start(
+        file: DatasetFile,
+        secret: &[u8; 32],
+        selection: Selection,
+        wishes: Option<Receiver<()>>,
+    ) -> Self {
         let (send, chunks) = mpsc::channel(1);
         let (given, secret) = (DatasetSchema::of(&file), *secret);
         Self {
@@ -201,7 +214,12 @@ impl Reading {
     /// The dataset could not be read to its end.
     pub async fn finish(self) -> Result<(), CommandError> {
         drop((self.chunks, self.wishes));
-        let interrupted = |_| Err(CommandError::new("storage", "reading the dataset was interrupted"));
+        let interrupted = |_| {
+            Err(CommandError::new(
+                "storage",
+                "reading the dataset was interrupted",
+            ))
+        };
         self.reader.await.unwrap_or_else(interrupted)
     }
 }

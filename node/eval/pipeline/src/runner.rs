@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use fieldmark_node_data::{DatasetFile, Source, TargetKind};
 use fieldmark_prediction::{
-    DatasetSchema, Decoder, Prediction, Preparation, Record, RecordError, Regressor, Request, Signature, Unfit, meant,
+    DatasetSchema, Decoder, Prediction, Preparation, Record, RecordError, Regressor, Request, Signature,
+    Unfit, meant,
 };
 use fieldmark_results::CommandError;
 use fieldmark_scorers::Target;
@@ -77,8 +78,16 @@ impl Fit {
     ///
     /// # Errors
     /// `invalid`, naming what does not fit.
-    pub fn local(signature: &Signature, (dataset, file): (&str, &DatasetFile), has_labels: bool) -> Result<Self, CommandError> {
-        let decoded = if has_labels { for_targets(signature, file) } else { Ok((Decoder::of(signature), BTreeMap::new())) };
+    pub fn local(
+        signature: &Signature,
+        (dataset, file): (&str, &DatasetFile),
+        has_labels: bool,
+    ) -> Result<Self, CommandError> {
+        let decoded = if has_labels {
+            for_targets(signature, file)
+        } else {
+            Ok((Decoder::of(signature), BTreeMap::new()))
+        };
         let (decoder, spellings) = match decoded {
             Ok((decoder, spellings)) => (Ok(decoder), spellings),
             Err(error) => (Err(error), BTreeMap::new()),
@@ -87,8 +96,16 @@ impl Fit {
         if !spellings.is_empty() && !matches!(fit.decoder, Decoder::Labels(_)) {
             let pairs = spellings.iter().take(LABELS_TOLD_MAX);
             let pairs: Vec<String> = pairs.map(|(label, class)| format!("{label} → {class}")).collect();
-            let more = if spellings.len() > LABELS_TOLD_MAX { ", …" } else { "" };
-            fit.notes.push(format!("labels mapped to the classes of {}: {}{more}", fit.name, pairs.join(", ")));
+            let more = if spellings.len() > LABELS_TOLD_MAX {
+                ", …"
+            } else {
+                ""
+            };
+            fit.notes.push(format!(
+                "labels mapped to the classes of {}: {}{more}",
+                fit.name,
+                pairs.join(", ")
+            ));
         }
         Ok(Self { spellings, ..fit })
     }
@@ -97,7 +114,9 @@ impl Fit {
     #[must_use]
     pub fn target<'s>(&'s self, source: &'s Source) -> Option<Target<'s>> {
         match source.target.class() {
-            Some(label) => Some(Target::Text(self.spellings.get(label).map_or(label, String::as_str))),
+            Some(label) => Some(Target::Text(
+                self.spellings.get(label).map_or(label, String::as_str),
+            )),
             None => source.target.value().map(Target::Value),
         }
     }
@@ -105,7 +124,9 @@ impl Fit {
     /// The data's spelling of a class of the model.
     pub(crate) fn label<'s>(&'s self, class: &'s str) -> &'s str {
         let mut spellings = self.spellings.iter();
-        spellings.find(|(_, own)| *own == class).map_or(class, |(label, _)| label)
+        spellings
+            .find(|(_, own)| *own == class)
+            .map_or(class, |(label, _)| label)
     }
 
     /// Scores a prediction for a record.
@@ -116,7 +137,10 @@ impl Fit {
         let target = self.target(source).filter(|_| !prediction.is_invalid());
         let score = target.map(|target| self.decoder.scorer().score(target, prediction));
         score.filter(|score| score.is_finite()).ok_or_else(|| {
-            let message = format!("{}: the model returned NaN for record '{}'", self.name, source.record_id);
+            let message = format!(
+                "{}: the model returned NaN for record '{}'",
+                self.name, source.record_id
+            );
             CommandError::new("runner", message)
         })
     }
@@ -140,7 +164,9 @@ impl Fit {
             && classifier.assumed
         {
             let last = classifier.classes.len().saturating_sub(1);
-            notes.push(format!("{name} declares no labels: its classes are assumed to be 0 to {last}"));
+            notes.push(format!(
+                "{name} declares no labels: its classes are assumed to be 0 to {last}"
+            ));
         }
         if preparation.is_by_position() && (2..=COLUMNS_TOLD_MAX).contains(&given.columns.len()) {
             notes.push(format!(
@@ -189,7 +215,10 @@ impl Fit {
 }
 
 /// The decoder for a dataset's targets, and the model's spelling of its labels.
-fn for_targets(signature: &Signature, file: &DatasetFile) -> Result<(Decoder, BTreeMap<String, String>), Unfit> {
+fn for_targets(
+    signature: &Signature,
+    file: &DatasetFile,
+) -> Result<(Decoder, BTreeMap<String, String>), Unfit> {
     let (decoder, labels) = (Decoder::of(signature), &file.summary().labels);
     match (file.summary().target, &decoder) {
         (TargetKind::Value, _) => Ok((Decoder::Value(Regressor::new(signature)?), BTreeMap::new())),
@@ -198,14 +227,21 @@ fn for_targets(signature: &Signature, file: &DatasetFile) -> Result<(Decoder, BT
         )),
         (TargetKind::Class, Decoder::Text | Decoder::Word(_)) => Ok((decoder, BTreeMap::new())),
         (TargetKind::Class, Decoder::Labels(independent)) => {
-            let sets = labels.iter().map(|label| Ok((label.clone(), independent.canonical(label)?)));
+            let sets = labels
+                .iter()
+                .map(|label| Ok((label.clone(), independent.canonical(label)?)));
             let sets = sets.collect::<Result<_, Unfit>>()?;
             Ok((decoder, sets))
         }
         (TargetKind::Class, _) => {
             let spellings = meant(labels, decoder.classes(), file.classes());
-            let spelled = labels.iter().map(|label| spellings.get(label).unwrap_or(label).clone());
-            Ok((Decoder::classes_for(signature, &spelled.collect::<Vec<_>>())?, spellings))
+            let spelled = labels
+                .iter()
+                .map(|label| spellings.get(label).unwrap_or(label).clone());
+            Ok((
+                Decoder::classes_for(signature, &spelled.collect::<Vec<_>>())?,
+                spellings,
+            ))
         }
     }
 }
@@ -243,12 +279,18 @@ impl Candidate {
         let preparing = tokio::task::spawn_blocking(move || inputs.prepare(&chunk, &slice, &send));
         let (name, mut all) = (&self.fit.name, Vec::new());
         while let Some((mut request, bins)) = requests.recv().await {
-            let (outputs, took) = self.infer(std::mem::take(&mut request.inputs), request.records).await?;
+            let (outputs, took) = self
+                .infer(std::mem::take(&mut request.inputs), request.records)
+                .await?;
             let decoded = self.fit.decoder.decode(&outputs, request.rows);
             let decoded = decoded.and_then(|decoded| request.answers(decoded));
             let decoded = decoded.map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
             let latency = took.map(|took| took.div_f64(request.records.max(1) as f64));
-            all.extend(decoded.into_iter().zip(bins).map(|(prediction, bin)| Output { prediction, bin, latency }));
+            all.extend(decoded.into_iter().zip(bins).map(|(prediction, bin)| Output {
+                prediction,
+                bin,
+                latency,
+            }));
             advance(request.records);
         }
         let interrupted = |_| CommandError::new("storage", "preparing the inputs was interrupted");
@@ -258,12 +300,19 @@ impl Candidate {
     }
 
     /// The outputs for a request, and its duration unless they come from a checkpoint.
-    async fn infer(&self, inputs: Vec<Tensor>, records: usize) -> Result<(Vec<Tensor>, Option<Duration>), CommandError> {
+    async fn infer(
+        &self,
+        inputs: Vec<Tensor>,
+        records: usize,
+    ) -> Result<(Vec<Tensor>, Option<Duration>), CommandError> {
         let checkpoints = self.checkpoints.as_ref();
         if let Some(outputs) = checkpoints.and_then(|checkpoints| checkpoints.load(&inputs, records)) {
             return Ok((outputs, None));
         }
-        let (kept, started) = (checkpoints.map(|checkpoints| (checkpoints, inputs.clone())), Instant::now());
+        let (kept, started) = (
+            checkpoints.map(|checkpoints| (checkpoints, inputs.clone())),
+            Instant::now(),
+        );
         let outputs = self.model.infer(inputs).await;
         let outputs = outputs.map_err(|failure| CommandError::new("runner", failure.message))?;
         let took = started.elapsed();

@@ -34,11 +34,7 @@ pub struct Opened {
 ///
 /// # Errors
 /// As [`data::open`].
-pub fn open(
-    host: &dyn Host,
-    (name, how): (&str, &ReadOptions),
-    model: &Signature,
-) -> anyhow::Result<Opened> {
+pub fn open(host: &dyn Host, (name, how): (&str, &ReadOptions), model: &Signature) -> anyhow::Result<Opened> {
     let mut laid_out = None;
     let (file, notes) = match data::open(host, (name, how), &[model]) {
         Err(error) if is_invalid(&error) && host.dataset(name)?.is_none() => {
@@ -71,7 +67,9 @@ pub fn open(
 }
 
 fn is_invalid(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<CommandError>().is_some_and(|error| error.code == "invalid")
+    error
+        .downcast_ref::<CommandError>()
+        .is_some_and(|error| error.code == "invalid")
 }
 
 /// Whether data was refused for want of labels, so that what goes wrong without them is the news.

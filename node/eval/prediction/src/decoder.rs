@@ -45,7 +45,8 @@ impl Decoder {
             _ => {
                 // A vector per text is preferred to one per token.
                 let outputs = signature.outputs.iter();
-                let output = outputs.min_by_key(|output| (output.role != Some(Role::Embedding), output.shape.len()));
+                let output =
+                    outputs.min_by_key(|output| (output.role != Some(Role::Embedding), output.shape.len()));
                 Self::Vector(output.map(|output| output.name.clone()).unwrap_or_default())
             }
         }
@@ -57,12 +58,16 @@ impl Decoder {
     /// # Errors
     /// As [`Classifier::new`].
     pub fn classes_for(signature: &Signature, labels: &[String]) -> Result<Self, Unfit> {
-        Classifier::new(signature, labels).map(Self::Class).map_err(|error| {
-            match signature.labels.is_empty() && Regressor::new(signature).is_ok() {
-                true => Unfit::Answer(format!("{error}; if the model predicts a number, add the data with `--target value`")),
-                false => error,
-            }
-        })
+        Classifier::new(signature, labels)
+            .map(Self::Class)
+            .map_err(
+                |error| match signature.labels.is_empty() && Regressor::new(signature).is_ok() {
+                    true => Unfit::Answer(format!(
+                        "{error}; if the model predicts a number, add the data with `--target value`"
+                    )),
+                    false => error,
+                },
+            )
     }
 
     /// The classes or labels, in the order of a prediction's scores; empty for other kinds.
@@ -110,7 +115,11 @@ impl Decoder {
                 let labels = |probabilities| Prediction::Labels(Arc::clone(&classes), probabilities);
                 independent.read(outputs)?.into_iter().map(labels).collect()
             }
-            Self::Value(regressor) => regressor.read(outputs)?.into_iter().map(Prediction::Value).collect(),
+            Self::Value(regressor) => regressor
+                .read(outputs)?
+                .into_iter()
+                .map(Prediction::Value)
+                .collect(),
             Self::Word(output) => {
                 let words = written(std::slice::from_ref(found(outputs, output)?));
                 words.into_iter().map(Prediction::Text).collect()
@@ -119,7 +128,9 @@ impl Decoder {
             Self::Vector(output) => {
                 let numbers = found(outputs, output)?.numbers();
                 let vectors = numbers.chunks((numbers.len() / rows.max(1)).max(1));
-                vectors.map(|vector| Prediction::Vector(vector.to_vec())).collect()
+                vectors
+                    .map(|vector| Prediction::Vector(vector.to_vec()))
+                    .collect()
             }
         })
     }

@@ -27,10 +27,10 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use classifier::Classifier;
 pub use decoder::Decoder;
 pub use error::{RecordError, Unfit};
+pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use independent::Independent;
 pub use labels::meant;
 pub use prediction::{output_tensors, predictions, written};

@@ -27,7 +27,9 @@ pub fn output_tensors(outputs: &[Tensor]) -> Result<Vec<OutputTensor>, ValueErro
 #[must_use]
 pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Prediction> {
     let decoder = match Decoder::of(signature) {
-        Decoder::Class(classifier) if !classifier.assumed && !classifier.classes.is_empty() => Decoder::Class(classifier),
+        Decoder::Class(classifier) if !classifier.assumed && !classifier.classes.is_empty() => {
+            Decoder::Class(classifier)
+        }
         decoder @ (Decoder::Labels(_) | Decoder::Text) => decoder,
         // Numbers that might count classes are left as they are.
         _ => match Regressor::new(signature) {
@@ -36,7 +38,9 @@ pub fn predictions(signature: &Signature, outputs: &[Tensor]) -> Vec<Prediction>
         },
     };
     let decoded = decoder.decode(outputs, 1).unwrap_or_default().into_iter();
-    decoded.map(|prediction| described(prediction, decoder.has_probabilities())).collect()
+    decoded
+        .map(|prediction| described(prediction, decoder.has_probabilities()))
+        .collect()
 }
 
 /// What a language model answered to each text.
@@ -52,13 +56,18 @@ fn described(prediction: crate::Prediction, has_probabilities: bool) -> Predicti
     let mut described = Prediction::default();
     match prediction {
         crate::Prediction::Class(classes, scores) => {
-            let (class, probabilities) = (scores.class(), scores.probabilities().filter(|_| has_probabilities));
+            let (class, probabilities) = (
+                scores.class(),
+                scores.probabilities().filter(|_| has_probabilities),
+            );
             described.label = class.and_then(|class| classes.get(class).cloned());
             described.probability = class.and_then(|class| probabilities?.get(class).copied());
         }
         crate::Prediction::Labels(labels, probabilities) => {
             let both = labels.iter().cloned().zip(probabilities);
-            described.labels = both.map(|(label, probability)| LabelProbability { label, probability }).collect();
+            described.labels = both
+                .map(|(label, probability)| LabelProbability { label, probability })
+                .collect();
         }
         crate::Prediction::Value(value) => described.value = Some(value),
         crate::Prediction::Text(text) => described.text = Some(text),

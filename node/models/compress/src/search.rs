@@ -97,9 +97,7 @@ pub fn search(host: &Context, args: &Compress) -> anyhow::Result<(Report, anyhow
     if let Err(error) = scorer.time(&mut report, subject.package.folder(), |method| {
         maker.folder(method)
     }) {
-        report
-            .notes
-            .push(format!("latency was not measured: {error:#}"));
+        report.notes.push(format!("latency was not measured: {error:#}"));
     }
     report.notes.append(&mut scorer.notes);
     let kept = match report.chosen(Rule::of(args)) {

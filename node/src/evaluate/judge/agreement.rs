@@ -72,7 +72,10 @@ fn cases() -> Vec<Case> {
             numbers: &[0.0, 1.25, 7.0, 9.5],
             extra: Extra {
                 score: ScoreKind::Closeness,
-                target_range: Some(TargetRange { low_micro: 0, high_micro: 10_000_000 }),
+                target_range: Some(TargetRange {
+                    low_micro: 0,
+                    high_micro: 10_000_000,
+                }),
                 ..Extra::default()
             },
             ..Case::default()
@@ -130,15 +133,47 @@ impl Case {
         (0..RECORDS).for_each(|at| writeln!(text, "r{at},{},{at}", draw(self.targets, rng)).unwrap());
         std::fs::write(&path, text).unwrap();
         let is_regression = self.extra.target_range.is_some();
-        let target = if is_regression { TargetKind::Value } else { TargetKind::Class };
-        let file = open_with(&path, &ReadOptions { target, ..ReadOptions::default() }).unwrap();
+        let target = if is_regression {
+            TargetKind::Value
+        } else {
+            TargetKind::Class
+        };
+        let file = open_with(
+            &path,
+            &ReadOptions {
+                target,
+                ..ReadOptions::default()
+            },
+        )
+        .unwrap();
 
         let slices = file.summary().slices.clone();
-        let question = Question { slices: &slices, extra: &self.extra, version: SCORER_VERSION };
-        let private = question.fit(&signature, None, ("data", &file.summary().labels), &DatasetSchema::of(&file));
-        let (private, local) = (private.unwrap(), Fit::local(&signature, ("data", &file), true).unwrap());
-        let statistics = Statistics { extra: extra_params(&self.extra), ..Statistics::default() };
-        let schema = Schema::new(&SchemaParams { models: 1, slices: 1, cap: 100, statistics }).unwrap();
+        let question = Question {
+            slices: &slices,
+            extra: &self.extra,
+            version: SCORER_VERSION,
+        };
+        let private = question.fit(
+            &signature,
+            None,
+            ("data", &file.summary().labels),
+            &DatasetSchema::of(&file),
+        );
+        let (private, local) = (
+            private.unwrap(),
+            Fit::local(&signature, ("data", &file), true).unwrap(),
+        );
+        let statistics = Statistics {
+            extra: extra_params(&self.extra),
+            ..Statistics::default()
+        };
+        let schema = Schema::new(&SchemaParams {
+            models: 1,
+            slices: 1,
+            cap: 100,
+            statistics,
+        })
+        .unwrap();
         let mut sums = vec![0; schema.len()];
         let mut verdict = Verdict::new(Scope {
             metric: local.decoder.scorer().name.to_owned(),
@@ -146,22 +181,44 @@ impl Case {
             ..Scope::default()
         });
 
-        let decoded = |fit: &Fit| fit.decoder.decode(std::slice::from_ref(&output), RECORDS).unwrap();
+        let decoded = |fit: &Fit| {
+            fit.decoder
+                .decode(std::slice::from_ref(&output), RECORDS)
+                .unwrap()
+        };
         let predictions = decoded(&local).into_iter().zip(decoded(&private));
         for (at, (source, (here, there))) in file.records().unwrap().zip(predictions).enumerate() {
             let source = source.unwrap();
             let scores = [local.score(&source, &here).unwrap()];
             verdict.begin_record();
-            verdict.add(&Row { target: local.target(&source), slices: &[], is_generated: false, scores: &scores });
+            verdict.add(&Row {
+                target: local.target(&source),
+                slices: &[],
+                is_generated: false,
+                scores: &scores,
+            });
             let view = question.view(&source.target, &there).unwrap();
-            schema.add(at, &question.outcome(&source, &[Some(view)], &[]).unwrap(), &mut sums).unwrap();
+            schema
+                .add(
+                    at,
+                    &question.outcome(&source, &[Some(view)], &[]).unwrap(),
+                    &mut sums,
+                )
+                .unwrap();
         }
 
         let model = verdict.finish("data").models.remove(0);
-        let here = model.mean_absolute_error.map_or_else(|| model.score.unwrap(), |error| 1.0 - error / RANGE);
-        let sum = sums[schema.position(EntryKind::Correct { model: 0, slice: 0 }).unwrap()];
+        let here = model
+            .mean_absolute_error
+            .map_or_else(|| model.score.unwrap(), |error| 1.0 - error / RANGE);
+        let sum = sums[schema
+            .position(EntryKind::Correct { model: 0, slice: 0 })
+            .unwrap()];
         let steps = f64::from(schema.score_steps());
-        ([here, sum as f64 / steps / RECORDS as f64], if is_regression { 0.5 / steps } else { 0.0 })
+        (
+            [here, sum as f64 / steps / RECORDS as f64],
+            if is_regression { 0.5 / steps } else { 0.0 },
+        )
     }
 }
 
@@ -171,7 +228,10 @@ fn evaluate_and_the_noiseless_private_sums_agree_for_every_metric() {
         let mut seen = std::collections::BTreeSet::new();
         for seed in 0..25 {
             let ([local, private], rounding) = case.scores(&mut ChaCha20Rng::seed_from_u64(seed));
-            assert!((local - private).abs() <= rounding + 1e-12, "case {number}, seed {seed}: {local} and {private}");
+            assert!(
+                (local - private).abs() <= rounding + 1e-12,
+                "case {number}, seed {seed}: {local} and {private}"
+            );
             seen.insert(local.to_bits());
         }
         assert!(seen.len() > 3, "case {number} always has the same score");

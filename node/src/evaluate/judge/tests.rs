@@ -24,10 +24,13 @@ fn own(labels: &[&str]) -> Vec<String> {
 }
 
 fn scores(classes: &[String], logits: &[f32]) -> Prediction {
-    Prediction::Class(classes.into(), Classification {
-        logits: logits.to_vec(),
-        named: None,
-    })
+    Prediction::Class(
+        classes.into(),
+        Classification {
+            logits: logits.to_vec(),
+            named: None,
+        },
+    )
 }
 
 fn classes() -> Extra {
@@ -79,13 +82,14 @@ fn the_class_that_a_model_names_is_its_answer_however_likely() {
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     let said = |named| {
         let logits = vec![3.0, 1.0];
-        let said = Prediction::Class(own(&["yes", "no"]).into(), Classification {
-            logits,
-            named: Some(named),
-        });
-        question
-            .view(&source.target, &said)
-            .unwrap()
+        let said = Prediction::Class(
+            own(&["yes", "no"]).into(),
+            Classification {
+                logits,
+                named: Some(named),
+            },
+        );
+        question.view(&source.target, &said).unwrap()
     };
     let other = said(Named::Class(1));
     assert!(!other.correct && other.answer == Some(0) && other.positive > 0.8);
@@ -157,9 +161,7 @@ fn a_number_is_judged_within_the_declared_range() {
         version: 1,
     };
     let source = source(Target::Value(5.0), &["clean"]);
-    let view = question
-        .view(&source.target, &Prediction::Value(15.0))
-        .unwrap();
+    let view = question.view(&source.target, &Prediction::Value(15.0)).unwrap();
     assert_eq!((view.error, view.place), (0.5, 0.75));
     let outcome = question.outcome(&source, &[Some(view)], &[]).unwrap();
     assert_eq!(outcome.details.unwrap().target, Some(0.25));
@@ -198,9 +200,23 @@ fn a_preference_is_between_two_named_models() {
 
 #[test]
 fn a_number_without_a_declared_range_is_not_measured() {
-    let (extra, slices) = (Extra { score: ScoreKind::Closeness, ..Extra::default() }, ["clean".to_owned()]);
-    let question = Question { slices: &slices, extra: &extra, version: SCORER_VERSION };
-    assert!(question.view(&Target::Value(2.0), &Prediction::Value(902.0)).is_err());
+    let (extra, slices) = (
+        Extra {
+            score: ScoreKind::Closeness,
+            ..Extra::default()
+        },
+        ["clean".to_owned()],
+    );
+    let question = Question {
+        slices: &slices,
+        extra: &extra,
+        version: SCORER_VERSION,
+    };
+    assert!(
+        question
+            .view(&Target::Value(2.0), &Prediction::Value(902.0))
+            .is_err()
+    );
 }
 
 #[test]
@@ -208,12 +224,25 @@ fn tasks_of_earlier_versions_are_scored_as_released_nodes_score_them() {
     let slices = ["clean".to_owned()];
     let correct = |extra: &Extra, truth: &str, said: &Prediction| {
         [SCORER_VERSION - 1, SCORER_VERSION].map(|version| {
-            let question = Question { slices: &slices, extra, version };
-            question.view(&Target::Class(truth.to_owned()), said).unwrap().correct
+            let question = Question {
+                slices: &slices,
+                extra,
+                version,
+            };
+            question
+                .view(&Target::Class(truth.to_owned()), said)
+                .unwrap()
+                .correct
         })
     };
-    assert_eq!(correct(&Extra::default(), "Paris", &Prediction::Text("paris".to_owned())), [false, true]);
-    assert_eq!(correct(&classes(), "yes", &scores(&own(&["yes", "no"]), &[0.5, 0.5])), [false, true]);
+    assert_eq!(
+        correct(&Extra::default(), "Paris", &Prediction::Text("paris".to_owned())),
+        [false, true]
+    );
+    assert_eq!(
+        correct(&classes(), "yes", &scores(&own(&["yes", "no"]), &[0.5, 0.5])),
+        [false, true]
+    );
 }
 
 #[test]

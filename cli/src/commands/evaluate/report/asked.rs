@@ -76,8 +76,12 @@ const COLUMNS: [Column; 6] = [
     ("unparsed", |model| {
         (model.unread > 0).then(|| model.unread.to_string())
     }),
-    ("truncated", |model| (model.truncated > 0).then(|| model.truncated.to_string())),
-    ("cached", |model| (model.reused > 0).then(|| model.reused.to_string())),
+    ("truncated", |model| {
+        (model.truncated > 0).then(|| model.truncated.to_string())
+    }),
+    ("cached", |model| {
+        (model.reused > 0).then(|| model.reused.to_string())
+    }),
     ("cost", |model| model.cost.map(fieldmark_pipeline::cost_text)),
 ];
 

@@ -109,7 +109,13 @@ fn fitted(
     let mut model = Fit::local(signature, (dataset, &opened.file), opened.has_labels)?;
     notes.append(&mut model.notes);
     let classes = match &model.decoder {
-        Decoder::Vector(_) => return Err(invalid(format!("{} predicts neither classes, numbers nor text", signature.title)).into()),
+        Decoder::Vector(_) => {
+            return Err(invalid(format!(
+                "{} predicts neither classes, numbers nor text",
+                signature.title
+            ))
+            .into());
+        }
         Decoder::Word(_) if opened.has_labels => opened.file.summary().labels.clone(),
         decoder => decoder.classes().to_vec(),
     };
@@ -199,7 +205,13 @@ impl Fitted {
             },
             name,
         };
-        self.model.inputs.preparation.columns().into_iter().map(column).collect()
+        self.model
+            .inputs
+            .preparation
+            .columns()
+            .into_iter()
+            .map(column)
+            .collect()
     }
 
     fn records(
@@ -241,7 +253,9 @@ impl Fitted {
     fn example(&self, at: usize, source: &Source, slices: &[&str]) -> Option<Example> {
         let own = slices.iter().find_map(|slice| source.views.get(*slice))?;
         let seen = |view: &View| {
-            let picture = view.picture().and_then(|picture| self.model.inputs.preparation.seen(picture));
+            let picture = view
+                .picture()
+                .and_then(|picture| self.model.inputs.preparation.seen(picture));
             picture.map_or_else(|| view.clone(), View::Picture)
         };
         // Gaps are not equal to themselves.
@@ -293,17 +307,22 @@ impl Model for Running<'_> {
             .iter()
             .map(|Input { view, words, .. }| Record { view, words })
             .collect();
-        let failed = |code, error: &dyn std::fmt::Display| {
-            CommandError::new(code, format!("{}: {error}", self.title))
-        };
+        let failed =
+            |code, error: &dyn std::fmt::Display| CommandError::new(code, format!("{}: {error}", self.title));
         let mut answers = Vec::with_capacity(inputs.len());
         for request in self.preparation.requests(&records) {
             let mut request = request.map_err(|error| failed("invalid", &error))?;
             let outputs = Handle::current().block_on(self.model.infer(std::mem::take(&mut request.inputs)));
             let outputs = outputs.map_err(|failure| failed("runner", &failure.message))?;
-            let read = self.decoder.decode(&outputs, request.rows).and_then(|read| request.answers(read));
+            let read = self
+                .decoder
+                .decode(&outputs, request.rows)
+                .and_then(|read| request.answers(read));
             let read = read.map_err(|error| failed("runner", &error))?;
-            answers.extend(read.into_iter().map(|prediction| Answer::of(self.decoder, prediction)));
+            answers.extend(
+                read.into_iter()
+                    .map(|prediction| Answer::of(self.decoder, prediction)),
+            );
             self.bar.inc(request.records as u64);
         }
         Ok(answers)

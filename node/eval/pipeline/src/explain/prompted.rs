@@ -20,12 +20,16 @@ const RIGHT: f64 = 0.5;
 
 pub(super) fn explained(host: &Context, request: &Request, args: &Explain) -> anyhow::Result<Report> {
     if args.picture.is_some() || args.view.is_some() {
-        return Err(CommandError::usage("--image and --view do not apply to language models; remove them").into());
+        return Err(
+            CommandError::usage("--image and --view do not apply to language models; remove them").into(),
+        );
     }
     let single = Single::find(host, request)?;
     let (task, all) = (single.task(), single.records());
     let unsupported = |message: &str| Err(CommandError::new("unsupported", message).into());
-    if (task.judge().is_some() || all.iter().any(|record| task.needs_grader(record))) && args.record.is_empty() {
+    if (task.judge().is_some() || all.iter().any(|record| task.needs_grader(record)))
+        && args.record.is_empty()
+    {
         return unsupported(
             "explain does not run the task's judge, so it cannot identify errors; explain individual records with --record",
         );
@@ -137,8 +141,11 @@ impl Prompted<'_> {
         let unparsed = format!(
             "{unread} of the responses could not be parsed or were truncated; each counts as a different prediction and as incorrect"
         );
-        let cached = format!("{reused} of the responses came from the cache; --no-cache sends every request again");
-        [(unread, unparsed), (reused, cached)].into_iter().filter_map(|(count, note)| (count > 0).then_some(note))
+        let cached =
+            format!("{reused} of the responses came from the cache; --no-cache sends every request again");
+        [(unread, unparsed), (reused, cached)]
+            .into_iter()
+            .filter_map(|(count, note)| (count > 0).then_some(note))
     }
 
     /// The record that an input was made of, with the cells that it has now.

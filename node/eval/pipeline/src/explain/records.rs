@@ -3,7 +3,6 @@
 use fieldmark_explain::Example;
 use fieldmark_results::CommandError;
 
-
 /// Ids that an error gives as examples.
 const IDS_TOLD: usize = 3;
 /// Bytes of views from which on only every second record is kept.

@@ -54,7 +54,12 @@ impl Prices {
     }
 
     /// Says before anything is asked what the questions cost.
-    pub(super) fn tell<'q>(&self, models: &[Asked], questions: impl Iterator<Item = &'q Question>, host: &dyn Host) {
+    pub(super) fn tell<'q>(
+        &self,
+        models: &[Asked],
+        questions: impl Iterator<Item = &'q Question>,
+        host: &dyn Host,
+    ) {
         let letters: usize = questions
             .flat_map(|question| &question.messages)
             .map(|message| message.content.len())

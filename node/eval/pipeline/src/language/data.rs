@@ -7,13 +7,12 @@ use fieldmark_eval::{Samples, Scored};
 use fieldmark_node_data::predicate::Predicate;
 use fieldmark_node_data::{RawTable, ReadOptions, SliceRule, TargetKind, is_gap, raw_table};
 use fieldmark_prompts::{Question, Record, Stated, Task};
-use serde_json::Value;
 use fieldmark_results::CommandError;
+use serde_json::Value;
 
 use crate::evaluate::Request;
 use crate::host::{Host, absolute, invalid};
 use crate::reading::Selection;
-
 
 /// Names of the column that names records.
 const IDS: [&str; 5] = ["record_id", "id", "sample_id", "doc_id", "question_id"];
@@ -51,14 +50,24 @@ impl Data {
                 (name.clone(), columns, records)
             }
             (None, Some(records)) => {
-                let file = files.first().and_then(|path| path.file_name()).unwrap_or_default();
+                let file = files
+                    .first()
+                    .and_then(|path| path.file_name())
+                    .unwrap_or_default();
                 (file.to_string_lossy().into_owned(), Vec::new(), records)
             }
             (None, None) => {
-                return Err(CommandError::usage("the task includes no records; specify a table with --dataset").into());
+                return Err(CommandError::usage(
+                    "the task includes no records; specify a table with --dataset",
+                )
+                .into());
             }
         };
-        notes.extend(prompts.iter_mut().filter_map(|(_, task)| task.resolve_targets(&records)));
+        notes.extend(
+            prompts
+                .iter_mut()
+                .filter_map(|(_, task)| task.resolve_targets(&records)),
+        );
         let task = match prompts.first() {
             Some((_, task)) => task.clone(),
             None => {
@@ -70,18 +79,37 @@ impl Data {
         let (table_rows, selection) = (records.len(), Selection::limited(request.limit, records.len()));
         notes.extend(selection.note());
         let slices = slices(options, &records)?;
-        let rows = records.into_iter().enumerate().filter(|(at, _)| selection.contains(*at));
-        let (rows, records): (Vec<usize>, Vec<Record>) = usable(&prompts, rows.collect(), &mut notes).into_iter().unzip();
+        let rows = records
+            .into_iter()
+            .enumerate()
+            .filter(|(at, _)| selection.contains(*at));
+        let (rows, records): (Vec<usize>, Vec<Record>) =
+            usable(&prompts, rows.collect(), &mut notes).into_iter().unzip();
         if records.is_empty() {
-            return Err(invalid(format!("{name}: no records left to evaluate; {}", notes.join("; "))).into());
+            return Err(invalid(format!(
+                "{name}: no records left to evaluate; {}",
+                notes.join("; ")
+            ))
+            .into());
         }
         check_comparable(&prompts, &records)?;
-        Ok(Self { name, task, prompts, records, rows, table_rows, slices, notes })
+        Ok(Self {
+            name,
+            task,
+            prompts,
+            records,
+            rows,
+            table_rows,
+            slices,
+            notes,
+        })
     }
 
     /// The model that judges responses or grades rubrics, if the tasks need one.
     pub(crate) fn judge(&self, request: &Request) -> Result<Option<String>, CommandError> {
-        let (stated, tasks) = (request.prompting.judge.as_deref(), || self.prompts.iter().map(|(_, task)| task));
+        let (stated, tasks) = (request.prompting.judge.as_deref(), || {
+            self.prompts.iter().map(|(_, task)| task)
+        });
         let has_rubrics = tasks().any(|task| self.records.iter().any(|record| task.needs_grader(record)));
         if stated.is_some() && !has_rubrics {
             return Err(CommandError::usage(
@@ -104,14 +132,22 @@ impl Data {
             )),
             [] => Ok(None),
             [judge] => Ok(Some((*judge).to_owned())),
-            several => Err(CommandError::usage(format!("the tasks name different judges ({}); use one", several.join(", ")))),
+            several => Err(CommandError::usage(format!(
+                "the tasks name different judges ({}); use one",
+                several.join(", ")
+            ))),
         }
     }
 
     /// The prompts of a task for every record, each as often as it is repeated.
     pub(super) fn questions(&self, task: &Task, repeat: u32) -> anyhow::Result<Vec<Question>> {
-        let each = self.records.iter().flat_map(|record| (0..repeat).map(move |time| (record, time)));
-        Ok(each.map(|(record, time)| task.question(record, time)).collect::<Result<_, _>>()?)
+        let each = self
+            .records
+            .iter()
+            .flat_map(|record| (0..repeat).map(move |time| (record, time)));
+        Ok(each
+            .map(|(record, time)| task.question(record, time))
+            .collect::<Result<_, _>>()?)
     }
 
     /// The records, without results.
@@ -157,24 +193,48 @@ impl Data {
 type Prompts = Vec<(String, Task)>;
 
 /// The tasks in these files, and if `needs_records` the records that they bring.
-fn read_tasks(files: &[PathBuf], needs_records: bool, notes: &mut Vec<String>) -> anyhow::Result<(Prompts, Option<Vec<Record>>)> {
+fn read_tasks(
+    files: &[PathBuf],
+    needs_records: bool,
+    notes: &mut Vec<String>,
+) -> anyhow::Result<(Prompts, Option<Vec<Record>>)> {
     let (mut prompts, mut records) = (Prompts::new(), None);
     for path in files {
         let loaded = Task::read(path)?;
-        let has_twin = files.iter().filter(|other| other.file_stem() == path.file_stem()).count() > 1;
-        let file = path.file_stem().filter(|_| !has_twin).unwrap_or(path.as_os_str()).to_string_lossy();
+        let has_twin = files
+            .iter()
+            .filter(|other| other.file_stem() == path.file_stem())
+            .count()
+            > 1;
+        let file = path
+            .file_stem()
+            .filter(|_| !has_twin)
+            .unwrap_or(path.as_os_str())
+            .to_string_lossy();
         if files.iter().filter(|other| *other == path).count() > 1 {
             return Err(CommandError::usage(format!("--task {} is given twice", path.display())).into());
         }
         if loaded.prompts.is_empty() {
             prompts.push((file.to_string(), loaded.task));
         }
-        let named = |(name, task)| (if files.len() > 1 { format!("{file}: {name}") } else { name }, task);
+        let named = |(name, task)| {
+            (
+                if files.len() > 1 {
+                    format!("{file}: {name}")
+                } else {
+                    name
+                },
+                task,
+            )
+        };
         prompts.extend(loaded.prompts.into_iter().map(named));
         notes.extend(loaded.notes);
         match (&records, loaded.records.filter(|_| needs_records)) {
             (Some(known), Some(own)) if *known != own => {
-                let message = format!("{}: its tests differ from those of the other task files; evaluate it separately", path.display());
+                let message = format!(
+                    "{}: its tests differ from those of the other task files; evaluate it separately",
+                    path.display()
+                );
                 return Err(CommandError::usage(message).into());
             }
             (None, own) => records = own,
@@ -185,17 +245,28 @@ fn read_tasks(files: &[PathBuf], needs_records: bool, notes: &mut Vec<String>) -
 }
 
 /// Leaves out what any of the tasks cannot score, and puts the rows of a record together.
-fn usable(prompts: &Prompts, mut rows: Vec<(usize, Record)>, notes: &mut Vec<String>) -> Vec<(usize, Record)> {
+fn usable(
+    prompts: &Prompts,
+    mut rows: Vec<(usize, Record)>,
+    notes: &mut Vec<String>,
+) -> Vec<(usize, Record)> {
     let reasons: [Reason; 3] = [
-        ("are missing a prompt field", |task, record| !task.is_complete(record)),
-        ("have no ground truth", |task, record| task.answer_column().is_some() && task.truth(record).is_none()),
+        ("are missing a prompt field", |task, record| {
+            !task.is_complete(record)
+        }),
+        ("have no ground truth", |task, record| {
+            task.answer_column().is_some() && task.truth(record).is_none()
+        }),
         ("are the task's few-shot examples", Task::is_example),
     ];
     for (why, is_left_out) in reasons {
         let before = rows.len();
         rows.retain(|(_, record)| !prompts.iter().any(|(_, task)| is_left_out(task, record)));
         if rows.len() < before {
-            notes.push(format!("{} of {before} records {why} and were skipped", before - rows.len()));
+            notes.push(format!(
+                "{} of {before} records {why} and were skipped",
+                before - rows.len()
+            ));
         }
     }
     let mut first = std::collections::HashMap::new();
@@ -210,16 +281,23 @@ fn usable(prompts: &Prompts, mut rows: Vec<(usize, Record)>, notes: &mut Vec<Str
 
 /// Rows of one table must measure the same thing: only the prompt may differ.
 fn check_comparable(prompts: &Prompts, records: &[Record]) -> Result<(), CommandError> {
-    let Some(((first_name, first), others)) = prompts.split_first() else { return Ok(()) };
+    let Some(((first_name, first), others)) = prompts.split_first() else {
+        return Ok(());
+    };
     for (name, task) in others {
         let why = if task.metric() != first.metric() {
             format!("use different metrics ({} and {})", first.metric(), task.metric())
-        } else if let Some(record) = records.iter().find(|record| task.truth(record) != first.truth(record)) {
+        } else if let Some(record) = records
+            .iter()
+            .find(|record| task.truth(record) != first.truth(record))
+        {
             format!("expect different responses for record '{}'", record.id)
         } else {
             continue;
         };
-        return Err(CommandError::usage(format!("the tasks '{first_name}' and '{name}' {why}; evaluate them separately")));
+        return Err(CommandError::usage(format!(
+            "the tasks '{first_name}' and '{name}' {why}; evaluate them separately"
+        )));
     }
     Ok(())
 }
@@ -227,8 +305,9 @@ fn check_comparable(prompts: &Prompts, records: &[Record]) -> Result<(), Command
 /// Conditions on columns, which must be there.
 fn slices(options: &ReadOptions, records: &[Record]) -> Result<Vec<(String, Predicate)>, CommandError> {
     let slice = |rule: &SliceRule| {
-        let wrong =
-            |detail: String| CommandError::usage(format!("--slice '{}={}': {detail}", rule.slice, rule.condition));
+        let wrong = |detail: String| {
+            CommandError::usage(format!("--slice '{}={}': {detail}", rule.slice, rule.condition))
+        };
         let condition = Predicate::parse(&rule.condition).map_err(|error| wrong(error.to_string()))?;
         let is_missing = |name: &&str| !records.iter().any(|record| record.fields.contains_key(*name));
         if let Some(name) = condition.names().into_iter().find(is_missing) {
@@ -321,7 +400,9 @@ fn records(host: &dyn Host, name: &str, stated: &ReadOptions, infers_task: bool)
 /// Replaces class indices by the names that the file states for them. Hugging Face marks a missing label with −1.
 fn name_classes(table: &mut RawTable) {
     for (at, column) in table.names.iter().enumerate() {
-        let Some(classes) = table.classes.get(column) else { continue };
+        let Some(classes) = table.classes.get(column) else {
+            continue;
+        };
         for cell in table.rows.iter_mut().filter_map(|row| row.get_mut(at)) {
             if let Some(index) = cell.as_i64() {
                 let class = usize::try_from(index).ok().and_then(|index| classes.get(index));

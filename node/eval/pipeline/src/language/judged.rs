@@ -35,13 +35,22 @@ pub(super) fn score(
 }
 
 /// Has the judge grade the `llm-rubric` assertions of every complete response.
-fn graded((model, asking): (&Asked, &Asking<'_>), (data, task): (&Data, &Task), responses: &[&Responses], samples: &mut Samples) -> anyhow::Result<()> {
+fn graded(
+    (model, asking): (&Asked, &Asking<'_>),
+    (data, task): (&Data, &Task),
+    responses: &[&Responses],
+    samples: &mut Samples,
+) -> anyhow::Result<()> {
     let (mut open, mut questions) = (Vec::new(), Vec::new());
     for (at, (record, row)) in data.records.iter().zip(&mut samples.records).enumerate() {
         for (answers, responses) in row.answers.iter_mut().zip(responses) {
             let replies = responses.replies.iter().skip(at * answers.len());
             for (answer, reply) in answers.iter_mut().zip(replies) {
-                let Some(reply) = reply.as_ref().ok().filter(|_| !answer.is_truncated && task.needs_grader(record)) else {
+                let Some(reply) = reply
+                    .as_ref()
+                    .ok()
+                    .filter(|_| !answer.is_truncated && task.needs_grader(record))
+                else {
                     continue;
                 };
                 let rubrics = task.rubrics(record, reply);
@@ -54,24 +63,43 @@ fn graded((model, asking): (&Asked, &Asking<'_>), (data, task): (&Data, &Task), 
     let mut notes = grades.notes(&model.name);
     let (mut grades, all, mut failed) = (grades.replies.into_iter(), open.len(), Vec::new());
     for (answer, record, reply, count) in open {
-        let complete = |grade: Result<Reply, String>| grade.and_then(|grade| if grade.is_cut { Err("it was truncated".to_owned()) } else { Ok(grade) });
+        let complete = |grade: Result<Reply, String>| {
+            grade.and_then(|grade| {
+                if grade.is_cut {
+                    Err("it was truncated".to_owned())
+                } else {
+                    Ok(grade)
+                }
+            })
+        };
         let own: Vec<Result<Reply, String>> = grades.by_ref().take(count).map(complete).collect();
         let own: Result<Vec<Reply>, String> = own.into_iter().collect();
         match own.and_then(|grades| task.score_graded(record, reply, &grades)) {
-            #[expect(clippy::cast_possible_truncation, reason = "seven digits of a score are enough")]
+            #[expect(
+                clippy::cast_possible_truncation,
+                reason = "seven digits of a score are enough"
+            )]
             Ok(scored) => {
                 (answer.score, answer.read) = (scored.score as f32, scored.read.map(Into::into));
                 (answer.is_unread, answer.error) = (scored.unread.is_some(), None);
             }
             Err(why) => {
-                (answer.score, answer.error) = (0.0, Some(format!("no verdict from the judge: {why}").into()));
+                (answer.score, answer.error) =
+                    (0.0, Some(format!("no verdict from the judge: {why}").into()));
                 failed.push(why);
             }
         }
     }
-    notes.push(format!("llm-rubric assertions are graded by {}, not against ground truth", model.name));
+    notes.push(format!(
+        "llm-rubric assertions are graded by {}, not against ground truth",
+        model.name
+    ));
     if let Some(why) = failed.first() {
-        let message = format!("the judge '{}' gave no usable verdict on {} of {all} responses ({why:.200})", model.name, failed.len());
+        let message = format!(
+            "the judge '{}' gave no usable verdict on {} of {all} responses ({why:.200})",
+            model.name,
+            failed.len()
+        );
         if failed.len() == all {
             return Err(CommandError::new("judge", message).into());
         }
@@ -82,8 +110,14 @@ fn graded((model, asking): (&Asked, &Asking<'_>), (data, task): (&Data, &Task), 
 }
 
 /// Has the judge grade one model's responses, or compare those of several.
-fn judged((model, asking, judge): (&Asked, &Asking<'_>, &Judge), (data, task): (&Data, &Task), questions: &[Question], samples: &mut Samples) -> anyhow::Result<()> {
-    let (places, opinions): (Vec<Place>, Vec<Question>) = asked(judge, (data, task), questions, samples).into_iter().unzip();
+fn judged(
+    (model, asking, judge): (&Asked, &Asking<'_>, &Judge),
+    (data, task): (&Data, &Task),
+    questions: &[Question],
+    samples: &mut Samples,
+) -> anyhow::Result<()> {
+    let (places, opinions): (Vec<Place>, Vec<Question>) =
+        asked(judge, (data, task), questions, samples).into_iter().unzip();
     let replies = asking.responses(model, &opinions, OPINION_TOKENS)?;
     samples.notes.extend(replies.notes(&model.name));
     let is_graded = samples.models.len() == 1;
@@ -99,7 +133,9 @@ fn judged((model, asking, judge): (&Asked, &Asking<'_>, &Judge), (data, task): (
     let said: BTreeMap<Place, f64> = places
         .iter()
         .zip(&replies.replies)
-        .filter_map(|(place, reply)| Some((*place, read(reply.as_ref().ok().filter(|reply| !reply.is_cut)?)?)))
+        .filter_map(|(place, reply)| {
+            Some((*place, read(reply.as_ref().ok().filter(|reply| !reply.is_cut)?)?))
+        })
         .collect();
     if said.is_empty() {
         let first = replies
@@ -115,9 +151,21 @@ fn judged((model, asking, judge): (&Asked, &Asking<'_>, &Judge), (data, task): (
         return Err(CommandError::new("judge", message).into());
     }
     for (at, record) in samples.records.iter_mut().enumerate() {
-        let is_missing = |model: usize, time: usize| record.answers.get(model).and_then(|answers| response(answers, time)).is_none();
+        let is_missing = |model: usize, time: usize| {
+            record
+                .answers
+                .get(model)
+                .and_then(|answers| response(answers, time))
+                .is_none()
+        };
         let times = record.answers.first().map_or(0, Vec::len);
-        let missing: Vec<Vec<bool>> = (0..times).map(|time| (0..record.answers.len()).map(|model| is_missing(model, time)).collect()).collect();
+        let missing: Vec<Vec<bool>> = (0..times)
+            .map(|time| {
+                (0..record.answers.len())
+                    .map(|model| is_missing(model, time))
+                    .collect()
+            })
+            .collect();
         for (model, answers) in record.answers.iter_mut().enumerate() {
             for (time, (answer, missing)) in answers.iter_mut().zip(&missing).enumerate() {
                 #[expect(clippy::cast_possible_truncation, reason = "an opinion has a digit or two")]
@@ -160,11 +208,20 @@ fn told(judge: &Judge, said: &BTreeMap<Place, f64>, asked: usize, is_graded: boo
 
 /// The text of a response, unless it is missing or truncated.
 fn response(answers: &[Answer], time: usize) -> Option<&str> {
-    answers.get(time).filter(|answer| !answer.is_truncated)?.text.as_deref()
+    answers
+        .get(time)
+        .filter(|answer| !answer.is_truncated)?
+        .text
+        .as_deref()
 }
 
 /// What the judge is asked.
-fn asked(judge: &Judge, (data, task): (&Data, &Task), questions: &[Question], samples: &Samples) -> Vec<(Place, Question)> {
+fn asked(
+    judge: &Judge,
+    (data, task): (&Data, &Task),
+    questions: &[Question],
+    samples: &Samples,
+) -> Vec<(Place, Question)> {
     let (count, repeat) = (
         samples.models.len(),
         questions.len() / samples.records.len().max(1),
@@ -226,8 +283,14 @@ mod tests {
             [0.5, 0.5]
         );
         let agreed = BTreeMap::from([((0, 0, 0, 1), 1.0), ((0, 0, 1, 0), 0.0)]);
-        assert_eq!([0, 1].map(|model| opinion(&agreed, (0, 0), model, &[false; 2])), [1.0, 0.0]);
+        assert_eq!(
+            [0, 1].map(|model| opinion(&agreed, (0, 0), model, &[false; 2])),
+            [1.0, 0.0]
+        );
         assert_eq!(opinion(&BTreeMap::new(), (0, 0), 0, &[false]), 0.0);
-        assert_eq!([0, 1].map(|model| opinion(&BTreeMap::new(), (0, 0), model, &[true, false])), [0.0, 1.0]);
+        assert_eq!(
+            [0, 1].map(|model| opinion(&BTreeMap::new(), (0, 0), model, &[true, false])),
+            [0.0, 1.0]
+        );
     }
 }

@@ -31,12 +31,27 @@ pub(crate) struct Models {
 
 /// Splits the models into those that get prompts and those that get tensors. The former generate text, or are behind a server, which is
 /// assumed of whatever is neither a path nor a known release.
-pub(crate) fn partition(host: &dyn Host, request: &Request) -> Result<(Vec<String>, Vec<String>), CommandError> {
+pub(crate) fn partition(
+    host: &dyn Host,
+    request: &Request,
+) -> Result<(Vec<String>, Vec<String>), CommandError> {
     let is_prompted = |named: &String| !is_package(host, named) || own::writes(host, named);
-    let (prompted, packaged): (Vec<String>, Vec<String>) = request.models.iter().cloned().partition(is_prompted);
-    let Prompting { endpoints, tasks, judge, .. } = &request.prompting;
-    let stated = [("--endpoint", !endpoints.is_empty()), ("--task", !tasks.is_empty()), ("--judge", judge.is_some())];
-    let stated = stated.iter().find(|(_, is_stated)| *is_stated && prompted.is_empty());
+    let (prompted, packaged): (Vec<String>, Vec<String>) =
+        request.models.iter().cloned().partition(is_prompted);
+    let Prompting {
+        endpoints,
+        tasks,
+        judge,
+        ..
+    } = &request.prompting;
+    let stated = [
+        ("--endpoint", !endpoints.is_empty()),
+        ("--task", !tasks.is_empty()),
+        ("--judge", judge.is_some()),
+    ];
+    let stated = stated
+        .iter()
+        .find(|(_, is_stated)| *is_stated && prompted.is_empty());
     if let Some(((option, _), package)) = stated.zip(packaged.first()) {
         return Err(CommandError::usage(format!(
             "{option} applies only to language models on a server and text-generation models, and '{package}' is neither; \
@@ -56,10 +71,21 @@ fn is_package(host: &dyn Host, named: &str) -> bool {
 
 impl Models {
     /// Finds servers and what they have; nothing of the data is sent.
-    pub(crate) fn find(host: &Context, request: &Request, names: &[String], judge: Option<String>) -> anyhow::Result<Self> {
+    pub(crate) fn find(
+        host: &Context,
+        request: &Request,
+        names: &[String],
+        judge: Option<String>,
+    ) -> anyhow::Result<Self> {
         let mut listed = request.models.iter().enumerate();
-        if let Some((at, twice)) = listed.find(|(at, named)| request.models.iter().take(*at).any(|other| other == *named)) {
-            return Err(CommandError::usage(format!("'{twice}' is listed twice (again as model {})", at + 1)).into());
+        if let Some((at, twice)) =
+            listed.find(|(at, named)| request.models.iter().take(*at).any(|other| other == *named))
+        {
+            return Err(CommandError::usage(format!(
+                "'{twice}' is listed twice (again as model {})",
+                at + 1
+            ))
+            .into());
         }
         let is_own = |named: &String| is_package(&**host, named) && own::writes(&**host, named);
         let (own, others): (Vec<String>, Vec<String>) = names.iter().chain(&judge).cloned().partition(is_own);
@@ -178,7 +204,10 @@ fn servers(args: &Prompting) -> anyhow::Result<Vec<Server>> {
     let variable = args.api_key_variable.as_deref().unwrap_or(API_KEY);
     let key = std::env::var(variable).ok().filter(|key| !key.is_empty());
     if key.is_none() && variable != API_KEY {
-        return Err(CommandError::usage(format!("--api-key-env {variable}: the environment variable is not set")).into());
+        return Err(CommandError::usage(format!(
+            "--api-key-env {variable}: the environment variable is not set"
+        ))
+        .into());
     }
     let at = |url: &String| Server::at(url, key.clone(), &args.send_data_to);
     Ok(args.endpoints.iter().map(at).collect::<Result<_, _>>()?)
@@ -200,7 +229,5 @@ fn unknown(named: &str, error: &NoModel) -> CommandError {
     } else {
         "release"
     };
-    CommandError::new(code,
-        format!("{what} '{named}' not found, and {error}"),
-    )
+    CommandError::new(code, format!("{what} '{named}' not found, and {error}"))
 }

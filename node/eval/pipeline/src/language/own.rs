@@ -9,12 +9,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fieldmark_results::CommandError;
 use fieldmark_package::Package;
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Release;
 use fieldmark_providers::{Engine, Listed, Served, Server};
+use fieldmark_results::CommandError;
 use fieldmark_serving::{Repository, ServerOptions, Stop, rest, serve};
 use fieldmark_supervisor::LlamaServer;
 use tokio::net::TcpListener;
@@ -22,7 +22,6 @@ use tokio::task::JoinHandle;
 
 use crate::host::{self, Context, is_path};
 use crate::models::{Models as Packages, digest, is_model_file};
-
 
 /// Whether a model's file, a folder or a release answers with free text, as far as that is told without fetching or running it.
 pub(super) fn writes(host: &dyn host::Host, named: &str) -> bool {
@@ -87,7 +86,14 @@ impl Own {
         }));
         spinner.finish_and_clear();
         for version in host.repository.snapshot().versions {
-            out.placed(&version.name, version.replicas.into_iter().map(|replica| replica.choice).collect());
+            out.placed(
+                &version.name,
+                version
+                    .replicas
+                    .into_iter()
+                    .map(|replica| replica.choice)
+                    .collect(),
+            );
         }
         loaded
     }

@@ -27,7 +27,12 @@ impl<'h> Asking<'h> {
     pub(super) fn new(host: &'h dyn Host, request: &Request) -> anyhow::Result<Self> {
         let (interrupted, cache) = (host.interrupted()?, host.cache()?.join(RESPONSES));
         Ok(Self {
-            session: Session::new(cache, request.ignores_cache, request.prompting.concurrency, Arc::clone(&interrupted)),
+            session: Session::new(
+                cache,
+                request.ignores_cache,
+                request.prompting.concurrency,
+                Arc::clone(&interrupted),
+            ),
             interrupted,
             host,
         })
@@ -39,7 +44,12 @@ impl<'h> Asking<'h> {
     }
 
     /// A response to each question. A model that this command runs is loaded if necessary, and stays loaded.
-    pub(super) fn responses(&self, model: &Asked, questions: &[Question], brief_tokens: u32) -> anyhow::Result<Responses> {
+    pub(super) fn responses(
+        &self,
+        model: &Asked,
+        questions: &[Question],
+        brief_tokens: u32,
+    ) -> anyhow::Result<Responses> {
         let mut progress = Progress {
             host: self.host,
             model,
@@ -47,11 +57,15 @@ impl<'h> Asking<'h> {
             reported: Instant::now(),
             failed: None,
         };
-        let responses = self.session.responses(&model.name, &model.served, questions, brief_tokens, &mut progress);
+        let responses =
+            self.session
+                .responses(&model.name, &model.served, questions, brief_tokens, &mut progress);
         progress.bar.finish_and_clear();
         responses.map_err(|error| match (progress.failed, error) {
             (Some(error), _) => error,
-            (_, error @ SessionError::Interrupted(_)) => CommandError::new("interrupted", error.to_string()).into(),
+            (_, error @ SessionError::Interrupted(_)) => {
+                CommandError::new("interrupted", error.to_string()).into()
+            }
             (_, error) => CommandError::new("server", error.to_string()).into(),
         })
     }
@@ -100,7 +114,10 @@ impl Watcher for Progress<'_> {
         if self.bar.is_hidden() && self.reported.elapsed() >= LINES {
             self.reported = Instant::now();
             let (done, all) = (self.bar.position(), self.bar.length().unwrap_or_default());
-            self.host.note(&format!("{}: {done} of {all} requests completed", self.model.name));
+            self.host.note(&format!(
+                "{}: {done} of {all} requests completed",
+                self.model.name
+            ));
         }
     }
 }

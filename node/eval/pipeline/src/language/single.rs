@@ -4,8 +4,8 @@ use anyhow::Context as _;
 use fieldmark_prompts::{Question, Record, Reply, Task};
 
 use super::data::Data;
-use super::models::Models;
 use super::is_complete;
+use super::models::Models;
 use super::session::Asking;
 use crate::evaluate::Request;
 use crate::host::Context;
@@ -23,7 +23,11 @@ impl<'a> Single<'a> {
         // A name that nobody knows is the likelier mistake, and data for another kind of model would hide it.
         let models = Models::find(host, request, &request.models, None)?;
         let data = Data::read(&**host, request)?;
-        anyhow::ensure!(data.prompts.len() == 1, "the task has {} prompts, but only one can be explained", data.prompts.len());
+        anyhow::ensure!(
+            data.prompts.len() == 1,
+            "the task has {} prompts, but only one can be explained",
+            data.prompts.len()
+        );
         Ok(Self {
             data,
             models,

@@ -11,7 +11,7 @@ use saphyr::{MarkedYamlOwned, ScalarOwned, ScanError, YamlDataOwned, YamlLoader}
 use saphyr_parser::{Event, Parser, SpannedEventReceiver};
 use serde_json::{Map, Value};
 
-use crate::{DefinitionError, Task, TaskError, task::definition::Definition};
+use crate::TaskError;
 
 /// Deepest lists inside lists.
 pub(super) const DEPTH_MAX: usize = 64;

@@ -7,16 +7,15 @@ use std::fs;
 use anyhow::Context as _;
 use fieldmark_node_data::{DatasetFile, Source, open_with};
 use fieldmark_package::{CalibratedOn, Package};
-use fieldmark_prediction::{DatasetSchema, Preparation, Record, Signature};
-use fieldmark_tensors::Tensor;
-use tempfile::TempDir;
 use fieldmark_pipeline::Host;
 use fieldmark_pipeline::unlabelled::{self, Opened};
+use fieldmark_prediction::{DatasetSchema, Preparation, Record, Signature};
 use fieldmark_results::CommandError;
+use fieldmark_tensors::Tensor;
+use tempfile::TempDir;
 
 use super::Compress;
 use crate::{Method, own_records};
-
 
 /// Most records of a dataset that calibration reads.
 const CALIBRATION_MAX: usize = 128;
@@ -63,7 +62,8 @@ impl Data {
             laid_out,
         } = unlabelled::open(host, (name, &args.request.reading), model)?;
         let preparation = Preparation::new(model, &DatasetSchema::of(&file)).map_err(|error| {
-            CommandError::new("invalid",
+            CommandError::new(
+                "invalid",
                 format!("dataset '{name}' and {}: {error}", model.title),
             )
         })?;

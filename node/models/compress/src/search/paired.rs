@@ -89,14 +89,24 @@ impl Scores {
             if previous.replace(record) != Some(record) {
                 verdict.begin_record();
             }
-            verdict.add(&Row { target: None, slices: &[], is_generated: false, scores: &[*own, *other] });
+            verdict.add(&Row {
+                target: None,
+                slices: &[],
+                is_generated: false,
+                scores: &[*own, *other],
+            });
         }
         let found = verdict.difference(0, 1).context("no records were scored")?;
         let (estimate, rows) = (found.estimate, asked as f64);
         Ok(Difference {
             points: 100.0 * estimate.value,
             lo: 100.0 * estimate.low,
-            hi: 100.0 * if self.is_of_original { estimate.high.min(0.0) } else { estimate.high },
+            hi: 100.0
+                * if self.is_of_original {
+                    estimate.high.min(0.0)
+                } else {
+                    estimate.high
+                },
             squares: (found.standard_error * rows).powi(2),
             rows,
         })

@@ -6,8 +6,8 @@ use fieldmark_package::CalibratedOn;
 use fieldmark_protocol::RecordId;
 use serde::{Serialize, Serializer};
 
-use super::paired::{Difference, Scores};
 use super::Compress;
+use super::paired::{Difference, Scores};
 use crate::Method;
 
 /// Points that a variant may have lost on the records where nothing else is said.
@@ -220,7 +220,11 @@ impl Report {
 
     /// Says that the chosen variant is slower than the original, if it is.
     pub(super) fn slowdown(&self, chosen: Method) -> Option<String> {
-        let times = self.variants.iter().find(|variant| variant.method == chosen)?.slower?;
+        let times = self
+            .variants
+            .iter()
+            .find(|variant| variant.method == chosen)?
+            .slower?;
         Some(format!(
             "{} was chosen for its size, but is {times:.1}× slower than the original on this machine; select another variant with --method",
             chosen.name()
@@ -306,8 +310,16 @@ mod tests {
     fn a_slower_variant_and_too_few_records_are_named() {
         let mut report = report(&THREE);
         assert!(report.slowdown(Method::Fp16).unwrap().contains("2.0× slower"));
-        assert_eq!((report.slowdown(Method::Int4), report.doubt(Method::Int8)), (None, None));
+        assert_eq!(
+            (report.slowdown(Method::Int4), report.doubt(Method::Int8)),
+            (None, None)
+        );
         (report.records, report.variants[0].difference) = (8, Some(apart(8, 0, 0)));
-        assert!(report.doubt(Method::Int8).unwrap().contains("8 records are too few to judge int8: it may be up to 32 points"));
+        assert!(
+            report
+                .doubt(Method::Int8)
+                .unwrap()
+                .contains("8 records are too few to judge int8: it may be up to 32 points")
+        );
     }
 }

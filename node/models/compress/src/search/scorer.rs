@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use fieldmark_package::Package;
 use fieldmark_pipeline::models::Models;
-use fieldmark_pipeline::{Candidate, Context, Entrant, Fit, Predicted, Reading, Request, Selection, evaluate};
+use fieldmark_pipeline::{
+    Candidate, Context, Entrant, Fit, Predicted, Reading, Request, Selection, evaluate,
+};
 use fieldmark_prediction::{Decoder, Prediction, Signature};
 use fieldmark_results::CommandError;
 use fieldmark_scorers::{ACCURACY, COSINE, Target};
@@ -69,7 +71,10 @@ impl<'a> Scorer<'a> {
                     "excluded from evaluation (used for calibration): {records}"
                 ));
             }
-            let why = match (data.has_labels, !matches!(Decoder::of(&model), Decoder::Vector(_))) {
+            let why = match (
+                data.has_labels,
+                !matches!(Decoder::of(&model), Decoder::Vector(_)),
+            ) {
                 (false, _) => Some(format!(
                     "{} has no labels (set the label column with --label)",
                     args.dataset()
@@ -168,7 +173,10 @@ impl<'a> Scorer<'a> {
         };
         let samples = evaluate(self.host, &request)?.samples;
         let prompts = samples.models.len();
-        anyhow::ensure!(prompts == 1, "the task has {prompts} prompts, but variants are compared on one");
+        anyhow::ensure!(
+            prompts == 1,
+            "the task has {prompts} prompts, but variants are compared on one"
+        );
         let records = samples
             .records
             .chunk_by(|one, next| one.id == next.id)
@@ -231,7 +239,9 @@ fn size(prediction: &Prediction) -> usize {
 
 /// Of rows of a record, its target if that is a number, and a score or error. The second metric is that of numbers.
 fn scores([metric, of_numbers]: [&str; 2], rows: &[(usize, Option<f64>, f64)]) -> anyhow::Result<Scores> {
-    let numbers = rows.iter().map(|(record, target, error)| Some((*record, (*target)?, *error)));
+    let numbers = rows
+        .iter()
+        .map(|(record, target, error)| Some((*record, (*target)?, *error)));
     match numbers.collect::<Option<Vec<_>>>() {
         Some(numbers) => Scores::explained(of_numbers, &numbers),
         None => Ok(Scores {
@@ -243,9 +253,19 @@ fn scores([metric, of_numbers]: [&str; 2], rows: &[(usize, Option<f64>, f64)]) -
 }
 
 /// Scores predictions with the original's as their targets: the same class, labels or words, R² of numbers, or the cosine of vectors.
-fn agreement(predictions: &[(usize, Prediction)], original: &[(usize, Prediction)]) -> anyhow::Result<Scores> {
-    let row = |((record, own), (_, other)): (&(usize, Prediction), &(usize, Prediction))| match (other, other.text()) {
-        (Prediction::Value(value), _) => (*record, Some(*value), fieldmark_scorers::ABSOLUTE_ERROR.score(Target::Value(*value), own)),
+fn agreement(
+    predictions: &[(usize, Prediction)],
+    original: &[(usize, Prediction)],
+) -> anyhow::Result<Scores> {
+    let row = |((record, own), (_, other)): (&(usize, Prediction), &(usize, Prediction))| match (
+        other,
+        other.text(),
+    ) {
+        (Prediction::Value(value), _) => (
+            *record,
+            Some(*value),
+            fieldmark_scorers::ABSOLUTE_ERROR.score(Target::Value(*value), own),
+        ),
         (Prediction::Vector(vector), _) => (*record, None, COSINE.score(Target::Vector(vector), own)),
         (_, Some(class)) => (*record, None, ACCURACY.score(Target::Text(&class), own)),
         (_, None) => (*record, None, f64::from(own.text().is_none())),
@@ -297,9 +317,15 @@ mod tests {
     #[test]
     fn each_kind_of_prediction_agrees_in_its_own_way() {
         let classes = |all: [&str; 4]| all.map(|class| Prediction::Text(class.into())).to_vec();
-        assert_eq!(agreed(classes(["a", "b", "c", "c"]), classes(["a", "b", "c", "d"])), ("agreement".into(), 0.75));
+        assert_eq!(
+            agreed(classes(["a", "b", "c", "c"]), classes(["a", "b", "c", "d"])),
+            ("agreement".into(), 0.75)
+        );
         let numbers = |all: [f64; 2]| all.map(Prediction::Value).to_vec();
-        assert_eq!(agreed(numbers([0.5, 2.0]), numbers([0.0, 2.0])), ("agreement-r2".into(), 0.875));
+        assert_eq!(
+            agreed(numbers([0.5, 2.0]), numbers([0.0, 2.0])),
+            ("agreement-r2".into(), 0.875)
+        );
         let vectors = |all: [[f64; 2]; 2]| all.map(|row| Prediction::Vector(row.to_vec())).to_vec();
         let (own, original) = (vectors([[3.0, 4.0], [f64::NAN, 0.0]]), vectors([[2.0, 0.0]; 2]));
         assert_eq!(agreed(own, original), ("agreement-cosine".into(), 0.3));
