@@ -40,7 +40,7 @@ pub(crate) mod simulate;
 mod spec_files;
 pub(crate) mod subscriptions;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context as _;
 

@@ -73,13 +73,7 @@ impl Served {
                     .collect(),
             }];
         }
-        let decoder = Decoder::of(signature);
-        if matches!(decoder, Decoder::Vector(_)) {
-            return Err(invalid(format!(
-                "{} predicts neither classes, numbers nor text",
-                signature.title
-            )));
-        }
+        let decoder = decoder(signature)?;
         let weight = Weight::of(
             self.release.artifacts.iter().map(|file| file.size).sum(),
             signature.is_language,
@@ -172,6 +166,16 @@ impl Served {
             Some(shape) => Form::Pixels(shape),
             None => Form::of_columns(columns, std::iter::once(own)),
         }
+    }
+}
+
+fn decoder(signature: &Signature) -> Result<Decoder, CommandError> {
+    match Decoder::of(signature) {
+        Decoder::Vector(_) => Err(invalid(format!(
+            "{} predicts neither classes, numbers nor text",
+            signature.title
+        ))),
+        decoder => Ok(decoder),
     }
 }
 

@@ -15,7 +15,7 @@ use crate::server::{Answer, Faulty, full};
 
 const MODELS: (&str, &str) = (
     "/v1/models",
-    r#"{"data":[{"id":"careful:1b"},{"id":"hasty"},{"id":"judge"}]}"#,
+    r#"{"data":[{"id":"careful:1b","digest":"a1"},{"id":"hasty","digest":"b2"},{"id":"judge","digest":"c3"}]}"#,
 );
 
 /// A folder with the example, where a user without a node works.

@@ -93,7 +93,13 @@ fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
         return Ok(Loaded::Predictions(runs));
     }
     let mut table = Table::new(path, &raw.names, rows, options)?;
-    table.notes.splice(0..0, raw.notes);
+    let unread = raw.unread.iter().map(|column| {
+        format!(
+            "{}: cannot read the column {column}; it was skipped",
+            path.display()
+        )
+    });
+    table.notes.splice(0..0, raw.notes.into_iter().chain(unread));
     Ok(Loaded::Table(table))
 }
 

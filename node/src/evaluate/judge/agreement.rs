@@ -1,11 +1,12 @@
 //! A property test: from the same model outputs, local evaluation and the noiseless sums of a private task give the same score.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
 use fieldmark_eval::{Row, Scope, Verdict};
 use fieldmark_fl::schema::{EntryKind, Schema, SchemaParams, Statistics};
 use fieldmark_node_core::params::extra_params;
-use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
+use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind, open_with};
 use fieldmark_protocol::manifest::{self, Input, Role};
 use fieldmark_protocol::task::{Statistic, TargetRange};
 use fieldmark_tensors::{Datatype, Elements, Tensor};
@@ -126,10 +127,8 @@ impl Case {
         (signature, output)
     }
 
-    /// The mean score locally and in the private sums, and the step to which the latter are rounded.
-    fn scores(&self, rng: &mut ChaCha20Rng) -> ([f64; 2], f64) {
-        let ((signature, output), folder) = (self.model(rng), tempfile::tempdir().unwrap());
-        let (path, mut text) = (folder.path().join("data.csv"), "record_id,label,x\n".to_owned());
+    fn data(&self, folder: &Path, rng: &mut ChaCha20Rng) -> DatasetFile {
+        let (path, mut text) = (folder.join("data.csv"), "record_id,label,x\n".to_owned());
         (0..RECORDS).for_each(|at| writeln!(text, "r{at},{},{at}", draw(self.targets, rng)).unwrap());
         std::fs::write(&path, text).unwrap();
         let is_regression = self.extra.target_range.is_some();
@@ -138,14 +137,34 @@ impl Case {
         } else {
             TargetKind::Class
         };
-        let file = open_with(
+        open_with(
             &path,
             &ReadOptions {
                 target,
                 ..ReadOptions::default()
             },
         )
-        .unwrap();
+        .unwrap()
+    }
+
+    fn schema(&self) -> Schema {
+        let statistics = Statistics {
+            extra: extra_params(&self.extra),
+            ..Statistics::default()
+        };
+        Schema::new(&SchemaParams {
+            models: 1,
+            slices: 1,
+            cap: 100,
+            statistics,
+        })
+        .unwrap()
+    }
+
+    /// The mean score locally and in the private sums, and the step to which the latter are rounded.
+    fn scores(&self, rng: &mut ChaCha20Rng) -> ([f64; 2], f64) {
+        let ((signature, output), folder) = (self.model(rng), tempfile::tempdir().unwrap());
+        let (file, is_regression) = (self.data(folder.path(), rng), self.extra.target_range.is_some());
 
         let slices = file.summary().slices.clone();
         let question = Question {
@@ -163,17 +182,7 @@ impl Case {
             private.unwrap(),
             Fit::local(&signature, ("data", &file), true).unwrap(),
         );
-        let statistics = Statistics {
-            extra: extra_params(&self.extra),
-            ..Statistics::default()
-        };
-        let schema = Schema::new(&SchemaParams {
-            models: 1,
-            slices: 1,
-            cap: 100,
-            statistics,
-        })
-        .unwrap();
+        let schema = self.schema();
         let mut sums = vec![0; schema.len()];
         let mut verdict = Verdict::new(Scope {
             metric: local.decoder.scorer().name.to_owned(),

@@ -371,6 +371,12 @@ fn records(host: &dyn Host, name: &str, stated: &ReadOptions, infers_task: bool)
         }
         name_classes(&mut table);
     }
+    table.notes.extend(
+        table
+            .unread
+            .iter()
+            .map(|column| format!("cannot read the column {column}; it was skipped")),
+    );
     let is_id = |column: &&String| match &options.id {
         Some(id) => fieldmark_node_data::alike(column, id),
         None => IDS.iter().any(|usual| fieldmark_node_data::alike(column, usual)),
