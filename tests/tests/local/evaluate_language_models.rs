@@ -278,3 +278,136 @@ fn real_servers_are_asked() -> Result<()> {
     );
     Ok(())
 }
+
+/// The accuracy of each row of a result, by name.
+fn accuracies(found: &Value) -> Vec<(String, f64)> {
+    let row = |model: &Value| {
+        Some((
+            model["name"].as_str()?.to_owned(),
+            model["overall"]["value"].as_f64()?,
+        ))
+    };
+    found["models"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(row)
+        .collect()
+}
+
+#[test]
+fn a_language_model_and_a_classifier_share_a_run_or_are_joined_afterwards() -> Result<()> {
+    let (desk, classifier) = (
+        Desk::new()?,
+        concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/frameworks/texts"),
+    );
+    fs::copy(format!("{classifier}/data.csv"), desk.path().join("reviews.csv"))?;
+    let server = Faulty::with_pages(&[MODELS], |_, _| answers("hasty", "good"));
+    let (data, endpoint) = (
+        "--dataset reviews.csv --limit 20",
+        format!("--endpoint {}", server.url()),
+    );
+    let together = desk.json(&format!("evaluate hasty {classifier} {data} {endpoint}"))?;
+    let rows = accuracies(&together);
+    let good = together["classes"]["good"].as_f64().context("no classes")?;
+    assert_eq!(
+        rows,
+        [("hasty".to_owned(), good / 20.0), ("texts".to_owned(), 1.0)]
+    );
+    ensure!(
+        together["notes"]
+            .to_string()
+            .contains("hasty predicts 'good' for 100%"),
+        "{together}"
+    );
+
+    desk.done(&format!(
+        "evaluate hasty {data} {endpoint} --predictions first.csv"
+    ))?;
+    desk.done(&format!(
+        "evaluate {classifier} {data} --predictions second.parquet"
+    ))?;
+    let joined = desk.json("evaluate --scores first.csv second.parquet")?;
+    assert_eq!(
+        (accuracies(&joined), &joined["comparisons"]),
+        (rows, &together["comparisons"])
+    );
+    desk.refused(
+        &format!("evaluate {classifier} {data} --predictions first.csv"),
+        "already exists",
+    )
+}
+
+#[test]
+fn each_prompt_is_a_row_and_a_truncated_response_is_not_scored() -> Result<()> {
+    let desk = Desk::new()?;
+    fs::write(
+        desk.path().join("few.csv"),
+        "text,label\na,yes\nb,yes\nc,yes\nd,no\n",
+    )?;
+    for name in ["brief", "endless"] {
+        let task = format!(
+            "metric = 'accuracy'\nanswer = 'label'\nlabels = ['yes', 'no']\nprompt = '{name} {{{{ text }}}}'\n"
+        );
+        fs::write(
+            desk.path().join(format!("{name}.toml")),
+            task + "[parameters]\nmax_tokens = 2000\n",
+        )?;
+    }
+    let server = Faulty::with_pages(&[MODELS], |question, _| {
+        let reason = if question["messages"].to_string().contains("endless") {
+            "length"
+        } else {
+            "stop"
+        };
+        let choice = json!({ "finish_reason": reason, "message": { "role": "assistant", "content": "yes\nBut then" } });
+        full(200, &json!({ "model": "hasty", "choices": [choice] }))
+    });
+    let line = "evaluate hasty --dataset few.csv --task brief.toml --task endless.toml --endpoint";
+    let found = desk.json(&format!("{line} {}", server.url()))?;
+    assert_eq!(
+        accuracies(&found),
+        [
+            ("hasty (brief)".to_owned(), 0.75),
+            ("hasty (endless)".to_owned(), 0.0)
+        ]
+    );
+    assert_eq!(
+        [0, 1].map(|at| found["models"][at]["answering"]["truncated"].as_u64()),
+        [Some(0), Some(4)]
+    );
+    Ok(())
+}
+
+#[test]
+fn a_rubric_is_graded_by_the_judge() -> Result<()> {
+    let desk = Desk::new()?;
+    let test = |word| {
+        format!("  - vars: {{word: {word}}}\n    assert: [{{type: llm-rubric, value: mentions a {word}}}]\n")
+    };
+    fs::write(
+        desk.path().join("c.yaml"),
+        format!(
+            "prompts: ['Say {{{{word}}}}']\ntests:\n{}{}",
+            test("plum"),
+            test("pear")
+        ),
+    )?;
+    let server = Faulty::with_pages(&[MODELS], |question, _| match question["model"].as_str() {
+        Some("judge") => {
+            let passes = question["messages"].to_string().contains("mentions a plum");
+            answers(
+                "judge",
+                &json!({ "pass": passes, "score": u8::from(passes), "reason": "" }).to_string(),
+            )
+        }
+        _ => answers("hasty", "plum"),
+    });
+    let line = format!("evaluate hasty --task c.yaml --endpoint {}", server.url());
+    desk.refused(&line, "--judge MODEL")?;
+    assert_eq!(
+        accuracies(&desk.json(&format!("{line} --judge judge"))?),
+        [("hasty".to_owned(), 0.5)]
+    );
+    Ok(())
+}
