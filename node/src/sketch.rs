@@ -6,7 +6,7 @@
 
 use fieldmark_fl::budget::{Cell, CellSketcher, RecordSketch};
 use fieldmark_node_core::io::DatasetSketch;
-use fieldmark_node_data::{DataError, DatasetFile, Picture, Range, Source, Target, View};
+use fieldmark_node_data::{DataError, DatasetFile, Picture, Range, Source, Target, View, in_utc};
 
 /// The slice whose values are compared by id, where there is one.
 const CLEAN: &str = "clean";
@@ -57,7 +57,7 @@ fn insert(records: &mut RecordSketch, mut numbers: impl Iterator<Item = f64>) {
     records.insert_parts(std::iter::from_fn(part));
 }
 
-/// The values of a record by column.
+/// The values of a record by column. Times are in UTC, so that a copy is recognised in any time zone.
 fn cells(source: &Source) -> Vec<(String, Cell)> {
     let mut cells = Vec::new();
     // In a folder for each label the id says it already, and another folder may have the same numbers.
@@ -65,19 +65,19 @@ fn cells(source: &Source) -> Vec<(String, Cell)> {
     let label = match &source.target {
         Target::Value(value) => Some(Cell::Number(*value)),
         Target::Class(label) if folder == Some(label) => None,
-        other => Some(Cell::of(&other.to_string())),
+        other => Some(Cell::of(&in_utc(&other.to_string()))),
     };
     cells.extend(label.map(|label| ("label".to_owned(), label)));
     cells.extend(
         source
             .group
             .as_ref()
-            .map(|group| ("group".to_owned(), Cell::of(group))),
+            .map(|group| ("group".to_owned(), Cell::of(&in_utc(group)))),
     );
     let view = source.views.get(CLEAN).or_else(|| source.views.values().next());
     cells.extend(view.into_iter().flat_map(features));
     let attributes = source.attributes.iter();
-    cells.extend(attributes.map(|(name, value)| (format!("attribute {name}"), Cell::of(value))));
+    cells.extend(attributes.map(|(name, value)| (format!("attribute {name}"), Cell::of(&in_utc(value)))));
     cells
 }
 

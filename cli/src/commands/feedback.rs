@@ -100,7 +100,10 @@ fn given_text(kept: &ServedPrediction) -> String {
     let right = kept
         .truth
         .as_ref()
-        .is_some_and(|truth| is_right(&kept.answer, &truth.label));
+        .is_some_and(|truth| match kept.probabilities.is_empty() {
+            true => is_right(&kept.answer, &truth.label),
+            false => kept.answer == truth.label,
+        });
     let verdict = if right { "correct" } else { "incorrect" };
     let counted = if kept.counted {
         "it counts towards the field score"

@@ -18,6 +18,7 @@ use fieldmark_ledger::identity::{self, Certified};
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
     Aggregator, EXCHANGE_VERSION, Eligibility, Privacy, SCORER_VERSION, ScoreKind, Statistics, Task,
     TaskError,
@@ -250,25 +251,36 @@ impl Draft<'_> {
 }
 
 /// The least protocol version of programs that measure these releases as they are meant.
-fn version(store: &dyn Read, statistics: &Statistics) -> Result<u32, SpecError> {
+fn version(store: &dyn Read, statistics: &Statistics) -> Result<u32, StoreError> {
     let mut version = 1;
     if statistics.extra.score == ScoreKind::Preference {
         return Ok(version);
     }
     for id in &statistics.releases {
         if let Some(view) = catalogue::release(store, id)? {
-            let (classes, labels) = (&statistics.extra.classes, &view.release.labels);
-            // Earlier versions compare free text exactly, and break ties in the task's order of classes.
-            let is_scored_differently = crate::served::text::is_free(&view.release)
-                || !classes.is_empty() && !labels.is_empty() && classes != labels;
-            version = version.max(if is_scored_differently {
-                SCORER_VERSION
-            } else {
-                view.release.task_version()
-            });
+            version = version.max(release_version(&view.release, &statistics.extra.classes));
         }
     }
     Ok(version)
+}
+
+/// Versions before [`SCORER_VERSION`] compare free text exactly, and break ties in the order of the task's `classes`.
+fn release_version(release: &Release, classes: &[String]) -> u32 {
+    let is_in_order = match release.labels.as_slice() {
+        [] => classes
+            .iter()
+            .enumerate()
+            .all(|(at, class)| *class == at.to_string()),
+        labels => classes.is_empty() || classes == labels,
+    };
+    let has_scores = release
+        .outputs
+        .iter()
+        .any(|output| output.datatype.contains("FP") || output.datatype == "BF16");
+    if crate::served::text::is_free(release) || has_scores && !is_in_order {
+        return SCORER_VERSION;
+    }
+    release.task_version()
 }
 
 /// Who may contribute: those on a list, whom endorsers endorsed, or anybody.
@@ -375,6 +387,32 @@ name = "clean"
 [[slice]]
 name = "blur"
 "#;
+
+    #[test]
+    fn only_tasks_that_released_nodes_would_score_differently_get_the_scorers_version() {
+        let mut release = Release::example();
+        release.labels = vec!["a".into(), "b".into()];
+        let version = |release: &Release, classes: &[&str]| {
+            release_version(
+                release,
+                &classes
+                    .iter()
+                    .map(|class| (*class).to_owned())
+                    .collect::<Vec<_>>(),
+            )
+        };
+        let usual = release.task_version();
+        assert_eq!(
+            [&[][..], &["a", "b"], &["b", "a"]].map(|classes| version(&release, classes)),
+            [usual, usual, SCORER_VERSION]
+        );
+        release.runtime = fieldmark_protocol::Runtime::Gguf;
+        release.outputs.truncate(1);
+        release.outputs[0].datatype = "BYTES".into();
+        assert!(version(&release, &["b", "a"]) < SCORER_VERSION);
+        release.labels.clear();
+        assert_eq!(version(&release, &[]), SCORER_VERSION);
+    }
 
     #[test]
     fn more_records_narrow_the_plan() {

@@ -133,6 +133,13 @@ impl Moment {
     }
 }
 
+/// A time with an offset, as readers write it, converted to UTC; any other text unchanged.
+#[must_use]
+pub fn in_utc(text: &str) -> std::borrow::Cow<'_, str> {
+    let zoned = moment(text, None).filter(|moment| moment.offset.is_some() && moment.text() == text);
+    zoned.map_or(text.into(), |moment| moment.at_offset(0).text().into())
+}
+
 /// The parts of a date and what follows it.
 fn parts(text: &str) -> Option<([i64; 3], char, &str)> {
     // Most words are told by their first letter.
@@ -310,6 +317,15 @@ mod tests {
         ] {
             assert_eq!(moment(text, None), None, "{text}");
         }
+    }
+
+    #[test]
+    fn one_instant_has_one_text_in_utc() {
+        assert_eq!(in_utc("2026-03-29T00:30:00+01:00"), "2026-03-28T23:30:00");
+        assert_eq!(
+            (in_utc("20.12.2026"), in_utc("north")),
+            ("20.12.2026".into(), "north".into())
+        );
     }
 
     #[test]

@@ -66,6 +66,7 @@ mod value;
 pub mod views;
 mod workbook;
 
+pub use date::in_utc;
 pub use error::{ALSO_MAX, DataError, Location};
 pub use fieldmark_images::Picture;
 pub use file::{DatasetFile, Records};

@@ -169,7 +169,8 @@ impl Question<'_> {
             return Ok(view);
         }
         Ok(ViewOutcome {
-            correct: is_correct(&ACCURACY, label),
+            // Before version 6, a label outside the task's classes was never correct.
+            correct: is_correct(&ACCURACY, label) && (is_current || truth.is_some()),
             ..view.answering(said.text().and_then(|class| place(&class)), truth, positive)
         })
     }

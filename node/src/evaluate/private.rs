@@ -26,6 +26,10 @@ use crate::handle::NodeHandle;
 
 /// How long models that passed their samples wait for the batch that they did it for.
 const KEPT: Duration = Duration::from_secs(60);
+/// The time planned for scoring one free-text response, which grows only with its target: a dataset's label has at most 128 bytes,
+/// the ground truth of a served prediction 64 KiB.
+const SCORING_SHORT: Duration = Duration::from_millis(5);
+const SCORING_LONG: Duration = Duration::from_secs(1);
 
 /// Models that passed their samples, by the batch that they did it for.
 #[derive(Debug, Clone, Default)]
@@ -68,7 +72,13 @@ pub(crate) async fn trial(
         }
     }
     let room = pace::room(node, batch, statistics.releases.len());
-    let (models, paces) = tried(node, &statistics.releases, room, (&data.labels, &question)).await?;
+    let (models, mut paces) = tried(node, &statistics.releases, room, (&data.labels, &question)).await?;
+    for (pace, id) in paces.iter_mut().zip(&statistics.releases) {
+        if node.runners.signature(*id)?.writes() {
+            *pace += if is_window { SCORING_LONG } else { SCORING_SHORT }
+                * u32::try_from(question.slices.len()).unwrap_or(1);
+        }
+    }
     node.tried.keep(batch, models);
     let kind = given.map_or(DataKind::Table, |given| given.kind);
     Ok(pace::report(Some(kind), statistics, &paces))

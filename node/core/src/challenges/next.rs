@@ -121,6 +121,11 @@ fn compose(
         window,
         ..before.clone()
     };
+    let mut added = task.statistics.clone();
+    added
+        .releases
+        .retain(|id| !before.statistics.releases.contains(id));
+    task.version = task.version.max(super::version(store, &added)?);
     calibrate(&mut task)?;
     let challenge = Challenge {
         name,

@@ -17,6 +17,8 @@ use tempfile::NamedTempFile;
 const SLOW: Duration = Duration::from_millis(50);
 /// Larger outputs, such as hidden states, would fill the disk.
 const BYTES_MAX: usize = 1 << 20;
+/// How long the checkpoints of an interrupted run are kept.
+const ABANDONED: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// The checkpoints of one model on one dataset.
 #[derive(Debug)]
@@ -29,8 +31,14 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// `model` and `dataset` are hashes of their contents.
+    /// `model` and `dataset` identify their contents. Checkpoints of runs that were abandoned are removed.
     pub(crate) fn new(root: &Path, model: &str, dataset: &str, may_resume: bool) -> Self {
+        for entry in fs::read_dir(root).into_iter().flatten().flatten() {
+            let modified = entry.metadata().and_then(|metadata| metadata.modified());
+            if modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > ABANDONED)) {
+                let _ = fs::remove_dir_all(entry.path());
+            }
+        }
         let directory = root.join(blake3::hash(format!("{model} {dataset}").as_bytes()).to_hex());
         Self {
             is_resuming: may_resume && directory.is_dir(),

@@ -60,6 +60,8 @@ pub async fn compare(
     mut sink: Option<Sink<'_>>,
 ) -> Result<Evaluated, CommandError> {
     let (summary, label) = (file.summary().clone(), file.label().map(str::to_owned));
+    // A run on fewer records must not remove the checkpoints of one on all.
+    let records = format!("{} {}", summary.version, run.selection.count(0));
     let candidate = |entrant: &Entrant| {
         let mut candidate = Candidate::new(
             Fit::local(&entrant.signature, (name, &file), true)?,
@@ -67,7 +69,7 @@ pub async fn compare(
         );
         let checkpoints = run.checkpoints.as_ref().zip(entrant.digest.as_ref());
         candidate.checkpoints = checkpoints
-            .map(|((root, may_resume), model)| Checkpoints::new(root, model, &summary.version, *may_resume));
+            .map(|((root, may_resume), model)| Checkpoints::new(root, model, &records, *may_resume));
         Ok(candidate)
     };
     let candidates: Vec<Candidate> = entrants

@@ -1,13 +1,14 @@
-//! Writes a predictions file as a stream, into a temporary file that gets its name when it is complete.
+//! Writes a predictions file as a stream, into an unnamed file that is copied to its path when it is complete.
+//! A killed process therefore leaves no records behind.
 
 use std::fmt;
 use std::fs::File;
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use fieldmark_eval::{Answer, Scored};
 use fieldmark_tables::{ParquetWriter, Table, Values};
-use tempfile::TempPath;
+use tempfile::NamedTempFile;
 
 use super::{COLUMNS, FAILED, FileType, OK, TRUNCATED, UNPARSED, escaped};
 use crate::error::ScoresError;
@@ -22,7 +23,6 @@ const GROUP_BYTES_MAX: usize = 16 << 20;
 /// Memory does not grow with the number of rows.
 pub struct PredictionsWriter {
     path: PathBuf,
-    temporary: TempPath,
     metric: String,
     models: Vec<String>,
     sink: Sink,
@@ -54,17 +54,11 @@ impl PredictionsWriter {
         if path.symlink_metadata().is_ok() {
             return Err(failure(path, io::ErrorKind::AlreadyExists.into()));
         }
-        let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let temporary = tempfile::Builder::new()
-            .prefix(".predictions-")
-            .tempfile_in(directory.unwrap_or(Path::new(".")));
         // The kind alone, because the full error names the temporary file.
-        let (file, temporary) = temporary
-            .map_err(|error| failure(path, error.kind().into()))?
-            .into_parts();
+        let file =
+            tempfile::tempfile_in(directory(path)).map_err(|error| failure(path, error.kind().into()))?;
         Ok(Self {
             path: path.to_owned(),
-            temporary,
             metric: metric.to_owned(),
             models: models.to_vec(),
             sink: Sink::new(file_type, file).map_err(|error| failure(path, error))?,
@@ -90,15 +84,21 @@ impl PredictionsWriter {
     /// # Errors
     /// If writing fails, or a file of that name has appeared since [`Self::create`].
     pub fn finish(self) -> Result<(), ScoresError> {
-        let written = self.sink.finish().and_then(|file| file.sync_all());
-        written
-            .and_then(|()| {
-                self.temporary
-                    .persist_noclobber(&self.path)
-                    .map_err(|error| error.error)
-            })
-            .map_err(|error| failure(&self.path, error))
+        let written = self.sink.finish().and_then(|mut file| {
+            let mut named = NamedTempFile::new_in(directory(&self.path))?;
+            file.rewind()?;
+            io::copy(&mut file, named.as_file_mut())?;
+            named.as_file().sync_all()?;
+            named.persist_noclobber(&self.path).map_err(|error| error.error)
+        });
+        written.map(drop).map_err(|error| failure(&self.path, error))
     }
+}
+
+fn directory(path: &Path) -> &Path {
+    path.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
 }
 
 fn file_type(path: &Path) -> Result<FileType, ScoresError> {

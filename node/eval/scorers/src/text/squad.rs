@@ -42,8 +42,12 @@ fn same_but_for_whitespace(answer: &str, reference: &str) -> f64 {
     f64::from(!reference.trim().is_empty() && answer.trim() == reference.trim())
 }
 
-/// 1 if both texts have the same tokens.
+/// 1 if both texts have the same tokens. A prediction far longer than its reference is no match and is not normalised, so a
+/// hostile model cannot choose how long scoring takes.
 pub(crate) fn exact_match(prediction: &str, reference: &str) -> f64 {
+    if prediction.len() > 4 * reference.len() + 256 {
+        return 0.0;
+    }
     compare(prediction, reference, |_, _| 0.0)
 }
 

@@ -322,3 +322,9 @@ proptest! {
         prop_assert_eq!(common_subsequence(&left, &right), table[left.len()][right.len()]);
     }
 }
+
+#[test]
+fn a_prediction_far_longer_than_its_reference_is_no_match() {
+    let padded = |stops: usize| exact_match(&format!("Paris{}", ".".repeat(stops)), "Paris");
+    assert_eq!((padded(200), padded(300)), (1.0, 0.0));
+}

@@ -72,7 +72,10 @@ pub(crate) fn load(
         [] => None,
         bytes => Some(Tokens::new(bytes, request.tokens_max, &request.text_prefix)?),
     };
-    OnnxModel::new(session, tokenizer, &request.input_names, &request.output_names)
+    let mut model = OnnxModel::new(session, tokenizer, &request.input_names, &request.output_names)?;
+    // Splitting can change the outputs of a dynamically quantised model, and all contributors to a task must compute the same.
+    model.is_batchable &= !settings.forks;
+    Ok(model)
 }
 
 /// What the first bytes say, if they are certainly no ONNX model.

@@ -18,7 +18,7 @@ pub(crate) struct OnnxModel {
     /// Makes the inputs out of texts.
     tokens: Option<Tokens>,
     /// Whether the graph's shapes allow a request to be run in several batches.
-    is_batchable: bool,
+    pub(crate) is_batchable: bool,
 }
 
 impl OnnxModel {
