@@ -179,7 +179,12 @@ const LAYERS: &[Layer] = &[
     layer(
         PIPELINE,
         "node/eval/pipeline",
-        &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE]],
+        &[
+            BASE,
+            DATASETS,
+            RUNTIME,
+            &[PACKAGE, EVAL, PREDICTION, PROMPTS, PROVIDERS, IMPORTS, EXPLAIN],
+        ],
     ),
     layer(SCORERS, "node/eval/scorers", &[]),
     layer(PREDICTION, "node/eval/prediction", &[BASE, DATASETS, &[TENSORS]]),

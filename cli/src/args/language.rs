@@ -52,7 +52,7 @@ pub(crate) struct Language {
     )]
     pub(crate) repeat: u32,
     /// Concurrent requests per server [default: enough to saturate it]
-    #[arg(long = "concurrency", alias = "at-once", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    #[arg(long = "concurrency", alias = "at-once", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000), hide_short_help = true)]
     pub(crate) at_once: Option<u32>,
     /// Price per million input and output tokens, used to report the cost
     #[arg(long, value_name = "[MODEL=]IN/OUT", hide_short_help = true)]

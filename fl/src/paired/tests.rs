@@ -141,7 +141,7 @@ fn scores_between_right_and_wrong_have_intervals_that_hold() {
     };
     for _ in 0..trials {
         let mut answers = Answers::of_classes(2);
-        for _ in 0..60 {
+        for _ in 0..300 {
             answers.begin_record();
             let (first, more) = (dice(4) as f64, dice(2) as f64);
             answers.scored(0, [first / 4.0, (first + more) / 4.0]);

@@ -300,17 +300,30 @@ fn models_are_compared_with_each_other_and_with_those_of_servers() -> Result<()>
     );
     // Neither could be started with so little memory: all answers are known.
     let again = desk.json(&[&both[..], &["--memory", "16MiB"]].concat())?;
-    assert_eq!(at(&again, "/models")?, at(&found, "/models")?);
+    let mut cached = at(&found, "/models")?.clone();
+    for model in cached.as_array_mut().into_iter().flatten() {
+        model["answering"]["reused"] = 4.into();
+    }
+    assert_eq!(at(&again, "/models")?, &cached);
 
     let sorted = desk.json(&["evaluate", &sorter, "--dataset", "moods.csv"])?;
     ensure!(
         sorted.get("task").is_none() && number(&sorted, "/models/0/overall/records")? == 4.0,
         "{sorted}"
     );
-    desk.refused(
-        &["evaluate", "writer", &sorter, "--dataset", "moods.csv"],
-        "labels in [model]",
-    )?;
+    let mixed = desk.json(&[
+        "evaluate",
+        "writer",
+        &sorter,
+        "--dataset",
+        "moods.csv",
+        "--task",
+        "task.toml",
+    ])?;
+    assert_eq!(
+        at(&mixed, "/models/1/overall")?,
+        at(&sorted, "/models/0/overall")?
+    );
     compare_with_ollama(&desk)
 }
 

@@ -66,6 +66,8 @@ fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_
         "evaluate",
         "smol-q4",
         "tiny",
+        // These models may never end a response.
+        "--context=256",
         "--dataset",
         &questions.to_string_lossy(),
     ];

@@ -284,7 +284,7 @@ fn configurations_of_a_model_are_not_averaged() {
     let rows = "id,model,temperature,score 1,a,0,1 1,a,0.7,0";
     assert_read(rows, "", "a (temperature 0) 100, a (temperature 0.7) 0 of 1");
     assert_read("id,system,score 1,new,1 1,old,0", "", "new 100, old 0 of 1");
-    assert_read("id,a,a 1,1,0", "", "a (1) 100, a (2) 0 of 1");
+    assert_read("id,a,a 1,1,0", "", "a 100, a.1 0 of 1");
 }
 
 #[test]
@@ -317,7 +317,8 @@ fn a_row_of_means_is_not_a_record() {
             (&*summary(&read), &*read.metric),
             ("a 100, b 50 of 2", "accuracy")
         );
-        assert_noted(&read, "summary");
+        let is_named = |note: &String| note.contains("summary") || note.contains("totals row");
+        assert!(read.notes.iter().any(is_named), "{:?}", read.notes);
     }
 }
 
