@@ -181,7 +181,7 @@ pub(crate) enum Command {
     Endorse(Endorse),
     /// Differential privacy calculator: compute ε, calibrate noise, interpret (ε, δ)
     Privacy(privacy::Privacy),
-    /// Simulate (rehearse) a challenge, or a network with fault injection
+    /// Simulate a challenge, or a network with fault injection
     #[command(
         after_help = "Examples:\n  fieldmark simulate --example hospitals --out wards\n  \
                       fieldmark simulate --from wards/wards.toml --sites wards/sites.csv --seeds 500 --out report\n  \

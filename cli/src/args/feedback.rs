@@ -35,7 +35,7 @@ pub(crate) enum FeedbackAction {
         after_help = "Examples:\n  fieldmark feedback label 5f0c2e… cat\n  fieldmark feedback label 9b41d7… --correct"
     )]
     Give(Give),
-    /// Show how many predictions were served, counted and labelled
+    /// Show how many predictions were served, sampled for the field score, and labelled
     #[command(after_help = "Example:\n  fieldmark feedback show --json")]
     Show,
     /// Report a model's production results to a recurring challenge, within a privacy budget

@@ -117,6 +117,12 @@ impl Layout {
         self.pair.as_ref()
     }
 
+    /// The column with the ids of records, if there is one.
+    #[must_use]
+    pub fn id(&self) -> Option<&str> {
+        self.id.as_deref()
+    }
+
     /// In a few words: `UTF-8, ';' between values, decimal comma; id 'Record ID', label 'target'`.
     pub(crate) fn describe(&self) -> String {
         let mut parts = Vec::new();

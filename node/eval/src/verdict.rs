@@ -302,7 +302,7 @@ fn nearly_constant(name: &str, model: &Tally, counts: &BTreeMap<String, u64>) ->
     );
     (rows >= CONSTANT.1 && predicted >= CONSTANT.0 && 5.0 * (1.0 - predicted) < 1.0 - actual).then(|| {
         format!(
-            "warning: {name} predicts '{class}' for {:.0}% of the records, but that is the label of {:.0}%; check that it gets \
+            "warning: {name} predicts '{class}' for {:.0}% of the records, but only {:.0}% have that label; check that it gets \
              the input it expects",
             100.0 * predicted,
             100.0 * actual

@@ -301,7 +301,13 @@ fn a_language_model_and_a_classifier_share_a_run_or_are_joined_afterwards() -> R
         Desk::new()?,
         concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/frameworks/texts"),
     );
-    fs::copy(format!("{classifier}/data.csv"), desk.path().join("reviews.csv"))?;
+    // Without the id column, both kinds of run must number the records alike.
+    let table = fs::read_to_string(format!("{classifier}/data.csv"))?;
+    let rows: Vec<&str> = table
+        .lines()
+        .filter_map(|line| Some(line.split_once(',')?.1))
+        .collect();
+    fs::write(desk.path().join("reviews.csv"), rows.join("\n"))?;
     let server = Faulty::with_pages(&[MODELS], |_, _| answers("hasty", "good"));
     let (data, endpoint) = (
         "--dataset reviews.csv --limit 20",
@@ -409,5 +415,25 @@ fn a_rubric_is_graded_by_the_judge() -> Result<()> {
         accuracies(&desk.json(&format!("{line} --judge judge"))?),
         [("hasty".to_owned(), 0.5)]
     );
+    Ok(())
+}
+
+#[test]
+fn class_indices_that_contradict_a_column_of_names_are_refused() -> Result<()> {
+    let (desk, classifier) = (
+        Desk::new()?,
+        concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/frameworks/texts"),
+    );
+    let run = |names: [&str; 2]| {
+        let row = |at: usize| format!("the soup was the soup number {at},{},{}\n", at % 2, names[at % 2]);
+        fs::write(
+            desk.path().join("t.csv"),
+            format!("text,label,label_text\n{}", (0..8).map(row).collect::<String>()),
+        )?;
+        let output = desk.run(&format!("evaluate {classifier} --dataset t.csv"))?;
+        anyhow::Ok(String::from_utf8_lossy(&output.stderr).contains("--label 'label_text'"))
+    };
+    // Exactly one of the two numberings is the model's.
+    assert_ne!(run(["bad", "good"])?, run(["good", "bad"])?);
     Ok(())
 }

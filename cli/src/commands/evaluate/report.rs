@@ -31,7 +31,7 @@ pub(super) fn text(found: &Evaluated) -> String {
     parts.join("\n")
 }
 
-/// `loans.csv   480 records, label "defaulted" (no 402, yes 78); majority-class baseline ("no") 83.8%`
+/// `loans.csv   480 records, label "defaulted" (no: 402, yes: 78); majority-class baseline ("no") 83.8%`
 fn about(found: &Evaluated) -> String {
     let mut line = format!("{}   {} records", text::plain(&found.dataset), found.records);
     if let Some(label) = &found.label {
@@ -41,7 +41,7 @@ fn about(found: &Evaluated) -> String {
         let counts = found
             .classes
             .iter()
-            .map(|(class, count)| format!("{} {count}", text::plain(class)));
+            .map(|(class, count)| format!("{}: {count}", text::plain(class)));
         line.push_str(&format!(" ({})", counts.collect::<Vec<_>>().join(", ")));
     }
     if let Some(baseline) = &found.baseline {

@@ -1,5 +1,6 @@
 //! The data that models are asked about: a dataset that was added, or any file.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use fieldmark_node_data::{
@@ -10,6 +11,9 @@ use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_results::CommandError;
 
 use crate::host::{Host, absolute, invalid};
+
+/// Records on which class indices are compared with columns of class names.
+const INDICES_CHECKED: usize = 2_000;
 
 /// Opens a registered dataset or any file for these models. Returns it with notes on what was decided.
 ///
@@ -50,9 +54,62 @@ pub fn found(
         let there = "list datasets with `fieldmark data list`";
         return Err(CommandError::not_found(format!("dataset or file '{name}' not found; {there}")).into());
     }
+    let is_stated = stated.label.is_some();
     let (file, mut notes) = file(&absolute(path)?, stated, models)?;
+    if !is_stated {
+        models.iter().try_for_each(|model| check_indices(&file, model))?;
+    }
     notes.extend(read_together(&file, models));
     Ok((file, notes))
+}
+
+/// Refuses labels that would be read as indices of a model's classes while another column gives each of them another class's name.
+fn check_indices(file: &DatasetFile, model: &Signature) -> Result<(), CommandError> {
+    let meant = meant(&file.summary().labels, &model.labels, file.classes());
+    let is_by_index = !meant.is_empty() && meant.keys().all(|label| label.parse::<usize>().is_ok());
+    let Some(again) = (is_by_index && !file.profile().attributes.is_empty())
+        .then(|| file.again())
+        .flatten()
+    else {
+        return Ok(());
+    };
+    // By column, the names that occur with each label.
+    let mut names: BTreeMap<String, BTreeSet<(String, String)>> = BTreeMap::new();
+    for source in again
+        .records_with(&[0; 32])
+        .map_err(invalid)?
+        .take(INDICES_CHECKED)
+        .flatten()
+    {
+        for (column, name) in source.attributes {
+            names
+                .entry(column)
+                .or_default()
+                .insert((source.target.to_string(), name));
+        }
+    }
+    for (column, pairs) in names {
+        let labels: BTreeSet<&String> = pairs.iter().map(|(label, _)| label).collect();
+        let names_labels = labels.len() == pairs.len() && labels.len() > 1;
+        let are_classes = pairs
+            .iter()
+            .all(|(_, name)| model.labels.iter().any(|class| alike(class, name)));
+        let differs =
+            |(label, name): &&(String, String)| meant.get(label).is_some_and(|class| !alike(class, name));
+        if let Some((label, name)) = pairs.iter().find(differs).filter(|_| names_labels && are_classes) {
+            let (own, class) = (
+                file.label().unwrap_or("label"),
+                meant.get(label).map_or("", String::as_str),
+            );
+            return Err(CommandError::usage(format!(
+                "{}: ambiguous label column: {label} in '{own}' is class '{class}' of {}, but '{column}' calls it '{name}'; \
+                 use --label '{column}' or --label '{own}'",
+                file.path().display(),
+                model.title
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Which texts are read together, where a model compares two.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fieldmark_eval::{Answer, Row, Scope, Scored, Verdict};
 use fieldmark_fl::drift::Reference;
 use fieldmark_fl::interval::{Agreement, view_correlation};
-use fieldmark_node_data::{DatasetFile, Source, Summary, TargetKind};
+use fieldmark_node_data::{DataKind, DatasetFile, Source, Summary, TargetKind};
 use fieldmark_prediction::{Prediction, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_results::{CommandError, Evaluated};
@@ -77,6 +77,17 @@ pub async fn compare(
         .map(candidate)
         .collect::<Result<_, CommandError>>()?;
     let mut scoring = Scoring::new(&candidates, &summary)?;
+    // Records without ids are numbered as they are for language models, so that separate runs can be joined.
+    let is_numbered = file.reading().by_row
+        && file
+            .reading()
+            .layout
+            .as_ref()
+            .is_some_and(|layout| layout.id().is_none());
+    let is_numbered = is_numbered && summary.kind != DataKind::Pictures;
+    let mut numbers = (0..)
+        .filter(|at| run.selection.contains(*at))
+        .map(|at| is_numbered.then_some(at + 1));
     // A record is done in parts, one for each model and view.
     let parts = candidates.len() as u128 * u128::from(summary.slice_records.iter().sum::<u64>());
     let records =
@@ -87,24 +98,15 @@ pub async fn compare(
         advance(records(before + more) - records(before));
     };
     let take = |predicted: &Predicted| {
-        predicted
-            .records()
-            .try_for_each(|(source, outputs)| scoring.add(source, outputs, &mut sink))
+        predicted.records().try_for_each(|(source, outputs)| {
+            scoring.add((source, numbers.next().flatten()), outputs, &mut sink)
+        })
     };
     let reading = Reading::ahead(file, &run.secret, run.selection.clone());
     reading
         .predict(&candidates, &summary.slices, &advance, take)
         .await?;
-    let mut notes: Vec<String> = run.selection.note().into_iter().collect();
-    for Candidate { fit, checkpoints, .. } in &candidates {
-        notes.extend(fit.notes.iter().cloned().chain(fit.finish()?));
-        if let Some(reused @ 1..) = checkpoints.as_ref().map(Checkpoints::finish) {
-            notes.push(format!(
-                "{}: resumed an interrupted run, reusing {reused} predictions",
-                fit.name
-            ));
-        }
-    }
+    let notes = notes(&candidates, &run.selection)?;
     let mut found = Evaluated {
         label,
         ..scoring.finish(name)
@@ -114,6 +116,21 @@ pub async fn compare(
         model.release = entrant.release;
     }
     Ok(found)
+}
+
+/// Completes a run: removes its checkpoints, and returns what there is to know about it.
+fn notes(candidates: &[Candidate], selection: &Selection) -> Result<Vec<String>, CommandError> {
+    let mut notes: Vec<String> = selection.note().into_iter().collect();
+    for Candidate { fit, checkpoints, .. } in candidates {
+        notes.extend(fit.notes.iter().cloned().chain(fit.finish()?));
+        if let Some(reused @ 1..) = checkpoints.as_ref().map(Checkpoints::finish) {
+            notes.push(format!(
+                "{}: resumed an interrupted run, reusing {reused} predictions",
+                fit.name
+            ));
+        }
+    }
+    Ok(notes)
 }
 
 /// Scores predictions, and feeds the verdict.
@@ -165,7 +182,7 @@ impl<'s> Scoring<'s> {
 
     fn add(
         &mut self,
-        source: &Source,
+        (source, number): (&Source, Option<usize>),
         outputs: &[Option<Output>],
         sink: &mut Option<Sink<'_>>,
     ) -> Result<(), CommandError> {
@@ -213,7 +230,7 @@ impl<'s> Scoring<'s> {
                     .zip(&self.scores)
                     .map(|((candidate, output), score)| vec![answer(&candidate.fit, output, *score)]);
                 sink(Scored {
-                    id: source.record_id.clone(),
+                    id: number.map_or_else(|| source.record_id.clone(), |number| number.to_string()),
                     text: source
                         .views
                         .get(name.as_str())

@@ -33,6 +33,8 @@ pub(super) fn about(found: &Evaluated) -> String {
 pub(super) fn metric(found: &Evaluated) -> &str {
     let overall = found.models.iter().find_map(|model| model.overall.as_ref());
     match overall.map_or("accuracy", |overall| overall.metric.as_str()) {
+        "equal" => "exact match",
+        "tests_passed" => "pass rate",
         "json" => "field match",
         "judge" => "LLM-judge score",
         other => fieldmark_scorers::Scorer::named(other).map_or(other, |scorer| scorer.title),
@@ -44,8 +46,7 @@ pub(super) fn worst(found: &Evaluated) -> Option<String> {
     let class = found.worst_class.as_ref().map(|class| {
         let whom = match found.models.len() {
             1 => "hardest class",
-            2 => "hardest class for both",
-            _ => "hardest class for all",
+            _ => "hardest class on average",
         };
         format!("{whom}: \"{}\"", text::plain(class))
     });
@@ -55,7 +56,8 @@ pub(super) fn worst(found: &Evaluated) -> Option<String> {
             .as_ref()
             .map(|file| format!(": {}", file.display()));
         format!(
-            "the models disagree on {count} records{}",
+            "the models disagree on {}{}",
+            text::plural(usize::try_from(count).unwrap_or(usize::MAX), "record"),
             file.unwrap_or_default()
         )
     });
@@ -71,7 +73,13 @@ const COLUMNS: [Column; 6] = [
         model.answers_per_second.map(|rate| short(rate, ""))
     }),
     ("p50 latency", |model| {
-        model.half_within.map(|seconds| short(seconds, " s"))
+        model.half_within.map(|seconds| {
+            if seconds < 0.001 {
+                short(1e3 * seconds, " ms")
+            } else {
+                short(seconds, " s")
+            }
+        })
     }),
     ("unparsed", |model| {
         (model.unread > 0).then(|| model.unread.to_string())

@@ -274,6 +274,11 @@ fn usable(
         first.entry(record.id.clone()).or_insert(*at);
     }
     if first.len() < rows.len() {
+        notes.push(format!(
+            "{} rows have only {} distinct ids; every row is scored, and the confidence intervals treat rows with one id as dependent",
+            rows.len(),
+            first.len()
+        ));
         rows.sort_by_key(|(_, record)| first.get(&record.id).copied());
     }
     rows
