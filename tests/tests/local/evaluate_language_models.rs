@@ -425,7 +425,13 @@ fn class_indices_that_contradict_a_column_of_names_are_refused() -> Result<()> {
         concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/frameworks/texts"),
     );
     let run = |names: [&str; 2]| {
-        let row = |at: usize| format!("the soup was the soup number {at},{},{}\n", at % 2, names[at % 2]);
+        let row = |at: usize| {
+            format!(
+                "the soup was the soup number {at},{},{}\n",
+                at % 2,
+                names.get(at % 2).unwrap_or(&"")
+            )
+        };
         fs::write(
             desk.path().join("t.csv"),
             format!("text,label,label_text\n{}", (0..8).map(row).collect::<String>()),
