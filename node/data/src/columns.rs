@@ -252,6 +252,21 @@ impl Columns {
         self.roles.text.is_some()
     }
 
+    /// The features whose cells, in every row without an error, are texts that read as numbers with a decimal point.
+    pub(crate) fn parsed_with_point(&self) -> &[(usize, String)] {
+        let is_text_file = self
+            .options
+            .layout
+            .as_ref()
+            .is_some_and(|layout| layout.separator.is_some());
+        let is_strict = self.decimal == Decimal::Point && self.options.fill.is_none();
+        if is_text_file && is_strict && !self.is_text() {
+            &self.features
+        } else {
+            &[]
+        }
+    }
+
     /// Whether an attribute is known to hold no dates.
     pub(crate) fn is_undated(&self, attribute: &str) -> bool {
         let found = self.attributes.iter().find(|(_, name, _)| name == attribute);

@@ -191,6 +191,7 @@ impl CsvTable {
 }
 
 impl Cells for CsvTable {
+    #[inline]
     fn cell(&self, column: usize) -> Cell<'_> {
         self.records.get(column).map_or(Cell::Missing, Cell::Text)
     }

@@ -7,7 +7,6 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Read as _, Seek as _, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use crate::derive::Derive;
@@ -19,7 +18,7 @@ use crate::rows::Rows;
 use crate::scan::{Scanned, scan};
 use crate::several;
 use crate::source::Source;
-use crate::spool;
+use crate::spool::{self, Replay};
 use crate::summary::Summary;
 use crate::truth;
 
@@ -29,40 +28,39 @@ const START_ROWS: usize = 4096;
 /// Reads a dataset, to its end whatever is wrong with its rows, and gives the options with all that was found.
 pub(crate) fn examine(path: &Path, options: &ReadOptions) -> Result<(Scanned, ReadOptions), DataError> {
     let explained = |error| several::proposed(path, options, truth::headerless(path, options, error));
-    let (scanned, found) = read(path, options).map_err(explained)?;
+    let keeps_rows = options.ignores_copies;
+    let outcome = match read(path, options, keeps_rows) {
+        // The copy of the rows may have taken the space that sorting needs.
+        Err(DataError::Io { .. }) if keeps_rows => read(path, options, false),
+        outcome => outcome,
+    };
+    let (scanned, found) = outcome.map_err(explained)?;
     if options.label.is_none() && options.layout.is_none() {
         truth::check_unambiguous(path, &found)?;
     }
     Ok((scanned, found))
 }
 
-fn read(path: &Path, options: &ReadOptions) -> Result<(Scanned, ReadOptions), DataError> {
-    let is_wanted = AtomicBool::new(true);
-    let check = |options: &ReadOptions| scan(path, &mut *format::open(path, options)?, options, &is_wanted);
-    if options.is_complete() || path.is_dir() {
-        let options = format::completed(path, options, usize::MAX)?;
-        return Ok((check(&options)?, options));
+/// Surveys and checks a file in one pass, with the layout that its first rows imply. Where all rows imply another, it is
+/// checked again.
+fn read(path: &Path, options: &ReadOptions, keeps_rows: bool) -> Result<(Scanned, ReadOptions), DataError> {
+    let (mut early, mut survey) = (None, None);
+    if !options.is_complete()
+        && !path.is_dir()
+        && let Ok((mut rows, assumed)) = format::open_early(path, options, START_ROWS)
+    {
+        early = Some((scan(path, &mut *rows, &assumed, keeps_rows), assumed.layout));
+        survey = rows.survey();
     }
-    let start = format::completed(path, options, START_ROWS);
-    std::thread::scope(|threads| {
-        // The rows are checked as the first ones are written, while all are looked at.
-        let checking = start
-            .as_ref()
-            .ok()
-            .map(|start| threads.spawn(move || check(start)));
-        let found = format::completed(path, options, usize::MAX);
-        let layout = |options: &Result<ReadOptions, DataError>| Some(options.as_ref().ok()?.layout.clone());
-        let is_alike = layout(&found) == layout(&start);
-        is_wanted.store(is_alike, Ordering::Relaxed);
-        let checked = checking.and_then(|checking| checking.join().ok());
-        is_wanted.store(true, Ordering::Relaxed);
-        let options = found?;
-        let scanned = match checked.filter(|_| is_alike) {
-            Some(scanned) => scanned?,
-            None => check(&options)?,
-        };
-        Ok((scanned, options))
-    })
+    let found = match survey {
+        Some(survey) => survey.completed(path, options)?,
+        None => format::completed(path, options)?,
+    };
+    let scanned = match early.filter(|(_, assumed)| *assumed == found.layout) {
+        Some((scanned, _)) => scanned?,
+        None => scan(path, &mut *format::open(path, &found)?, &found, keeps_rows)?,
+    };
+    Ok((scanned, found))
 }
 
 /// A dataset that was read once and found in order.
@@ -189,8 +187,11 @@ impl DatasetFile {
         self.start(Some(secret))
     }
 
-    fn start(self, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
-        let rows = format::open(&self.path, &self.options)?;
+    fn start(mut self, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
+        let mut rows = format::open(&self.path, &self.options)?;
+        if let Some(copy) = self.scanned.copy.take() {
+            rows = Box::new(Replay::new(&self.path, rows, copy));
+        }
         let summary = &self.scanned.summary;
         let derive = Derive::new(&self.path, &self.options, summary, rows.columns(), secret)?;
         let feed = match self.scanned.order() {
@@ -317,9 +318,10 @@ impl Spooled {
             offsets.try_clone().map_err(failed)?,
         );
         let (mut row_out, mut offset_out) = (BufWriter::new(handles.0), BufWriter::new(handles.1));
-        let mut at = 0_u64;
+        let (mut at, mut bytes) = (0_u64, Vec::new());
         while let Some(row) = from.next_row().transpose()? {
-            let bytes = spool::encode(&row);
+            bytes.clear();
+            spool::encode(&row, &mut bytes);
             offset_out.write_all(&at.to_le_bytes()).map_err(failed)?;
             row_out
                 .write_all(&(bytes.len() as u64).to_le_bytes())

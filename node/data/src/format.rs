@@ -19,17 +19,12 @@ use crate::roles::{LABEL, alike, is_header, position};
 use crate::row::Row;
 use crate::rows::{Rows, TableRows};
 use crate::several::{self, Several};
-use crate::survey;
+use crate::survey::{self, Survey};
 use crate::table::Table;
 use crate::workbook::{self, WorkbookTable};
 
-/// The options with all that is found out about a dataset, if they lack it; of a table, from its first `rows_max`
-/// rows.
-pub(crate) fn completed(
-    path: &Path,
-    options: &ReadOptions,
-    rows_max: usize,
-) -> Result<ReadOptions, DataError> {
+/// The options with all that is found out about a dataset, if they lack it.
+pub(crate) fn completed(path: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
     match open_path(path, options, Purpose::Dataset)? {
         Opened::Pictures(folder) => ImageRows::completed(&folder.path, options),
         Opened::Table(mut table) => {
@@ -37,14 +32,34 @@ pub(crate) fn completed(
                 check_needed(path, &*table, options)?;
             }
             let pictures = table.has_pictures();
-            let completed = survey::completed(path, &mut *table, options, pictures, rows_max);
+            let completed = survey::completed(path, &mut *table, options, pictures);
             completed.map_err(|error| error.beside(table.left_out()))
         }
     }
 }
 
+/// Opens a file with the layout that its first `rows_max` rows imply, and returns the options with that layout. The survey
+/// continues while the rows are read ([`Rows::survey`]).
+pub(crate) fn open_early(
+    path: &Path,
+    options: &ReadOptions,
+    rows_max: usize,
+) -> Result<(Box<dyn Rows>, ReadOptions), DataError> {
+    let mut table = table(path, options, Purpose::Dataset)?;
+    check_needed(path, &*table, options)?;
+    let pictures = table.has_pictures();
+    let survey = Survey::new(path, &mut *table, options, pictures, rows_max)?;
+    drop(table);
+    let assumed = survey.completed(path, options)?;
+    Ok((rows(path, &assumed, Some(survey))?, assumed))
+}
+
 /// Opens a dataset with options that [`completed`] gave.
 pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Rows>, DataError> {
+    rows(path, options, None)
+}
+
+fn rows(path: &Path, options: &ReadOptions, survey: Option<Survey>) -> Result<Box<dyn Rows>, DataError> {
     let table = match open_path(path, options, Purpose::Dataset)? {
         Opened::Pictures(folder) => return Ok(Box::new(ImageRows::open(folder, options)?)),
         Opened::Table(table) => table,
@@ -52,7 +67,8 @@ pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Rows>, 
     let pictures = table.has_pictures();
     let columns = Columns::new(path, table.names().to_vec(), options, pictures);
     let columns = columns.map_err(|error| error.beside(table.left_out()))?;
-    let rows = TableRows::new(table, columns);
+    let mut rows = TableRows::new(table, columns);
+    rows.survey = survey;
     if pictures {
         return Ok(Box::new(ImageRows::saved(path, rows, options)?));
     }
@@ -156,7 +172,10 @@ fn find(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, 
     let options = options.clone();
     let open = move |path: &Path, first: Option<&[String]>| {
         file(path, &options, purpose, |names| match first {
-            Some(first) => names.len() == first.len() && names.iter().all(|name| first.contains(name)),
+            Some(first) => {
+                let known: BTreeSet<&String> = first.iter().collect();
+                names.len() == first.len() && names.iter().all(|name| known.contains(name))
+            }
             None => purpose.is_header(names, &options),
         })
     };

@@ -108,7 +108,7 @@ impl ImageRows {
     /// The options with all that is found out about the folder's table.
     pub(crate) fn completed(folder: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
         if let Some((path, mut table)) = table(folder, options)? {
-            return survey::completed(&path, &mut table, options, true, usize::MAX);
+            return survey::completed(&path, &mut table, options, true);
         }
         let mut options = options.clone();
         options.layout.get_or_insert_with(|| Layout {
@@ -408,6 +408,13 @@ pub struct Planes {
 }
 
 impl Rows for ImageRows {
+    fn survey(&mut self) -> Option<survey::Survey> {
+        match &mut self.list {
+            List::Table(rows) => rows.survey(),
+            _ => None,
+        }
+    }
+
     fn next_row(&mut self) -> Option<Result<Row, DataError>> {
         let listed = self.listed()?;
         Some(listed.and_then(|(mut row, file)| {

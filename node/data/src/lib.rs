@@ -7,7 +7,7 @@
 //! conditions ([`predicate`]) and corruptions. Nothing here decides what is measured, keeps a file open
 //! longer than needed or writes to it; [`views`] writes made views to a new file.
 //!
-//! How a file is written (encoding, separator, decimal sign, what its columns hold) is found in a pass of its own
+//! How a file is written (encoding, separator, decimal sign, what its columns hold) is found from all its rows
 //! (`survey.rs`) and given back with [`DatasetFile::reading`], so that later versions are read in the same way.
 //!
 //! What columns mean is in `columns.rs`, the formats and their limits in `docs/guides/datasets.md`.

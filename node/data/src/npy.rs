@@ -187,6 +187,7 @@ impl Header {
         clippy::cast_precision_loss,
         reason = "integers above 2^53 are rounded, as in NumPy"
     )]
+    #[inline]
     pub(crate) fn number(&self, bytes: &[u8]) -> f64 {
         match (bytes, self.little_endian) {
             _ if self.kind != Kind::Float => self.integer(bytes) as f64,

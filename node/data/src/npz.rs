@@ -106,19 +106,8 @@ impl NpzTable {
         self.features.next(&self.path)
     }
 
-    fn finish(&mut self) -> Result<(), DataError> {
-        for member in self.named.iter_mut().chain([&mut self.features]) {
-            member.finish(&self.path)?;
-        }
-        Ok(())
-    }
-}
-
-impl Cells for NpzTable {
-    fn cell(&self, column: usize) -> Cell<'_> {
-        if let Some(feature) = column.checked_sub(self.named.len()) {
-            return self.features.number(feature).map_or(Cell::Missing, Cell::Number);
-        }
+    /// The current value of one of the `named` arrays.
+    fn named_cell(&self, column: usize) -> Cell<'_> {
         let (Some(member), Some(text)) = (self.named.get(column), self.texts.get(column)) else {
             return Cell::Missing;
         };
@@ -129,6 +118,23 @@ impl Cells for NpzTable {
         } else {
             Cell::Integer(member.header.integer(&member.row))
         }
+    }
+
+    fn finish(&mut self) -> Result<(), DataError> {
+        for member in self.named.iter_mut().chain([&mut self.features]) {
+            member.finish(&self.path)?;
+        }
+        Ok(())
+    }
+}
+
+impl Cells for NpzTable {
+    #[inline]
+    fn cell(&self, column: usize) -> Cell<'_> {
+        if let Some(feature) = column.checked_sub(self.named.len()) {
+            return self.features.number(feature).map_or(Cell::Missing, Cell::Number);
+        }
+        self.named_cell(column)
     }
 }
 
@@ -306,8 +312,10 @@ impl Member {
     }
 
     /// A number of the current row.
+    #[inline]
     fn number(&self, at: usize) -> Option<f64> {
-        let bytes = self.row.chunks_exact(self.header.item_bytes()).nth(at)?;
+        let size = self.header.item_bytes();
+        let bytes = self.row.get(at.checked_mul(size)?..)?.get(..size)?;
         Some(self.header.number(bytes))
     }
 

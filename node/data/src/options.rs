@@ -1,5 +1,7 @@
 //! How a dataset is read: what its columns mean, what may be in them, and which slices are made of it.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::layout::Layout;
@@ -110,7 +112,7 @@ pub struct ReadOptions {
     #[serde(skip)]
     pub sort_bytes: usize,
     /// Leaves records uncounted that are copies of others: [`crate::Profile::identical`] is 0 then. For readers who only want
-    /// the records.
+    /// the records; the parsed rows of a CSV file are then kept in a temporary file, so that it is parsed only once.
     #[serde(skip)]
     pub ignores_copies: bool,
     /// Reads a table that has no column with the truth: all its records then have one and the same label, which means nothing.
@@ -158,7 +160,8 @@ impl ReadOptions {
     /// or label.
     pub(crate) fn unclaimed(&self, names: &[String]) -> Vec<String> {
         let stated = [self.id.as_ref(), self.label.as_ref()];
-        let is_claimed = |name: &String| self.features.contains(name) && !stated.contains(&Some(name));
+        let features: BTreeSet<&String> = self.features.iter().collect();
+        let is_claimed = |name: &String| features.contains(name) && !stated.contains(&Some(name));
         let open = |name: &String| {
             if is_claimed(name) {
                 String::new()

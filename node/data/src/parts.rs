@@ -1,5 +1,6 @@
 //! A table in several files, read one after the other as if they were one. Columns are matched by name.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use crate::error::{DataError, Location, shortened};
@@ -84,11 +85,16 @@ impl Parts {
 
 /// Where a part has the columns of the first.
 fn places(file: &Path, names: &[String], found: &[String], first: &Path) -> Result<Vec<usize>, DataError> {
-    let place = |name: &String| found.iter().position(|found| found == name);
+    let mut positions = BTreeMap::new();
+    for (at, name) in found.iter().enumerate() {
+        positions.entry(name).or_insert(at);
+    }
+    let place = |name: &String| positions.get(name).copied();
     let places: Option<Vec<usize>> = names.iter().map(place).collect();
     places.filter(|_| names.len() == found.len()).ok_or_else(|| {
-        let other = found.iter().find(|name| !names.contains(name));
-        let other = other.or_else(|| names.iter().find(|name| !found.contains(name)));
+        let known: BTreeSet<&String> = names.iter().collect();
+        let other = found.iter().find(|name| !known.contains(name));
+        let other = other.or_else(|| names.iter().find(|name| !positions.contains_key(name)));
         let detail = format!(
             "its columns differ from those of {}: only one of them has the column '{}'; pass a single file, or give all files \
              the same header",

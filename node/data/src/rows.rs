@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::columns::Columns;
 use crate::error::{DataError, Location};
 use crate::row::Row;
+use crate::survey::Survey;
 use crate::table::Table;
 
 /// The rows of a dataset, one after the other.
@@ -27,6 +28,10 @@ pub(crate) trait Rows {
     fn warnings(&self) -> Vec<String> {
         self.columns().warnings.clone()
     }
+    /// The survey that went on while the rows were read, if it has seen all of them.
+    fn survey(&mut self) -> Option<Survey> {
+        None
+    }
 }
 
 /// The rows of a table.
@@ -34,7 +39,10 @@ pub(crate) struct TableRows {
     pub(crate) table: Box<dyn Table>,
     pub(crate) columns: Columns,
     missing: Vec<u64>,
-    started: bool,
+    /// Rows of the right width so far.
+    count: u64,
+    /// Is given every row.
+    pub(crate) survey: Option<Survey>,
     /// Rows that are no records, by what they are: how many, and the first.
     aside: BTreeMap<&'static str, (u64, Location)>,
 }
@@ -45,7 +53,8 @@ impl TableRows {
             table,
             missing: vec![0; columns.names.len()],
             columns,
-            started: false,
+            count: 0,
+            survey: None,
             aside: BTreeMap::new(),
         }
     }
@@ -54,19 +63,43 @@ impl TableRows {
 impl Rows for TableRows {
     fn next_row(&mut self) -> Option<Result<Row, DataError>> {
         loop {
-            let location = match self.table.advance()? {
-                Ok(location) => location,
-                Err(error) => return Some(Err(error)),
-            };
-            let first = !std::mem::replace(&mut self.started, true);
-            match self.columns.aside(&*self.table, first) {
-                Some(what) => self.aside.entry(what).or_insert((0, location)).0 += 1,
-                None => {
-                    let row = self.columns.row(location, &*self.table, &mut self.missing);
-                    return Some(row.map_err(|error| self.table.blamed(error)));
+            let location = match self.table.advance() {
+                Some(Ok(location)) => location,
+                Some(Err(error)) => {
+                    self.survey.take_if(|_| !error.is_of_row());
+                    return Some(Err(error));
                 }
+                None => {
+                    self.survey
+                        .iter_mut()
+                        .for_each(|survey| survey.is_finished = true);
+                    return None;
+                }
+            };
+            let (table, number) = (&*self.table, self.count);
+            self.count += 1;
+            if let Some(what) = self.columns.aside(table, number == 0) {
+                self.aside.entry(what).or_insert((0, location)).0 += 1;
+                if let Some(survey) = &mut self.survey {
+                    survey.take(number, table, location, &[]);
+                }
+                continue;
             }
+            let row = self.columns.row(location, table, &mut self.missing);
+            if let Some(survey) = &mut self.survey {
+                let parsed = if row.is_ok() {
+                    self.columns.parsed_with_point()
+                } else {
+                    &[]
+                };
+                survey.take(number, table, location, parsed);
+            }
+            return Some(row.map_err(|error| table.blamed(error)));
         }
+    }
+
+    fn survey(&mut self) -> Option<Survey> {
+        self.survey.take_if(|survey| survey.is_finished)
     }
 
     fn columns(&self) -> &Columns {

@@ -3,10 +3,10 @@
 //! Memory does not grow with the rows: what must be compared over the whole file (rows of one record,
 //! records that are the same) goes as small entries through [`crate::sort`].
 
+use std::fs::File;
 use std::io;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::sync_channel;
 
 use crate::derive::{self, Rules};
@@ -18,6 +18,7 @@ use crate::row::{Row, id_hash};
 use crate::rows::Rows;
 use crate::sort::{Sorted, Sorter};
 use crate::source::{Target, TargetKind};
+use crate::spool::Recorder;
 use crate::summary::{DataKind, Summary};
 
 mod entry;
@@ -46,6 +47,8 @@ pub(crate) struct Scanned {
     /// Entries by record, kept when the rows of a record do not follow one another.
     scattered: Option<Sorted<ENTRY>>,
     sort_bytes: usize,
+    /// The parsed rows, where they were kept.
+    pub(crate) copy: Option<File>,
 }
 
 impl Scanned {
@@ -57,6 +60,7 @@ impl Scanned {
             errors: Vec::new(),
             scattered: None,
             sort_bytes: self.sort_bytes,
+            copy: None,
         })
     }
 
@@ -85,16 +89,19 @@ impl Scanned {
     }
 }
 
-/// Reads all rows of a dataset, as long as that is wanted.
+/// Reads all rows of a dataset. With `keeps_rows`, they are copied to a temporary file where that saves time.
 pub(crate) fn scan(
     path: &Path,
     rows: &mut dyn Rows,
     options: &ReadOptions,
-    is_wanted: &AtomicBool,
+    keeps_rows: bool,
 ) -> Result<Scanned, DataError> {
     let rules = Rules::new(path, options, rows.columns())?;
     derive::corruptions(path, options, rows.columns().is_text())?;
     let mut scan = Scan::new(path, rows, options);
+    if keeps_rows && !rows.columns().is_text() {
+        scan.recorder = Recorder::new(path, options);
+    }
     std::thread::scope(|threads| {
         // The next rows are read while these are compared.
         let (send, batches) = sync_channel::<Vec<Result<Row, DataError>>>(1);
@@ -106,8 +113,7 @@ pub(crate) fn scan(
                 Err(error) => Err(error),
             })
         });
-        while is_wanted.load(Ordering::Relaxed) {
-            let Some(batch) = batch(rows) else { break };
+        while let Some(batch) = batch(rows) {
             if send.send(batch).is_err() {
                 break;
             }
@@ -115,10 +121,6 @@ pub(crate) fn scan(
         drop(send);
         comparing.join().unwrap_or_else(|panic| resume_unwind(panic))
     })?;
-    if !is_wanted.load(Ordering::Relaxed) {
-        let path = path.to_owned();
-        return Err(DataError::Changed { path });
-    }
     scan.finish(rows, options)
 }
 
@@ -162,6 +164,7 @@ struct Scan {
     /// What the rows come to as long as ids rise.
     grouped: Grouped,
     counts_copies: bool,
+    recorder: Option<Recorder>,
 }
 
 impl Scan {
@@ -185,6 +188,7 @@ impl Scan {
             is_rising: true,
             grouped: Grouped::new(),
             counts_copies: !options.ignores_copies,
+            recorder: None,
         }
     }
 
@@ -262,6 +266,7 @@ impl Scan {
             self.contents.push(content).map_err(failed)?;
         }
         self.profiler.take(row);
+        self.recorder.take_if(|recorder| recorder.push(row).is_none());
         self.rows += 1;
         Ok(())
     }
@@ -336,7 +341,10 @@ impl Scan {
         let unlisted = grouped.problem_count - grouped.problems.len() as u64;
         errors.last_mut().into_iter().for_each(|last| last.add(unlisted));
         let scattered = sorted.filter(|_| self.starts != grouped.records);
+        // Scattered rows get a temporary copy of their own.
+        let recorder = self.recorder.filter(|_| scattered.is_none());
         Ok(Scanned {
+            copy: recorder.and_then(Recorder::finish),
             summary,
             profile,
             errors,

@@ -1,27 +1,148 @@
 //! Rows as bytes, for temporary files that no other process reads: no version, no golden bytes.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, Write as _};
+use std::path::{Path, PathBuf};
 
 use fieldmark_images::Picture;
 
-use crate::error::Location;
-use crate::row::Row;
+use crate::columns::Columns;
+use crate::error::{DataError, Location, io_error};
+use crate::options::ReadOptions;
+use crate::row::{CLEAN, Row};
+use crate::rows::Rows;
 use crate::source::{Preference, Target, View};
 
-pub(crate) fn encode(row: &Row) -> Vec<u8> {
-    let mut out = Vec::new();
+/// Most bytes of a copy of the parsed rows. The limit matters where the temporary directory is in memory.
+const COPY_BYTES_MAX: u64 = 512 << 20;
+/// Bytes written or read at a time.
+const BUFFER_BYTES: usize = 128 << 10;
+/// In place of a length of one byte: eight bytes follow, or there is no text.
+const LONG: u8 = 254;
+const ABSENT: u8 = 255;
+
+/// Copies the rows of a CSV file while they are checked, so that they need not be parsed again.
+#[derive(Debug)]
+pub(crate) struct Recorder {
+    file: File,
+    buffer: Vec<u8>,
+    written: u64,
+}
+
+impl Recorder {
+    /// `None` for other formats, for files whose copy would probably exceed the limit, and without a temporary directory.
+    pub(crate) fn new(path: &Path, options: &ReadOptions) -> Option<Self> {
+        options.layout.as_ref()?.separator?;
+        let metadata = path.metadata().ok()?;
+        if !metadata.is_file() || metadata.len() > COPY_BYTES_MAX / 2 {
+            return None;
+        }
+        Some(Self {
+            file: tempfile::tempfile().ok()?,
+            buffer: Vec::new(),
+            written: 0,
+        })
+    }
+
+    /// Appends a row; `None` when the copy is too large or cannot be written, and must be discarded.
+    pub(crate) fn push(&mut self, row: &Row) -> Option<()> {
+        let start = self.buffer.len();
+        self.buffer.extend_from_slice(&[0; 4]);
+        encode(row, &mut self.buffer);
+        let (length, bytes) = self.buffer.get_mut(start..)?.split_first_chunk_mut()?;
+        *length = u32::try_from(bytes.len()).ok()?.to_le_bytes();
+        if self.buffer.len() >= BUFFER_BYTES {
+            self.flush()?;
+        }
+        Some(())
+    }
+
+    fn flush(&mut self) -> Option<()> {
+        self.written += self.buffer.len() as u64;
+        if self.written > COPY_BYTES_MAX {
+            return None;
+        }
+        self.file.write_all(&self.buffer).ok()?;
+        self.buffer.clear();
+        Some(())
+    }
+
+    /// The copy, for [`Replay`].
+    pub(crate) fn finish(mut self) -> Option<File> {
+        self.flush()?;
+        self.file.rewind().ok()?;
+        Some(self.file)
+    }
+}
+
+/// The rows of a copy. The original is still hashed at the end, so a change to it is noticed.
+pub(crate) struct Replay {
+    path: PathBuf,
+    original: Box<dyn Rows>,
+    copy: BufReader<File>,
+    bytes: Vec<u8>,
+}
+
+impl Replay {
+    pub(crate) fn new(path: &Path, original: Box<dyn Rows>, copy: File) -> Self {
+        Self {
+            path: path.to_owned(),
+            original,
+            copy: BufReader::with_capacity(BUFFER_BYTES, copy),
+            bytes: Vec::new(),
+        }
+    }
+
+    fn read(&mut self) -> io::Result<Option<Row>> {
+        if self.copy.fill_buf()?.is_empty() {
+            return Ok(None);
+        }
+        let mut length = [0; 4];
+        self.copy.read_exact(&mut length)?;
+        self.bytes.resize(u32::from_le_bytes(length) as usize, 0);
+        self.copy.read_exact(&mut self.bytes)?;
+        decode(&self.bytes).map(Some)
+    }
+}
+
+impl Rows for Replay {
+    fn next_row(&mut self) -> Option<Result<Row, DataError>> {
+        let row = self.read();
+        row.map_err(|e| io_error(&self.path, "read the temporary copy of", e))
+            .transpose()
+    }
+
+    fn columns(&self) -> &Columns {
+        self.original.columns()
+    }
+
+    fn missing(&self) -> &[u64] {
+        self.original.missing()
+    }
+
+    fn version(&mut self) -> Result<String, DataError> {
+        self.original.version()
+    }
+
+    fn notes(&self) -> Vec<String> {
+        self.original.notes()
+    }
+}
+
+/// Appends a row to `out`.
+pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
     let (kind, number) = match row.location {
         Location::Line(line) => (0, line),
         Location::Row(number) => (1, number),
     };
     out.push(kind);
     out.extend(number.to_le_bytes());
-    text(&mut out, Some(&row.record_id));
-    text(&mut out, Some(&row.slice));
+    text(out, Some(&row.record_id));
+    text(out, Some(&row.slice));
     match &row.target {
         Target::Class(label) => {
             out.push(0);
-            text(&mut out, Some(label));
+            text(out, Some(label));
         }
         Target::Value(value) => {
             out.push(1);
@@ -33,19 +154,19 @@ pub(crate) fn encode(row: &Row) -> Vec<u8> {
             Preference::Tie => 4,
         }),
     }
-    text(&mut out, row.group.as_deref());
-    out.extend((row.attributes.len() as u64).to_le_bytes());
+    text(out, row.group.as_deref());
+    length(out, row.attributes.len());
     for attribute in &row.attributes {
-        text(&mut out, attribute.as_deref());
+        text(out, attribute.as_deref());
     }
     match &row.view {
         View::Text(words) => {
             out.push(0);
-            text(&mut out, Some(words));
+            text(out, Some(words));
         }
         View::Numbers(numbers) => {
             out.push(1);
-            numbers.iter().for_each(|number| out.extend(number.to_le_bytes()));
+            out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
         }
         View::Picture(picture) => {
             out.push(2);
@@ -56,12 +177,24 @@ pub(crate) fn encode(row: &Row) -> Vec<u8> {
             out.extend(&picture.bytes);
         }
     }
-    out
+}
+
+fn length(out: &mut Vec<u8>, length: usize) {
+    match u8::try_from(length) {
+        Ok(short) if short < LONG => out.push(short),
+        _ => {
+            out.push(LONG);
+            out.extend((length as u64).to_le_bytes());
+        }
+    }
 }
 
 fn text(out: &mut Vec<u8>, text: Option<&str>) {
-    out.extend(text.map_or(u64::MAX, |t| t.len() as u64).to_le_bytes());
-    out.extend(text.unwrap_or_default().as_bytes());
+    let Some(text) = text else {
+        return out.push(ABSENT);
+    };
+    length(out, text.len());
+    out.extend_from_slice(text.as_bytes());
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
@@ -73,7 +206,11 @@ pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
     } else {
         Location::Row(number)
     };
-    let (record_id, slice) = (left.needed()?, left.needed()?.into());
+    let record_id = left.needed()?;
+    let slice = match left.text()?.ok_or_else(broken)? {
+        CLEAN => CLEAN.into(),
+        slice => slice.to_owned().into(),
+    };
     let target = match left.byte()? {
         0 => Target::Class(left.needed()?),
         1 => Target::Value(f64::from_le_bytes(left.take()?)),
@@ -81,9 +218,11 @@ pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
         3 => Target::Preference(Preference::B),
         _ => Target::Preference(Preference::Tie),
     };
-    let group = left.text()?;
-    let count = u64::from_le_bytes(left.take()?);
-    let attributes = (0..count).map(|_| left.text()).collect::<io::Result<_>>()?;
+    let group = left.text()?.map(str::to_owned);
+    let mut attributes = Vec::new();
+    for _ in 0..left.length()?.ok_or_else(broken)? {
+        attributes.push(left.text()?.map(str::to_owned));
+    }
     let view = match left.byte()? {
         0 => View::Text(left.needed()?),
         1 => {
@@ -113,7 +252,7 @@ pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
 
 struct Left<'b>(&'b [u8]);
 
-impl Left<'_> {
+impl<'b> Left<'b> {
     fn take<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let (head, tail) = self.0.split_first_chunk::<N>().ok_or_else(broken)?;
         self.0 = tail;
@@ -125,19 +264,25 @@ impl Left<'_> {
         Ok(byte)
     }
 
-    fn text(&mut self) -> io::Result<Option<String>> {
-        let length = u64::from_le_bytes(self.take()?);
-        if length == u64::MAX {
+    fn length(&mut self) -> io::Result<Option<usize>> {
+        Ok(match self.byte()? {
+            ABSENT => None,
+            LONG => Some(usize::try_from(u64::from_le_bytes(self.take()?)).map_err(|_| broken())?),
+            short => Some(usize::from(short)),
+        })
+    }
+
+    fn text(&mut self) -> io::Result<Option<&'b str>> {
+        let Some(length) = self.length()? else {
             return Ok(None);
-        }
-        let length = usize::try_from(length).map_err(|_| broken())?;
+        };
         let (head, tail) = self.0.split_at_checked(length).ok_or_else(broken)?;
         self.0 = tail;
-        String::from_utf8(head.to_vec()).map(Some).map_err(|_| broken())
+        std::str::from_utf8(head).map(Some).map_err(|_| broken())
     }
 
     fn needed(&mut self) -> io::Result<String> {
-        self.text()?.ok_or_else(broken)
+        self.text()?.map(str::to_owned).ok_or_else(broken)
     }
 }
 
@@ -157,7 +302,13 @@ mod tests {
             slice: "clean".into(),
             target: Target::Value(-0.5),
             group: None,
-            attributes: vec![None, Some("Kiel".to_owned())],
+            attributes: vec![
+                None,
+                Some("Kiel".to_owned()),
+                Some("a".repeat(253)),
+                Some("b".repeat(254)),
+                Some("c".repeat(255)),
+            ],
             view: View::Numbers(vec![1.0, -2.5]),
         };
         let text = Row {
@@ -177,7 +328,8 @@ mod tests {
             ..row.clone()
         };
         for row in [row, text, picture] {
-            let bytes = encode(&row);
+            let mut bytes = Vec::new();
+            encode(&row, &mut bytes);
             assert_eq!(decode(&bytes).unwrap(), row);
             assert!(decode(&bytes[..20]).is_err());
         }

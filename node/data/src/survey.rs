@@ -1,4 +1,4 @@
-//! A first pass over a file: what each column without a part of its own holds, and which sign stands before decimals.
+//! The survey of a file: what each column without a part of its own holds, and which sign stands before decimals.
 //!
 //! A column is of numbers if at least half of its values are; what does not fit is then an error of its own row. All
 //! rows count, not a sample. What was found in an earlier version of the file is kept, so only what is new is looked at.
@@ -116,12 +116,24 @@ impl Seen {
             self.counting += 1;
             return;
         }
-        if self.point > SETTLED && self.comma == 0 && number(text, Decimal::Point).is_some() {
+        if self.has_points() && number(text, Decimal::Point).is_some() {
             self.numbers += 1;
             self.pointed += u64::from(text.ends_with(".0"));
             return;
         }
         self.text(text, location);
+    }
+
+    /// Whether the column clearly has decimal points.
+    fn has_points(&self) -> bool {
+        self.point > SETTLED && self.comma == 0
+    }
+
+    /// Takes a number of a feature that [`Self::has_points`]. Whether it is whole no longer matters there.
+    fn take_number(&mut self) {
+        self.rows += 1;
+        self.filled += 1;
+        self.numbers += 1;
     }
 
     /// Takes note of the order of a column that may hold row numbers.
@@ -237,80 +249,181 @@ fn looked_at(
     looked.map(|(at, _)| at).collect()
 }
 
-/// The options with all that is found out about a file from its first `rows_max` rows, if they lack it.
+/// What the rows of a table have shown so far.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    names: Vec<String>,
+    roles: Roles,
+    pictures: bool,
+    /// Encoding and delimiter of a text file.
+    written: Option<(&'static str, char)>,
+    sheet: Option<String>,
+    /// The class names that the file gives for its labels.
+    classes: Vec<String>,
+    /// The decimal separator, where it is stated or known from an earlier version.
+    decimal: Option<Decimal>,
+    kinds: Vec<Option<Kind>>,
+    /// The columns that are surveyed, in ascending order, and what each holds.
+    looked: Vec<usize>,
+    seen: Vec<Seen>,
+    /// Positions in `looked` of the columns that may hold row numbers.
+    indices: Vec<usize>,
+    /// Rows taken.
+    rows: u64,
+    /// Whether no further row can change the result.
+    pub(crate) is_finished: bool,
+}
+
+impl Survey {
+    /// Surveys the first `rows_max` rows of a table.
+    pub(crate) fn new(
+        path: &Path,
+        table: &mut dyn Table,
+        options: &ReadOptions,
+        pictures: bool,
+        rows_max: usize,
+    ) -> Result<Self, DataError> {
+        let names = table.names().to_vec();
+        let mut roles = Roles::find(path, &names, options, pictures)?;
+        let known = options.layout.clone().unwrap_or_default();
+        let separator = table.written().map(|(_, separator)| separator);
+        roles.spells_gaps = separator.is_some() || table.sheet().is_some();
+        let kept = known.decimal.filter(|_| known.separator == separator);
+        let decimal = options.decimal.or(kept);
+        let kinds = settled_kinds(table, &names, &roles, &known);
+        let looked = looked_at(table, &roles, &kinds, decimal);
+        let named = |at: usize| may_be_index(at, names.get(at).map_or("", String::as_str));
+        let indices = looked.iter().enumerate().filter(|(_, at)| named(**at));
+        let mut survey = Self {
+            indices: indices.map(|(of, _)| of).collect(),
+            seen: looked.iter().map(|_| Seen::default()).collect(),
+            is_finished: looked.is_empty(),
+            written: table.written(),
+            sheet: None,
+            classes: Vec::new(),
+            rows: 0,
+            names,
+            roles,
+            pictures,
+            decimal,
+            kinds,
+            looked,
+        };
+        for _ in 0..if survey.is_finished { 0 } else { rows_max } {
+            match table.advance() {
+                Some(Ok(location)) => survey.take(survey.rows, table, location, &[]),
+                Some(Err(error)) if error.is_of_row() => {}
+                Some(Err(error)) => return Err(error),
+                None => {
+                    survey.is_finished = true;
+                    break;
+                }
+            }
+        }
+        survey.sheet = table.sheet().map(str::to_owned);
+        survey.classes = table.classes(survey.roles.label).to_vec();
+        Ok(survey)
+    }
+
+    /// Takes the current row of a table, its `row`th from 0, unless it was taken before. The cells in the columns `parsed`
+    /// (in ascending order) are known to be numbers when read with a decimal point, and need not be parsed again.
+    pub(crate) fn take(
+        &mut self,
+        row: u64,
+        table: &dyn Table,
+        location: Location,
+        parsed: &[(usize, String)],
+    ) {
+        if row < self.rows {
+            return;
+        }
+        self.rows += 1;
+        if self.roles.aside(&self.names, table, row == 0).is_some() {
+            return;
+        }
+        let mut parsed = parsed.iter().map(|(at, _)| at).peekable();
+        for (at, seen) in self.looked.iter().zip(&mut self.seen) {
+            while parsed.next_if(|other| *other < at).is_some() {}
+            if parsed.next_if_eq(&at).is_some() && seen.has_points() {
+                seen.take_number();
+            } else {
+                seen.take(table.cell(*at), location);
+            }
+        }
+        for of in &self.indices {
+            if let (Some(at), Some(seen)) = (self.looked.get(*of), self.seen.get_mut(*of)) {
+                seen.order(table.cell(*at));
+            }
+        }
+    }
+
+    /// The options that the survey was started with, with the layout that the rows taken so far imply.
+    pub(crate) fn completed(&self, path: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
+        let (names, roles, looked, seen) = (&self.names, &self.roles, &self.looked, &self.seen);
+        let known = options.layout.clone().unwrap_or_default();
+        let (encoding, separator) = self.written.unzip();
+        let found = |at: usize| looked.binary_search(&at).ok().and_then(|of| seen.get(of));
+        let decimal = match self.decimal {
+            Some(decimal) => Some(decimal),
+            None => {
+                let counts = |at: usize| at != roles.label || options.target == TargetKind::Value;
+                let columns = looked.iter().copied().zip(seen).filter(|(at, _)| counts(*at));
+                sign(path, names, &columns.collect::<Vec<_>>(), separator, STATE_SIGN)?
+            }
+        };
+        let mut layout = Layout {
+            settled: true,
+            encoding: encoding.map(str::to_owned),
+            separator,
+            sheet: self.sheet.clone(),
+            decimal,
+            id: names.get(roles.id).cloned(),
+            label: names.get(roles.label).cloned(),
+            whole_labels: has_whole_labels(found(roles.label), options, &known),
+            signs: known.signs || found(roles.label).is_some_and(|label| label.plus),
+            classes: classes(&self.classes, options),
+            attributes: attributes(names, options, &known),
+            ..Layout::default()
+        };
+        let columns = self.kinds.iter().copied().enumerate();
+        let column = |(at, kind): (usize, Option<Kind>)| {
+            let name = names.get(at).map_or("", String::as_str);
+            let kind = kind.or_else(|| Some(found(at)?.kind_in(at, name, roles, options)));
+            let before = known.kind(&key(at, name));
+            let length = found(at).map_or(0, |seen| seen.letters / seen.filled.max(1));
+            let kind = followed(path, name, before, kind.unwrap_or(Kind::Numbers))?;
+            Ok((at, name, kind, length))
+        };
+        let columns = columns.filter(|(at, _)| !roles.has(*at)).map(column);
+        let columns: Vec<Surveyed<'_>> = columns.collect::<Result<_, DataError>>()?;
+        find_texts(&mut layout, &known, options, &columns);
+        layout.textual &= !self.pictures && options.target != TargetKind::Preference;
+        layout.pair = match (&known.pair, &options.text_pair) {
+            (Some(kept), None) => Some(kept.clone()),
+            _ => find_pair(path, names, roles, (options, &layout), &columns)?,
+        };
+        let kinds = columns
+            .into_iter()
+            .map(|(at, name, kind, _)| (key(at, name), kind));
+        layout.keep(kinds.collect());
+        Ok(ReadOptions {
+            layout: Some(layout),
+            ..options.clone()
+        })
+    }
+}
+
+/// The options with all that is found out about a file from all its rows, if they lack it.
 pub(crate) fn completed(
     path: &Path,
     table: &mut dyn Table,
     options: &ReadOptions,
     pictures: bool,
-    rows_max: usize,
 ) -> Result<ReadOptions, DataError> {
     if options.is_complete() {
         return Ok(options.clone());
     }
-    let names = table.names().to_vec();
-    let mut roles = Roles::find(path, &names, options, pictures)?;
-    let known = options.layout.clone().unwrap_or_default();
-    let (encoding, separator) = table.written().unzip();
-    roles.spells_gaps = separator.is_some() || table.sheet().is_some();
-    let kept = known.decimal.filter(|_| known.separator == separator);
-    let decimal = options.decimal.or(kept);
-    let kinds = settled_kinds(table, &names, &roles, &known);
-    let looked = looked_at(table, &roles, &kinds, decimal);
-    let seen = seen(table, &names, &roles, (&looked, rows_max))?;
-    let found = |at: usize| looked.binary_search(&at).ok().and_then(|of| seen.get(of));
-    let decimal = match decimal {
-        Some(decimal) => Some(decimal),
-        None => {
-            let counts = |at: usize| at != roles.label || options.target == TargetKind::Value;
-            let columns = looked.iter().copied().zip(&seen).filter(|(at, _)| counts(*at));
-            sign(path, &names, &columns.collect::<Vec<_>>(), separator, STATE_SIGN)?
-        }
-    };
-    let mut layout = Layout {
-        settled: true,
-        encoding: encoding.map(str::to_owned),
-        separator,
-        sheet: table.sheet().map(str::to_owned),
-        decimal,
-        id: names.get(roles.id).cloned(),
-        label: names.get(roles.label).cloned(),
-        whole_labels: has_whole_labels(found(roles.label), options, &known),
-        signs: known.signs || found(roles.label).is_some_and(|label| label.plus),
-        classes: classes(table.classes(roles.label), options),
-        attributes: attributes(&names, options, &known),
-        ..Layout::default()
-    };
-    let columns = kinds.into_iter().enumerate().filter(|(at, _)| !roles.has(*at));
-    let column = |(at, kind): (usize, Option<Kind>)| {
-        let name = names.get(at).map_or("", String::as_str);
-        let kind = kind.or_else(|| Some(found(at)?.kind_in(at, name, &roles, options)));
-        let before = known.kind(&key(at, name));
-        let length = found(at).map_or(0, |seen| seen.letters / seen.filled.max(1));
-        Ok((
-            at,
-            name,
-            followed(path, name, before, kind.unwrap_or(Kind::Numbers))?,
-            length,
-        ))
-    };
-    let columns: Vec<Surveyed<'_>> = columns.map(column).collect::<Result<_, DataError>>()?;
-    find_texts(&mut layout, &known, options, &columns);
-    layout.textual &= !pictures && options.target != TargetKind::Preference;
-    layout.pair = match (&known.pair, &options.text_pair) {
-        (Some(kept), None) => Some(kept.clone()),
-        _ => find_pair(path, &names, &roles, (options, &layout), &columns)?,
-    };
-    layout.keep(
-        columns
-            .into_iter()
-            .map(|(at, name, kind, _)| (key(at, name), kind))
-            .collect(),
-    );
-    Ok(ReadOptions {
-        layout: Some(layout),
-        ..options.clone()
-    })
+    Survey::new(path, table, options, pictures, usize::MAX)?.completed(path, options)
 }
 
 /// What columns hold where nobody has to look.
@@ -387,46 +500,6 @@ fn attributes(names: &[String], options: &ReadOptions, known: &Layout) -> Vec<St
     attributes.sort_unstable();
     attributes.dedup();
     attributes
-}
-
-/// Looks at some columns of the first rows.
-fn seen(
-    table: &mut dyn Table,
-    names: &[String],
-    roles: &Roles,
-    (looked, rows_max): (&[usize], usize),
-) -> Result<Vec<Seen>, DataError> {
-    let mut seen: Vec<Seen> = looked.iter().map(|_| Seen::default()).collect();
-    let named = |at: usize| may_be_index(at, names.get(at).map_or("", String::as_str));
-    let indices = looked
-        .iter()
-        .enumerate()
-        .filter(|(_, at)| named(**at))
-        .map(|(of, _)| of);
-    let indices: Vec<usize> = indices.collect();
-    let (mut first, mut left) = (true, if looked.is_empty() { 0 } else { rows_max });
-    while left > 0
-        && let Some(row) = table.advance()
-    {
-        left -= 1;
-        match row {
-            Ok(location) => {
-                if roles.aside(names, table, std::mem::take(&mut first)).is_none() {
-                    let columns = looked.iter().zip(&mut seen);
-                    columns.for_each(|(at, seen)| seen.take(table.cell(*at), location));
-                    let indices = indices.iter().filter_map(|of| Some((looked.get(*of)?, *of)));
-                    for (at, of) in indices {
-                        seen.get_mut(of)
-                            .into_iter()
-                            .for_each(|seen| seen.order(table.cell(*at)));
-                    }
-                }
-            }
-            Err(error) if error.is_of_row() => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(seen)
 }
 
 /// The sign before decimals, as all numbers of the file have it; `None`: none of them tells. `fix` is what to do where

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::date::Moment;
 use crate::error::{DataError, Location};
-use crate::value::{is_gap, trimmed};
+use crate::value::{Decimal, is_gap, short, trimmed};
 
 /// One value of a table.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -34,6 +34,20 @@ pub(crate) enum Declared {
 pub(crate) trait Cells {
     /// The value in a column; missing where there is no such column.
     fn cell(&self, column: usize) -> Cell<'_>;
+
+    /// Appends the values in `columns` as far as they are finite numbers in the simplest form, which most are. It is compiled for
+    /// each format, so a row takes one dynamic call instead of one per cell.
+    fn plain_numbers(&self, columns: &[(usize, String)], decimal: Decimal, numbers: &mut Vec<f64>) {
+        for (at, _) in columns {
+            let number = match self.cell(*at) {
+                Cell::Text(text) if decimal == Decimal::Point => short(text),
+                Cell::Number(number) => number.is_finite().then_some(number),
+                _ => None,
+            };
+            let Some(number) = number else { return };
+            numbers.push(number);
+        }
+    }
 }
 
 /// A file of rows.

@@ -28,6 +28,7 @@ pub fn columns_of_labels(
     let mut table = format::table(path, options, Purpose::Inspection)?;
     let names = table.names().to_vec();
     let id = options.id.as_ref().and_then(|id| position(&names, id));
+    let taken: BTreeSet<&String> = taken.iter().collect();
     let is_free = |at: usize, name: &String| Some(at) != id && !has_part(name) && !taken.contains(name);
     let named = names.iter().enumerate().filter(|(at, name)| is_free(*at, name));
     let mut columns: Vec<(usize, &String, BTreeSet<String>)> =

@@ -49,6 +49,7 @@ const GAPS: [&str; 19] = [
 ];
 
 /// A text without spaces around it; most have none, which their first and last letters tell.
+#[inline]
 pub(crate) fn trimmed(text: &str) -> &str {
     match text.as_bytes() {
         [b'!'..=b'~'] | [b'!'..=b'~', .., b'!'..=b'~'] => text,
@@ -78,11 +79,11 @@ const TENS: [f64; 16] = [
 
 /// A number of few digits with or without a point, which most are. Its digits and the power of ten below them are exact, so
 /// that their quotient is rounded once, as the library's parser does it in more steps (Clinger, PLDI 1990).
-fn short(text: &str) -> Option<f64> {
-    let (is_negative, digits) = match text.as_bytes() {
-        [b'-', digits @ ..] => (true, digits),
-        digits => (false, digits),
-    };
+#[inline]
+pub(crate) fn short(text: &str) -> Option<f64> {
+    // Signs vary at random, so no branch depends on them.
+    let is_negative = *text.as_bytes().first()? == b'-';
+    let digits = text.as_bytes().get(usize::from(is_negative)..)?;
     if digits.len() > TENS.len() {
         return None;
     }
@@ -100,7 +101,7 @@ fn short(text: &str) -> Option<f64> {
     }
     #[expect(clippy::cast_precision_loss, reason = "below 2^53")]
     let number = whole as f64 / TENS.get(below.unwrap_or(0))?;
-    Some(if is_negative { -number } else { number })
+    Some(f64::from_bits(number.to_bits() | u64::from(is_negative) << 63))
 }
 
 /// A number, with or without signs between its thousands; `true` and `false` are 1 and 0.
@@ -211,7 +212,7 @@ pub(crate) fn shape(text: &str) -> Shape {
     if text.bytes().all(|b| b.is_ascii_digit()) {
         return Shape::Either;
     }
-    if !text.contains(['.', ',']) {
+    if !text.bytes().any(|b| b == b'.' || b == b',') {
         return number(text, Decimal::Point).map_or(Shape::None, |_| Shape::Either);
     }
     match (number(text, Decimal::Point), number(text, Decimal::Comma)) {

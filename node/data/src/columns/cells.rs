@@ -178,7 +178,10 @@ impl Columns {
     ) -> Result<Vec<f64>, DataError> {
         let mut numbers = Vec::with_capacity(self.features.len());
         let mut wrong = None;
-        for (at, name) in &self.features {
+        if self.options.range.is_none() {
+            cells.plain_numbers(&self.features, self.decimal, &mut numbers);
+        }
+        for (at, name) in self.features.iter().skip(numbers.len()) {
             let cell = cells.cell(*at);
             let found = match cell {
                 Cell::Text(text) => {

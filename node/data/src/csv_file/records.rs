@@ -10,9 +10,10 @@
 
 use std::io;
 
-use memchr::{memchr_iter, memchr3};
+use memchr::memchr3;
 
 use super::source::Source;
+use crate::value::trimmed;
 
 /// Most bytes of a row in memory; a quote that is never closed would otherwise read the whole file as one value.
 const ROW_BYTES_MAX: usize = 64 << 20;
@@ -90,10 +91,11 @@ impl Records {
 
     /// Whether the current row holds nothing but separators and spaces.
     pub(super) fn is_blank(&self) -> bool {
-        self.values().all(|value| value.trim().is_empty())
+        self.values().all(|value| trimmed(value).is_empty())
     }
 
     /// A value of the current row.
+    #[inline]
     pub(super) fn get(&self, at: usize) -> Option<&str> {
         let end = *self.ends.get(at)?;
         let start = at.checked_sub(1).map_or(0, |before| self.ends[before] + 1);
@@ -195,7 +197,7 @@ impl Records {
         let end = memchr3(b'\n', b'\r', b'"', rest).filter(|end| *end > 0 && rest[*end] != b'"');
         let Some(end) = end else { return false };
         text.extend_from_slice(&rest[..end]);
-        self.ends.extend(memchr_iter(self.separator, text));
+        find_all(self.separator, text, &mut self.ends);
         self.ends.push(end);
         self.after_return = rest[end] == b'\r';
         self.next_line += 1;
@@ -207,6 +209,26 @@ impl Records {
     fn fill(&mut self) -> io::Result<bool> {
         (self.at, self.held) = (0, self.source.read(&mut self.buffer)?);
         Ok(self.held > 0)
+    }
+}
+
+/// Appends the positions of a byte in `text`, looking at eight bytes at a time. Delimiters are too close together for `memchr`.
+fn find_all(byte: u8, text: &[u8], positions: &mut Vec<usize>) {
+    const LOW_BITS: u64 = u64::from_le_bytes([0x7f; 8]);
+    let (words, rest) = text.as_chunks::<8>();
+    let mut start = 0;
+    for word in words {
+        let differences = u64::from_le_bytes(*word) ^ u64::from_le_bytes([byte; 8]);
+        // The high bit of every byte that is zero.
+        let mut matches = !((differences & LOW_BITS).wrapping_add(LOW_BITS) | differences | LOW_BITS);
+        while matches != 0 {
+            positions.push(start + matches.trailing_zeros() as usize / 8);
+            matches &= matches - 1;
+        }
+        start += 8;
+    }
+    for (at, _) in rest.iter().enumerate().filter(|(_, other)| **other == byte) {
+        positions.push(start + at);
     }
 }
 
@@ -225,6 +247,15 @@ mod tests {
             rows.push((records.line, records.values().map(str::to_owned).collect()));
         }
         Ok(rows)
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn every_delimiter_is_found(text in "[,+\\-a¬ì\\x00]{0,40}") {
+            let mut found = Vec::new();
+            find_all(b',', text.as_bytes(), &mut found);
+            proptest::prop_assert_eq!(found, memchr::memchr_iter(b',', text.as_bytes()).collect::<Vec<_>>());
+        }
     }
 
     #[test]
