@@ -4,6 +4,10 @@
 //! `cargo xtask bench evaluate [--rows N] [--images N] [--texts N]` prints two lines of {name, value, unit, baseline,
 //! baseline_name, ratio} for each: beside the whole script, and beside what of its time went into the model. Models and
 //! data are made by `evaluate/make.py`, the script is `evaluate/baseline.py`. Both must come to the same score.
+//! `table-file` and `wide-file` pass model and data by path, so the time includes loading the model and checking the data.
+//!
+//! `--only memory` prints the peak memory of `table-file` with ten times the rows, beside that with `--rows`
+//! (`evaluate/peak.py`).
 
 #![expect(
     clippy::print_stdout,
@@ -22,16 +26,29 @@ use serde_json::{Value, json};
 
 /// Where `cargo xtask bench` put the Python packages.
 const PACKAGES: &str = "FIELDMARK_EVALUATION";
-/// What is measured, with the folder or file of its data and how often; the middle one of the ratios counts.
-const MEASURES: [(&str, &str, usize); 3] = [
-    ("table", "table.csv", 5),
-    ("pictures", "photos", 1),
-    ("texts", "texts.csv", 1),
+/// The workloads: name, model, data, and the number of rounds, of which the median ratio counts.
+const MEASURES: [(&str, Model, &str, usize); 5] = [
+    ("table", Model::Published("table"), "table.csv", 5),
+    ("table-file", Model::Folder("table"), "table.csv", 5),
+    ("wide-file", Model::Folder("wide"), "wide.npz", 3),
+    ("pictures", Model::Published("pictures"), "photos", 1),
+    ("texts", Model::Published("texts"), "texts.csv", 1),
 ];
+/// The arguments: numbers of rows, images and texts.
+const SIZES: usize = 3;
 /// Longest time for one evaluation.
 const LIMIT: Duration = Duration::from_secs(3600);
 /// How far the scores may differ.
 const TOLERANCE: f64 = 1e-4;
+
+/// A model of `make.py` by name, and how `evaluate` gets it.
+#[derive(Debug, Clone, Copy)]
+enum Model {
+    /// Published on a running node, to which the data was added.
+    Published(&'static str),
+    /// By path, like the data.
+    Folder(&'static str),
+}
 
 /// What the script says of its run.
 #[derive(Debug, Deserialize)]
@@ -49,12 +66,17 @@ fn main() -> ExitCode {
         .map(String::as_str)
         .filter(|size| size.parse::<u64>().is_ok())
         .collect();
-    if sizes.len() != MEASURES.len() {
-        eprintln!("usage: evaluate ROWS PICTURES TEXTS [--json]");
+    if sizes.len() != SIZES {
+        eprintln!("usage: evaluate ROWS PICTURES TEXTS [memory] [--json]");
         return ExitCode::from(2);
     }
     let as_json = arguments.iter().any(|argument| argument == "--json");
-    match measure(&sizes, as_json) {
+    let measured = if arguments.iter().any(|argument| argument == "memory") {
+        memory(&sizes, as_json)
+    } else {
+        measure(&sizes, as_json)
+    };
+    match measured {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("error: {error:#}");
@@ -71,13 +93,19 @@ fn measure(sizes: &[&str], as_json: bool) -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let participant = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["contributor"])?;
     let (_node, _) = Node::started(&participant, folder.path(), &NodeOptions::default())?;
-    for (name, data, rounds) in MEASURES {
+    for (name, model, data, rounds) in MEASURES {
         eprintln!("evaluating {name}");
-        add(&participant, folder.path(), name, data)?;
+        let (model, reference, dataset) = match model {
+            Model::Published(model) => {
+                add(&participant, folder.path(), model, data)?;
+                (model, model.to_owned(), model.to_owned())
+            }
+            Model::Folder(model) => (model, format!("{place}/{model}"), format!("{place}/{data}")),
+        };
         let mut found = Vec::new();
         for _ in 0..rounds {
-            let seconds = evaluate(&participant, name)?;
-            let baseline: Baseline = serde_json::from_str(&python("baseline.py", &[&place, name])?)?;
+            let seconds = evaluate(&participant, &reference, &dataset)?;
+            let baseline: Baseline = serde_json::from_str(&python("baseline.py", &[&place, model])?)?;
             ensure!(
                 (seconds.1 - baseline.score).abs() <= TOLERANCE,
                 "{name}: the score is {}, {} in Python",
@@ -100,6 +128,34 @@ fn measure(sizes: &[&str], as_json: bool) -> Result<()> {
     Ok(())
 }
 
+/// Peak memory of `evaluate` on a table by path, and on ten times as many rows.
+fn memory(sizes: &[&str], as_json: bool) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let place = folder.path().to_string_lossy().into_owned();
+    let rows = *sizes.first().context("the number of rows is missing")?;
+    eprintln!("making the model and data");
+    python("make.py", &[place.as_str(), rows])?;
+    let programs = Programs::beside_this_test()?;
+    let participant = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["contributor"])?;
+    let program = programs.path("fieldmark").to_string_lossy().into_owned();
+    let data = participant.data.to_string_lossy().into_owned();
+    let peaks = python("peak.py", &[place.as_str(), program.as_str(), data.as_str()])?;
+    let [baseline, value]: [f64; 2] = serde_json::from_str(&peaks)?;
+    let ratio = value / baseline;
+    if as_json {
+        let line = json!({
+            "name": "evaluate/table-file-memory", "value": value, "unit": "MB", "baseline": baseline,
+            "baseline_name": format!("a tenth of the rows ({rows})"), "ratio": ratio,
+        });
+        println!("{line}");
+    } else {
+        println!(
+            "evaluate/table-file-memory {value:.0} MB with 10 × {rows} rows, {ratio:.2} of {baseline:.0} MB with {rows}"
+        );
+    }
+    Ok(())
+}
+
 /// Publishes a model and adds its data.
 fn add(participant: &Participant, folder: &Path, name: &str, data: &str) -> Result<()> {
     let (model, package) = (folder.join(name), folder.join("packages").join(name));
@@ -116,9 +172,9 @@ fn add(participant: &Participant, folder: &Path, name: &str, data: &str) -> Resu
 }
 
 /// Seconds that an evaluation takes, and the score.
-fn evaluate(participant: &Participant, name: &str) -> Result<(f64, f64)> {
+fn evaluate(participant: &Participant, model: &str, dataset: &str) -> Result<(f64, f64)> {
     let started = Instant::now();
-    let answer = participant.run_within(&["evaluate", name, "--dataset", name], LIMIT)?;
+    let answer = participant.run_within(&["evaluate", model, "--dataset", dataset], LIMIT)?;
     let seconds = started.elapsed().as_secs_f64();
     let scores = answer.success()?.json()?;
     let score = scores.pointer("/models/0/score").and_then(Value::as_f64);

@@ -1,6 +1,6 @@
 """Scores a model of `make.py` with ONNX Runtime, as one does it in Python, and prints how long it took.
 
-python baseline.py FOLDER table|pictures|texts
+python baseline.py FOLDER table|wide|pictures|texts
 """
 
 import json
@@ -23,6 +23,13 @@ def table(folder: pathlib.Path) -> Iterator[Batch]:
     frame = pandas.read_csv(folder / "table.csv")
     features, labels = frame.drop(columns=["record_id", "label"]).to_numpy(np.float32), frame["label"].to_numpy()
     for at in range(0, len(frame), BATCH):
+        yield {"features": features[at : at + BATCH]}, labels[at : at + BATCH]
+
+
+def wide(folder: pathlib.Path) -> Iterator[Batch]:
+    with np.load(folder / "wide.npz") as arrays:
+        features, labels = arrays["features"], arrays["label"]
+    for at in range(0, len(labels), BATCH):
         yield {"features": features[at : at + BATCH]}, labels[at : at + BATCH]
 
 
@@ -62,7 +69,7 @@ def main(folder: pathlib.Path, name: str) -> None:
     session = onnxruntime.InferenceSession(folder / name / "model.onnx")
     started = time.perf_counter()
     within, right, count = 0.0, 0, 0
-    for inputs, labels in {"table": table, "pictures": pictures, "texts": texts}[name](folder):
+    for inputs, labels in {"table": table, "wide": wide, "pictures": pictures, "texts": texts}[name](folder):
         asked = time.perf_counter()
         (logits,) = session.run(None, inputs)
         within += time.perf_counter() - asked

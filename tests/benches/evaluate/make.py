@@ -1,9 +1,9 @@
-"""Makes what `cargo xtask bench evaluate` measures: three models with random weights, and data for each.
+"""Makes what `cargo xtask bench evaluate` measures: four models with random weights, and data for each.
 
-python make.py FOLDER ROWS PICTURES TEXTS
+python make.py FOLDER ROWS [PICTURES TEXTS]
 
-A small network on ten columns, a ResNet-18 on pictures of 224 × 224, and an encoder of texts with 6 layers of 384. They
-are folders as they are downloaded from a hub.
+A small network on ten columns and one on 10,000, a ResNet-18 on pictures of 224 × 224, and an encoder of texts with 6 layers
+of 384. They are folders as they are downloaded from a hub. With ROWS alone, only the first is made.
 """
 
 import json
@@ -20,6 +20,8 @@ from tokenizers import Tokenizer, models, normalizers, pre_tokenizers, processor
 RANDOM = np.random.default_rng(1)
 CLASSES = ["black", "green", "white"]
 COLUMNS = 10
+WIDE_COLUMNS = 10_000
+WIDE_ROWS = 5000
 WORDS = 4000
 LONGEST = 64
 
@@ -68,12 +70,24 @@ def labels(count: int) -> list[str]:
     return [CLASSES[at] for at in RANDOM.integers(0, len(CLASSES), count)]
 
 
-def table(folder: pathlib.Path, rows: int) -> None:
-    """A network with one hidden layer, and rows of numbers."""
+def perceptron(folder: pathlib.Path, columns: int) -> None:
+    """A network with one hidden layer."""
     network = Network()
-    hidden = network.add("Relu", network.dense("features", COLUMNS, 64))
+    hidden = network.add("Relu", network.dense("features", columns, 64))
     logits = network.dense(hidden, 64, len(CLASSES))
-    network.save(folder / "table", {"features": (TensorProto.FLOAT, ["batch", COLUMNS])}, logits)
+    network.save(folder, {"features": (TensorProto.FLOAT, ["batch", columns])}, logits)
+
+
+def wide(folder: pathlib.Path) -> None:
+    """A small network, and long rows of numbers in an NPZ file."""
+    perceptron(folder / "wide", WIDE_COLUMNS)
+    features = RANDOM.standard_normal((WIDE_ROWS, WIDE_COLUMNS), np.float32)
+    np.savez(folder / "wide.npz", record_id=np.arange(WIDE_ROWS), label=np.array(labels(WIDE_ROWS)), features=features)
+
+
+def table(folder: pathlib.Path, rows: int) -> None:
+    """A small network, and rows of numbers in a CSV file."""
+    perceptron(folder / "table", COLUMNS)
     values = RANDOM.standard_normal((rows, COLUMNS)).round(4)
     frame = pandas.DataFrame(values, columns=[f"x{at}" for at in range(COLUMNS)])
     frame["label"] = labels(rows)
@@ -168,5 +182,8 @@ def texts(folder: pathlib.Path, count: int) -> None:
 
 if __name__ == "__main__":
     place = pathlib.Path(sys.argv[1])
-    for make, size in zip([table, pictures, texts], map(int, sys.argv[2:]), strict=True):
-        make(place, size)
+    table(place, int(sys.argv[2]))
+    if sys.argv[3:]:
+        pictures(place, int(sys.argv[3]))
+        texts(place, int(sys.argv[4]))
+        wide(place)

@@ -20,6 +20,8 @@ use crate::workspace::{PROGRAMS, Workspace};
 enum Part {
     /// Models that a node runs
     Models,
+    /// Peak memory on a table of `--rows` rows, and of ten times as many; measured only on request
+    Memory,
     /// Servers of language models
     Servers,
     /// Scores from elsewhere
@@ -53,14 +55,15 @@ pub(crate) struct Options {
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     workspace.build(PROGRAMS)?;
     let mut is_good = true;
-    if options.only.is_none_or(|only| only == Part::Models) {
+    if matches!(options.only, None | Some(Part::Models | Part::Memory)) {
         let mut command = bench(workspace, "evaluate");
         command
             .env(EVALUATION.variable, EVALUATION.ensure(workspace)?)
-            .args([options.rows, options.images, options.texts].map(|count| count.to_string()));
+            .args([options.rows, options.images, options.texts].map(|count| count.to_string()))
+            .args((options.only == Some(Part::Memory)).then_some("memory"));
         is_good &= ends_well(&mut command, options)?;
     }
-    if options.only != Some(Part::Models) {
+    if matches!(options.only, None | Some(Part::Servers | Part::Scores)) {
         let mut command = bench(workspace, "language");
         if options.only != Some(Part::Scores)
             && let Some(folder) = language_models::ensure()?
