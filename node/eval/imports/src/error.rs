@@ -218,7 +218,7 @@ fn scales(lowest: f32, highest: f32) -> String {
 
 fn instead(others: &[String]) -> String {
     if others.is_empty() {
-        String::new()
+        ". Save `1 - value / maximum` in a table with the columns `id`, `model` and `score`, and pass that table".to_owned()
     } else {
         format!(". Choose another: {}", list(others))
     }

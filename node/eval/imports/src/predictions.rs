@@ -36,7 +36,7 @@ const COLUMNS: [&str; 14] = [
 const COLUMNS_REQUIRED: usize = 10;
 
 /// The metric of regression, whose scores are unbounded errors.
-const ABSOLUTE_ERROR: &str = "absolute_error";
+pub(crate) const ABSOLUTE_ERROR: &str = "absolute_error";
 
 /// Values of `status`.
 const OK: &str = "ok";

@@ -143,9 +143,9 @@ fn interpret(tables: &[Table], options: &Options) -> Result<Vec<FileRuns>, Score
                 .as_deref()
                 .or(scores.metric.as_deref())
                 .unwrap_or(generic),
-            Content::Predictions(_) => "accuracy",
+            Content::Predictions(predicted) => predicted.metric(),
         };
-        if lower_is_better(metric) {
+        if matches!(content, Content::Scores(_)) && lower_is_better(metric) {
             return Err(ScoresError::LowerIsBetter {
                 path: table.path.clone(),
                 metric: metric.to_owned(),
@@ -291,11 +291,13 @@ impl Table {
     fn content(&self, options: &Options) -> Result<Content<'_>, ScoresError> {
         if let Some(found) = predicted::find(self, options).map_err(|problem| self.error(problem))? {
             return match options.metric.as_deref() {
-                Some(metric) if !names::is_generic(metric) => Err(ScoresError::UnknownMetric {
-                    path: self.path.clone(),
-                    asked: metric.to_owned(),
-                    known: vec!["accuracy".to_owned()],
-                }),
+                Some(metric) if !names::is_generic(metric) && metric != found.metric() => {
+                    Err(ScoresError::UnknownMetric {
+                        path: self.path.clone(),
+                        asked: metric.to_owned(),
+                        known: vec![found.metric().to_owned()],
+                    })
+                }
                 _ => Ok(Content::Predictions(found)),
             };
         }

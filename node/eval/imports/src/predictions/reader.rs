@@ -9,7 +9,7 @@ use fieldmark_eval::Answer;
 use fieldmark_tables::ParquetReader;
 use serde::de::{Deserialize as _, IgnoredAny};
 
-use super::{ABSOLUTE_ERROR, COLUMNS, COLUMNS_REQUIRED, FileType, OK, TRUNCATED, unescaped};
+use super::{ABSOLUTE_ERROR, COLUMNS, COLUMNS_REQUIRED, FileType, OK, TRUNCATED, UNPARSED, unescaped};
 use crate::TableProblem;
 use crate::error::ScoresError;
 use crate::format::Format;
@@ -153,7 +153,21 @@ impl<'p> Runs<'p> {
             return Ok(());
         }
         self.rows += 1;
-        let [id, model, _, _, _, _, target, metric, slice, repetition, ..] = row;
+        let [
+            id,
+            model,
+            _,
+            _,
+            _,
+            _,
+            target,
+            metric,
+            slice,
+            repetition,
+            response,
+            status,
+            ..,
+        ] = row;
         let answer = self.answer(row)?;
         let place = self
             .runs
@@ -181,8 +195,8 @@ impl<'p> Runs<'p> {
             occurrence,
         };
         if let Some(run) = self.runs.get_mut(place) {
-            run.failed +=
-                usize::from(answer.error.is_some() && !answer.is_truncated && metric != ABSOLUTE_ERROR);
+            let has_response = !response.is_empty() || [UNPARSED, TRUNCATED].contains(&status);
+            run.failed += usize::from(answer.error.is_some() && !has_response && metric != ABSOLUTE_ERROR);
             run.answers.push(Found {
                 id: id.into(),
                 view: (view != View::default()).then(|| Box::new(view)),

@@ -122,6 +122,33 @@ fn every_format_is_read_back_exactly() {
 }
 
 #[test]
+fn an_unparsed_response_is_not_a_failure() {
+    let folder = tempfile::tempdir().unwrap();
+    let unread = |text: Option<&str>| Answer {
+        text: text.map(Into::into),
+        is_unread: true,
+        error: Some("reason".into()),
+        ..Answer::default()
+    };
+    let answers = vec![vec![unread(Some("Hmm")), unread(Some("")), unread(None)]];
+    let path = write(
+        folder.path().join("a.csv"),
+        "accuracy",
+        &["a"],
+        &[record("1", None, "x", answers)],
+    );
+    let csv = fs::read_to_string(&path).unwrap();
+    assert_eq!(
+        (csv.matches(UNPARSED).count(), csv.matches(FAILED).count()),
+        (2, 1)
+    );
+    assert_noted(
+        &read_back(&[path]).unwrap(),
+        "1 of 3 responses from a are missing",
+    );
+}
+
+#[test]
 fn errors_of_regression_are_not_rescaled() {
     let folder = tempfile::tempdir().unwrap();
     let by_error = |error: f32| {

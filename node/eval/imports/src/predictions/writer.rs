@@ -135,6 +135,12 @@ fn row<'a>(
         Answer {
             is_truncated: true, ..
         } => TRUNCATED,
+        // An unparsed response also has an error, which says why.
+        Answer {
+            is_unread: true,
+            text: Some(_),
+            ..
+        } => UNPARSED,
         Answer { error: Some(_), .. } => FAILED,
         Answer { is_unread: true, .. } => UNPARSED,
         _ => OK,

@@ -26,7 +26,6 @@ pub(super) struct Profile {
     pub(super) ratios: usize,
     pub(super) zeros: usize,
     pub(super) ones: usize,
-    pub(super) hundreds: usize,
     /// Scores that are not whole numbers.
     pub(super) fractional: usize,
     /// Scores by [`magnitude`].
@@ -90,7 +89,6 @@ impl Profile {
         self.ratios += usize::from(cell.contains(['%', '％', '/', '／']));
         self.zeros += usize::from(score == 0.0);
         self.ones += usize::from(matches!(score, 1.0));
-        self.hundreds += usize::from(matches!(score, 100.0));
         self.fractional += usize::from(score.fract() != 0.0);
         self.highest = self.highest.max(score);
         if let Some(count) = self.magnitudes.get_mut(magnitude(score)) {
@@ -101,6 +99,11 @@ impl Profile {
     /// Whether every score is 0 or 1.
     pub(super) fn is_binary(&self) -> bool {
         self.scores > 0 && self.zeros + self.ones == self.scores
+    }
+
+    /// Whether most scores are not whole numbers.
+    pub(super) fn is_continuous(&self) -> bool {
+        self.fractional * 2 > self.scores
     }
 
     /// The [`magnitude`] that four of five scores keep to, so that a mistyped cell does not change it.

@@ -72,7 +72,7 @@ const NAMES: [(Role, &str); 12] = [
     ),
     (
         Role::Detail,
-        "mean average avg total sum difference diff delta weight level year date timestamp context contexts \
+        "mean average avg total sum difference diff delta weight level age year date timestamp context contexts \
          retrievedcontexts tokensin tokensout",
     ),
 ];

@@ -7,6 +7,7 @@ use super::columns::{Column, names_of};
 use super::names::{Role, is_bare_prediction, plain};
 use super::{Table, TableProblem};
 use crate::Options;
+use crate::predictions::ABSOLUTE_ERROR;
 
 /// The column with the ground truth, and how predictions are compared with it.
 pub(super) struct Target<'t> {
@@ -21,6 +22,8 @@ pub(super) struct Target<'t> {
 pub(super) struct Predicted<'t> {
     pub(super) target: Target<'t>,
     pub(super) columns: Vec<&'t Column>,
+    /// Whether predictions are scored by their absolute error instead of by equality.
+    pub(super) is_regression: bool,
 }
 
 /// How the cells of a column agree with the ground truth.
@@ -41,11 +44,21 @@ pub(super) fn find<'t>(table: &'t Table, options: &Options) -> Result<Option<Pre
     let mut found = None;
     for column in targets.iter().take(considered) {
         let target = Target::of(table, column);
-        let columns = target.predictions(table, options)?;
+        let mut columns = target.regression_columns(table, options);
+        let is_regression = !columns.is_empty();
+        if !is_regression {
+            columns = target.predictions(table, options)?;
+        }
         if !columns.is_empty() {
-            found = Some(Predicted { target, columns });
+            target.check_no_model_is_left(table, &columns)?;
+            found = Some(Predicted {
+                target,
+                columns,
+                is_regression,
+            });
             break;
         }
+        target.check_not_encoded(table, options)?;
     }
     let has_scores = table.columns.iter().any(Column::may_be_scores);
     if targets.len() > 1 && !is_stated && (found.is_some() || !has_scores) {
@@ -58,12 +71,26 @@ pub(super) fn find<'t>(table: &'t Table, options: &Options) -> Result<Option<Pre
         found = Some(Predicted {
             target: Target::of(table, target),
             columns: others.to_vec(),
+            is_regression: false,
         });
     }
     found.map(|found| found.with_one_per_model(table)).transpose()
 }
 
+/// Whether unknown columns may be models: no column names the model, and none is called just `prediction`.
+fn has_model_columns(table: &Table, predictions: &[&Column]) -> bool {
+    table.with(Role::Model).is_none() && !predictions.iter().any(|column| is_bare_prediction(&column.name))
+}
+
 impl Predicted<'_> {
+    pub(super) fn metric(&self) -> &'static str {
+        if self.is_regression {
+            ABSOLUTE_ERROR
+        } else {
+            "accuracy"
+        }
+    }
+
     /// Of `response` and `prediction`, only the second is compared.
     fn with_one_per_model(mut self, table: &Table) -> Result<Self, TableProblem> {
         let is_long = table.with(Role::Model).is_some();
@@ -137,6 +164,94 @@ impl<'t> Target<'t> {
         found
     }
 
+    /// Whether the ground truth consists of numbers other than just 0 and 1.
+    pub(super) fn is_numeric(&self) -> bool {
+        let cells = &self.column.cells;
+        cells.texts == 0 && cells.words == 0 && !cells.is_binary()
+    }
+
+    /// The columns that predict a continuous ground truth; none if the table holds classes or scores.
+    fn regression_columns(&self, table: &'t Table, options: &Options) -> Vec<&'t Column> {
+        let named = table
+            .all(Role::Prediction)
+            .filter(|c| c.cells.scores > c.cells.texts);
+        let named: Vec<&Column> = named.collect();
+        let is_stated = options.reading.label.is_some();
+        let is_requested = options.metric.as_deref() == Some(ABSOLUTE_ERROR);
+        let takes_others =
+            (is_stated || is_requested) && (named.is_empty() || has_model_columns(table, &named));
+        let is_model =
+            |c: &&Column| named.contains(c) || (takes_others && c.role == Role::Other && c.may_be_scores());
+        let columns: Vec<&Column> = table.columns.iter().filter(is_model).collect();
+        let is_estimate = |column: &&'t Column| {
+            let cells = &column.cells;
+            let is_continuous =
+                self.column.cells.is_continuous() || (cells.is_continuous() && cells.usual_magnitude() > 0);
+            is_continuous && !cells.is_binary() && !self.agreement(table, column).is_mostly_known()
+        };
+        let is_inferred = || {
+            options.metric.is_none()
+                && !table.all(Role::Metric).any(Column::may_be_scores)
+                && columns.iter().any(is_estimate)
+        };
+        if self.is_numeric() && (is_requested || is_inferred()) {
+            columns
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Refuses a table of predictions in which a column of numbers that could be a model would be ignored.
+    fn check_no_model_is_left(&self, table: &Table, predictions: &[&Column]) -> Result<(), TableProblem> {
+        let could_be_model =
+            |c: &&Column| c.may_be_scores() && (self.is_numeric() || c.cells.usual_magnitude() < 2);
+        let left = table.all(Role::Other).filter(could_be_model);
+        let left: Vec<&Column> = left.filter(|column| !predictions.contains(column)).collect();
+        if left.is_empty() || !has_model_columns(table, predictions) {
+            return Ok(());
+        }
+        Err(TableProblem::MixedColumns {
+            target: self.column.name.clone(),
+            predictions: names_of(predictions),
+            others: names_of(&left),
+        })
+    }
+
+    /// Refuses scores that could be the probabilities or the indices of classes, unless `--metric` is given.
+    fn check_not_encoded(&self, table: &Table, options: &Options) -> Result<(), TableProblem> {
+        let scores: Vec<&Column> = table.columns.iter().filter(|c| c.may_be_scores()).collect();
+        let has_two_classes = self.values.len() == 2 || is_binary(self.column);
+        // Classifiers call the probability of the positive class `score`.
+        let is_metric =
+            |c: &&Column| c.role == Role::Metric && !(has_two_classes && plain(c.metric_name()) == "score");
+        if options.metric.is_some()
+            || table.metric.is_some()
+            || scores.is_empty()
+            || scores.iter().any(is_metric)
+        {
+            return Ok(());
+        }
+        let has_classes = has_two_classes || self.values.len() * 2 <= table.rows.len();
+        let is_fraction = |c: &&Column| c.cells.fractional > 0 && c.cells.usual_magnitude() == 0;
+        let is_logit_or_percentage = |c: &&Column| c.cells.fractional > 0 || c.cells.highest > 20.0;
+        let is_index = |c: &&Column| c.role == Role::Other && c.cells.is_binary() && c.cells.words == 0;
+        let kind = if (has_classes && scores.iter().any(is_fraction))
+            || (has_two_classes && scores.iter().all(is_logit_or_percentage))
+        {
+            "predicted probabilities"
+        } else if has_two_classes && options.reading.label.is_some() && scores.iter().any(is_index) {
+            "class indices"
+        } else {
+            return Ok(());
+        };
+        Err(TableProblem::EncodedOrScores {
+            columns: names_of(&scores),
+            kind,
+            target: self.column.name.clone(),
+            metric: super::generic_metric(scores.iter().copied()),
+        })
+    }
+
     /// The columns that hold predictions of this ground truth; none if the table holds scores.
     fn predictions(&self, table: &'t Table, options: &Options) -> Result<Vec<&'t Column>, TableProblem> {
         let pool = table.columns.iter();
@@ -166,7 +281,7 @@ impl<'t> Target<'t> {
             }
             [] if has_classes => {
                 let is_left = |c: &&Column| c.cells.usual_magnitude() == 0 && !predictions.contains(c);
-                if !scores.iter().any(is_left) {
+                if !scores.iter().any(is_left) || has_model_columns(table, &predictions) {
                     return Ok(predictions);
                 }
                 true
@@ -191,7 +306,9 @@ impl<'t> Target<'t> {
             columns: names_of(&involved),
             target: self.column.name.clone(),
             metric: match scores.as_slice() {
-                [only] => only.name.clone(),
+                [only] if only.role == Role::Metric || !has_model_columns(table, &predictions) => {
+                    only.name.clone()
+                }
                 several => super::generic_metric(several.iter().copied()).to_owned(),
             },
         })
@@ -216,7 +333,8 @@ impl<'t> Target<'t> {
             true => found.is_mostly_known() && (is_binary(self.column) || cells.words > 0),
             false => found.known == found.filled && self.values.len() * 2 <= found.filled,
         };
-        found.column.may_be_scores() && (is_alike || self.has_range_of(found.column))
+        let are_continuous = self.is_numeric() && self.column.cells.is_continuous() && cells.is_continuous();
+        found.column.may_be_scores() && (is_alike || are_continuous || self.has_range_of(found.column))
     }
 
     /// Whether both columns hold numbers of a similar size above 1, such as stars or prices.

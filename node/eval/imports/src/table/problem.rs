@@ -8,7 +8,7 @@ use crate::error::list;
 pub enum TableProblem {
     /// Columns hold the same kind of values as the ground truth.
     #[error(
-        "{} could hold the models' answers or their scores. Use `--label {}` to compare predictions with the ground \
+        "{} could hold predictions or scores. Use `--label {}` to compare predictions with the ground \
          truth in `{target}`, or `--metric {}` to read scores",
         list(columns),
         argument(target),
@@ -18,6 +18,31 @@ pub enum TableProblem {
         columns: Vec<String>,
         target: String,
         metric: String,
+    },
+    /// Numbers that may encode predictions, but cannot be compared with the ground truth.
+    #[error(
+        "{} could hold {kind} or scores. If they are {kind}, replace them with the predicted values of `{target}` and \
+         use `--label {}`. If they are scores, use `--metric {metric}`",
+        list(columns),
+        argument(target)
+    )]
+    EncodedOrScores {
+        columns: Vec<String>,
+        kind: &'static str,
+        target: String,
+        metric: &'static str,
+    },
+    /// Columns of predictions beside columns of other numbers, which may be models too.
+    #[error(
+        "there are predictions of `{target}` in {}, but other numbers in {}. Write predictions for all models or scores \
+         for all models, or remove the columns that are not models",
+        list(predictions),
+        list(others)
+    )]
+    MixedColumns {
+        target: String,
+        predictions: Vec<String>,
+        others: Vec<String>,
     },
     /// Columns may be the models, or the metrics of one model.
     #[error(
@@ -40,8 +65,8 @@ pub enum TableProblem {
     SeveralPredictions(Vec<String>),
     /// Score columns on different scales.
     #[error(
-        "`{unit}` has scores from 0 to 1, but `{other}` has scores up to {highest}. Put all scores on one scale, state it \
-         with --scale LOW..HIGH, or remove the column that does not hold scores"
+        "`{unit}` has scores from 0 to 1, but `{other}` has scores up to {highest}. Put all scores on one scale or, if they \
+         already are, state it with --scale LOW..HIGH. If a column is not a model, remove it"
     )]
     MixedScales {
         unit: String,

@@ -29,7 +29,12 @@ impl<'t> Content<'t> {
     /// The result in a cell; `None` if the record has no score or no ground truth.
     fn answer(&self, column: &Column, row: &[String]) -> Option<Answer> {
         let cell = column.cell(row);
-        let Self::Predictions(Predicted { target, .. }) = self else {
+        let Self::Predictions(Predicted {
+            target,
+            is_regression,
+            ..
+        }) = self
+        else {
             let Cell::Score(score) = Cell::of(cell) else {
                 return None;
             };
@@ -39,6 +44,16 @@ impl<'t> Content<'t> {
             });
         };
         let truth = Some(target.column.cell(row)).filter(|truth| !truth.is_empty())?;
+        if *is_regression {
+            let (truth, prediction) = (number(truth)?, number(cell));
+            return Some(Answer {
+                score: prediction.map_or(f32::NAN, |prediction| (prediction - truth).abs()),
+                text: kept(cell),
+                read: prediction.map(|prediction| prediction.to_string().into()),
+                is_unread: prediction.is_none(),
+                ..Answer::default()
+            });
+        }
         Some(Answer {
             score: f32::from(u8::from(target.is_correct(cell, truth))),
             text: kept(cell),
@@ -46,6 +61,14 @@ impl<'t> Content<'t> {
             is_unread: cell.is_empty(),
             ..Answer::default()
         })
+    }
+
+    /// The ground truth in a cell. For regression it is a plain number, however the cell spells it.
+    fn truth(&self, cell: &str) -> Option<Box<str>> {
+        match self {
+            Self::Predictions(predicted) if predicted.is_regression => Some(number(cell)?.to_string().into()),
+            _ => kept(cell),
+        }
     }
 
     /// Refuses score columns with cells that would otherwise be skipped or misread.
@@ -69,6 +92,13 @@ impl<'t> Content<'t> {
             }
         }
         Ok(())
+    }
+}
+
+fn number(cell: &str) -> Option<f32> {
+    match Cell::of(cell) {
+        Cell::Score(number) if cell.contains(char::is_numeric) => Some(number),
+        _ => None,
     }
 }
 
@@ -114,7 +144,7 @@ pub(super) fn of(
                     id: id.as_str().into(),
                     print: cell(text).map(print),
                     text: cell(text).and_then(kept),
-                    truth: cell(truth).and_then(kept),
+                    truth: cell(truth).and_then(|cell| content.truth(cell)),
                     view: None,
                     answer,
                 });
@@ -150,6 +180,20 @@ fn model_name(table: &Table, content: &Content<'_>, column: &Column, (model, var
     }
 }
 
+fn predictions_note(predicted: &Predicted<'_>) -> String {
+    let name = &predicted.target.column.name;
+    if predicted.is_regression {
+        return format!(
+            "The model columns are read as predictions of `{name}` and scored by absolute error."
+        );
+    }
+    let hint = match predicted.target.is_numeric() {
+        true => " For regression, use `--metric absolute_error`.",
+        false => "",
+    };
+    format!("The model columns are read as predictions, which are correct if they equal `{name}`.{hint}")
+}
+
 fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Vec<String> {
     let (path, mut notes) = (table.path.display(), table.notes.clone());
     let (kind, needed, alternatives) = match content {
@@ -159,21 +203,21 @@ fn notes(table: &Table, content: &Content<'_>, keys: &Keys, unused: usize) -> Ve
             if let Some(target) = table
                 .targets()
                 .first()
-                .filter(|target| is_plain && is_binary(target))
+                .filter(|target| is_plain && (is_binary(target) || table.label.is_some()))
             {
+                let name = &target.name;
+                let hint = match table.label {
+                    Some(_) => String::new(),
+                    None => format!(" If they are predicted classes, use `--label {name}`."),
+                };
                 notes.push(format!(
-                    "The model columns are read as scores, where 1 means correct, and are not compared with `{0}`. If \
-                     they are predicted classes, use `--label {0}`.",
-                    target.name
+                    "The model columns are read as scores, where 1 means correct, and are not compared with `{name}`.{hint}"
                 ));
             }
             ("score", "score", scores.alternatives.as_slice())
         }
         Content::Predictions(predicted) => {
-            notes.push(format!(
-                "The model columns are read as predictions, which are correct if they equal `{}`.",
-                predicted.target.column.name
-            ));
+            notes.push(predictions_note(predicted));
             ("prediction", "ground truth", &[][..])
         }
     };

@@ -139,10 +139,10 @@ pub(super) fn choose<'n>(
     Ok((chosen, choice.note()))
 }
 
-/// Drops unknown columns of whole numbers on another scale than the scores, such as an age or a flag.
+/// Drops unknown columns of numbers too large to be scores. Any other column on another scale could be a model, and is refused.
 fn keep_one_scale(columns: &mut Vec<&Column>, scale: Option<Scale>) -> Result<(), TableProblem> {
     if let Some(scale) = scale {
-        let limit = magnitude(scale.high.abs().max(scale.low.abs()));
+        let limit = magnitude(scale.high.abs().max(scale.low.abs())).max(1);
         if columns
             .iter()
             .any(|column| column.cells.usual_magnitude() <= limit)
@@ -169,14 +169,10 @@ fn keep_one_scale(columns: &mut Vec<&Column>, scale: Option<Scale>) -> Result<()
         let sizes = column.cells.usual_magnitude()..=magnitude(column.cells.highest);
         column.metric.is_some() || sizes.contains(&usual) || is_constant(column)
     };
-    let is_like_scores = |column: &Column| {
-        let cells = &column.cells;
-        cells.highest <= 100.0 && (cells.fractional > 0 || cells.zeros + cells.hundreds == cells.scores)
-    };
     let stray = columns
         .iter()
         .copied()
-        .find(|column| !fits(column) && is_like_scores(column));
+        .find(|column| !fits(column) && column.cells.usual_magnitude() < 2);
     if let (Some(stray), Some(kept)) = (stray, of(usual).next()) {
         let (unit, other) = if usual == 0 { (kept, stray) } else { (stray, kept) };
         return Err(TableProblem::MixedScales {

@@ -116,11 +116,7 @@ fn columns_like_the_ground_truth_need_a_flag() {
         assert_refused(
             &rows,
             "",
-            &[
-                "answers or their scores",
-                "`--label label`",
-                "`--metric accuracy`",
-            ],
+            &["predictions or scores", "`--label label`", "`--metric accuracy`"],
         );
         assert_read(&rows, "--label label", "careful 100, eager 50 of 2");
         assert_read(&rows, "--metric accuracy", "careful 50, eager 100 of 2");
@@ -137,6 +133,96 @@ fn columns_like_the_ground_truth_need_a_flag() {
     assert_read(spelled, "--label label", "a 100 of 2");
     assert_read("id,label,correct 1,1,1 2,0,1", "", "scores 100 of 2");
     assert_read("id,answer,a,b 1,0,1,0 2,1,1,1 3,72,1,0", "", "a 100, b 33 of 3");
+}
+
+#[test]
+fn probabilities_are_not_read_as_scores() {
+    for rows in [
+        "id,label,a,b 1,1,0.9,0.1 2,0,0.1,0.9 3,0,0.1,0.9 4,0,0.2,0.8",
+        "id,label,a,b 1,spam,0.9,0.1 2,ham,0.1,0.9",
+        "id,label,a,b 1,1,90,10 2,0,10,90",
+        "id,model,label,score 1,a,1,0.9 2,a,0,0.1",
+    ] {
+        for flags in ["", "--label label"] {
+            assert_refused(rows, flags, &["probabilities or scores", "`--metric score`"]);
+        }
+        assert_eq!(table(rows, "--metric score").metric, "score");
+    }
+    assert_refused(
+        "id,label,a 1,cat,0 2,dog,1",
+        "--label label",
+        &["class indices or scores"],
+    );
+    let free_text = "id,reference,a 1,x,0.5 2,y,0.7 3,z,0.9";
+    assert_read(free_text, "", "a 70 of 3");
+    assert_noted(
+        &table(free_text, "--label reference"),
+        "not compared with `reference`",
+    );
+    assert_read("id,label,a_f1 1,1,0.5 2,0,0.7", "", "a_f1 60 of 2");
+}
+
+#[test]
+fn continuous_predictions_are_scored_by_absolute_error() {
+    let rows = "id,label,a,b 1,10.5,10.25,20 2,3.5,3.75,9 3,50.5,50.25,2.5";
+    assert_refused(rows, "", &["predictions or scores"]);
+    for (rows, flags, expected) in [
+        (rows, "--label label", "a 25, b 2100 of 3"),
+        (rows, "--metric absolute_error", "a 25, b 2100 of 3"),
+        (
+            "id,y_true,y_pred 1,10,10.5 2,20,18.5 3,NA,1.5",
+            "",
+            "y_pred 100 of 2",
+        ),
+        (
+            "id,label,a 1,10,12 2,20,20",
+            "--metric absolute_error",
+            "a 100 of 2",
+        ),
+    ] {
+        let read = table(rows, flags);
+        assert_eq!((&*summary(&read), &*read.metric), (expected, "absolute_error"));
+    }
+    let read = table("id;label;a 1;0,5;0,75 2;0,25;", "--label label");
+    assert_eq!(read.records[0].truth.as_deref(), Some("0.5"));
+    assert!(read.records[1].answers[0][0].is_unread);
+    assert_read(
+        "id,answer,a 1,2.5,2.5 2,72,72 3,8,9",
+        "--label answer",
+        "a 67 of 3",
+    );
+}
+
+#[test]
+fn a_column_that_could_be_a_model_is_not_ignored() {
+    for flags in ["", "--metric score", "--scale 0..1"] {
+        assert_refused("id,a,b 1,90,0.9 2,80,0.8", flags, &["90", "--scale"]);
+    }
+    for flags in ["", "--label label", "--metric accuracy"] {
+        let rows = "id,label,a,b 1,cat,0,cat 2,dog,1,dog 3,cat,0,dog";
+        assert_refused(rows, flags, &["`label` in `b`", "other numbers in `a`"]);
+    }
+    assert_refused(
+        "id,label,a,b 1,1,1,0.2 2,0,0,0.7",
+        "--label label",
+        &["other numbers in `b`"],
+    );
+    assert_refused("id,label,a 1,1,1 2,0,0", "", &["`--metric accuracy`"]);
+    assert_read("id,a,b,size 1,1,0,340 2,1,1,510", "", "a 100, b 50 of 2");
+}
+
+#[test]
+fn a_lower_is_better_metric_is_refused_with_a_fix() {
+    assert_refused(
+        "id,model,loss 1,a,0.1 1,b,0.9",
+        "",
+        &["`1 - value / maximum`", "`score`"],
+    );
+    assert_read(
+        "id,model,loss,score 1,a,0.1,0.9 1,b,0.9,0.1",
+        "",
+        "a 90, b 10 of 1",
+    );
 }
 
 #[test]
