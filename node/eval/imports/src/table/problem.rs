@@ -8,7 +8,7 @@ use crate::error::list;
 pub enum TableProblem {
     /// Columns hold the same kind of values as the ground truth.
     #[error(
-        "{} could hold predictions or scores. Use `--label {}` to compare predictions with the ground \
+        "{} could hold answers (predictions) or scores. Use `--label {}` to compare predictions with the ground \
          truth in `{target}`, or `--metric {}` to read scores",
         list(columns),
         argument(target),

@@ -116,7 +116,7 @@ fn columns_like_the_ground_truth_need_a_flag() {
         assert_refused(
             &rows,
             "",
-            &["predictions or scores", "`--label label`", "`--metric accuracy`"],
+            &["(predictions) or scores", "`--label label`", "`--metric accuracy`"],
         );
         assert_read(&rows, "--label label", "careful 100, eager 50 of 2");
         assert_read(&rows, "--metric accuracy", "careful 50, eager 100 of 2");
@@ -165,7 +165,7 @@ fn probabilities_are_not_read_as_scores() {
 #[test]
 fn continuous_predictions_are_scored_by_absolute_error() {
     let rows = "id,label,a,b 1,10.5,10.25,20 2,3.5,3.75,9 3,50.5,50.25,2.5";
-    assert_refused(rows, "", &["predictions or scores"]);
+    assert_refused(rows, "", &["(predictions) or scores"]);
     for (rows, flags, expected) in [
         (rows, "--label label", "a 25, b 2100 of 3"),
         (rows, "--metric absolute_error", "a 25, b 2100 of 3"),
