@@ -248,7 +248,7 @@ pub fn placeholders(text: &str) -> Vec<String> {
     for line in body(text).lines().map(str::trim) {
         if line == PURPOSE || line == TRAINING || line == "What it is not for." || line.ends_with(": …") {
             found.push(format!(
-                "'{line}' is a placeholder that still needs to be filled in"
+                "'{line}' in README.md is a placeholder that still needs to be filled in"
             ));
         }
     }

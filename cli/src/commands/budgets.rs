@@ -70,9 +70,10 @@ fn give_back(global: &Global, refund: &BudgetRefund, out: &Output) -> anyhow::Re
 }
 
 /// What adds up and what does not.
-const PARTS: &str = "ε declared: the sum of the ε values of all challenges and campaigns joined. ε spent: their composed privacy loss, \
-     valid at any point in time; it is higher than the sum at first and much lower after many charges. Used, \
-     reserved, committed, refunded and remaining are additive fractions of the total budget. --json reports them in ρ.";
+const PARTS: &str = "ε declared: the sum of the ε values of all challenges and campaigns joined. ε spent: an upper bound on \
+     their combined privacy loss, valid at any point in time. After a few charges this bound can exceed ε declared; after \
+     many it is much lower. Used, reserved, committed, refunded and remaining are additive fractions of the total budget; \
+     --json reports them as ρ (rho), the parameter of zero-concentrated differential privacy.";
 
 /// Why a budget can be above its limit.
 const ABOVE: &str = "The limit was exceeded: a batch was released after its charge had been refunded, so it was charged again.";

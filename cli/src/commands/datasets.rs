@@ -66,15 +66,16 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
     };
     let views = &added.views;
     let row = match report::views(&views.kind, views.image, views.features) {
-        row if row.starts_with(|c: char| c.is_ascii_digit()) => format!(" of {row} features"),
-        row => format!(" of {row}"),
+        row if row == "1" => "1 feature".to_owned(),
+        row if row.starts_with(|c: char| c.is_ascii_digit()) => format!("{row} features"),
+        row => row,
     };
     let warnings = added.warnings.iter();
     let warnings: String = warnings
         .map(|warning| format!("\nwarning: {}", text::plain(warning)))
         .collect();
     format!(
-        "dataset '{}': {} records, {} rows{row}, slices {}; {budget}{warnings}\n\n{}",
+        "dataset '{}': {} records, {} rows ({row}); slices: {}; {budget}{warnings}\n\n{}",
         text::plain(&dataset.name),
         dataset.records,
         dataset.rows,

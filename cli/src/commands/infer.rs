@@ -284,7 +284,7 @@ fn several(labels: &[LabelProbability]) -> String {
     match (held.as_slice(), others.as_slice()) {
         ([], others) => format!("no label ({})", listed(others)),
         (held, []) => listed(held),
-        (held, others) => format!("{} (not {})", listed(held), listed(others)),
+        (held, others) => format!("{} (not predicted: {})", listed(held), listed(others)),
     }
 }
 
@@ -353,7 +353,7 @@ mod tests {
             )
         };
         assert_eq!(labels([0.1, 0.2]), "no label (insult 0.2000, toxic 0.1000)");
-        assert_eq!(labels([0.1, 0.8]), "insult 0.8000 (not toxic 0.1000)");
+        assert_eq!(labels([0.1, 0.8]), "insult 0.8000 (not predicted: toxic 0.1000)");
         assert_eq!(labels([0.9, 0.8]), "toxic 0.9000, insult 0.8000");
     }
 

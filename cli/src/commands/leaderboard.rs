@@ -347,7 +347,7 @@ fn facts_text(board: &Board) -> String {
             "contributors",
             format!("{} (minimum {})", board.contributors, board.min_batch),
         ),
-        ("records", estimate(board.records)),
+        ("records (with privacy noise)", estimate(board.records)),
         ("unlabelled", unlabelled.unwrap_or_default()),
         (
             "previous window",
@@ -365,8 +365,8 @@ fn facts_text(board: &Board) -> String {
             "any significant difference",
             if board.separable { "yes" } else { "no" }.to_owned(),
         ),
-        ("contributor influence", number(board.influence)),
-        ("checkpoint", board.checkpoint.to_string()),
+        ("max. score shift by one contributor", number(board.influence)),
+        ("ledger checkpoint hash", board.checkpoint.to_string()),
     ])
 }
 

@@ -146,7 +146,10 @@ fn packed_text(packed: &Packed) -> String {
     let summary = text::fields(&[
         (
             "package",
-            format!("{}@{}, {}", release.name, release.version, release.license),
+            format!(
+                "{}@{} (licence: {})",
+                release.name, release.version, release.license
+            ),
         ),
         ("outputs", trial.outputs.join("; ")),
         ("loaded in", format!("{} ms", trial.load_ms)),

@@ -147,7 +147,7 @@ fn version_row(version: &Value) -> Vec<String> {
         .unwrap_or(0);
     let isolation = match version.get("isolated") {
         Some(Value::Bool(false)) => "OFF".to_owned(),
-        _ => format!("{layers} layers"),
+        _ => format!("{layers} sandbox layers"),
     };
     let latency = |name: &str| {
         let found = version
@@ -251,7 +251,7 @@ fn runners(node: &Node) -> String {
             runner.restarts.to_string(),
             match runner.layers.len() {
                 0 => "OFF".to_owned(),
-                layers => format!("{layers} layers"),
+                layers => format!("{layers} sandbox layers"),
             },
         ]
     };

@@ -70,8 +70,9 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
         "epsilon": epsilon.map(Epsilon::value), "delta": epsilon.map(|_| NoisyBins::DELTA), "charged": false,
     });
     out.result(&value, || {
-        let with = if found.calibration.is_some() {
-            ", with calibration"
+let titles: Vec<&str> = names.iter().copied().map(fieldmark_api::node::feature_title).collect();
+let with = if found.calibration.is_some() {
+            ", and the model's calibration"
         } else {
             ""
         };
@@ -81,9 +82,9 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
             "the private statistic input-drift is unavailable: the inputs do not vary in their distance from the centre\n"
         };
         format!(
-            "{}: {} of {used} records{with}\n{private}{}\n{}",
+            "wrote {}: the distributions of {} over {used} records{with}\n{private}{}\n{}",
             path.display(),
-            text::plain(&names.join(", ")),
+            text::plain(&titles.join(", ")),
             told(epsilon),
             if named {
                 "added the reference to fieldmark.toml under [drift]"
@@ -155,7 +156,8 @@ fn enough(found: &Reference, used: usize, epsilon: Option<Epsilon>, data: &Path)
 fn told(epsilon: Option<Epsilon>) -> String {
     match epsilon {
         Some(epsilon) => format!(
-            "bin edges and counts are noisy: ε = {}, δ = {:e} per record. No privacy budget is charged; if this data is \
+            "privacy noise was added to the histograms (bin edges and counts): ε = {}, δ = {:e} per record. \
+             No privacy budget is charged; if this data is \
              one of your datasets, account for this privacy loss yourself, once per run",
             epsilon.value(),
             NoisyBins::DELTA

@@ -288,7 +288,7 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
     let row = |model: &Value| {
         let isolation = match text::list(model, "layers").len() {
             0 => "OFF: the model has your full user permissions".to_owned(),
-            layers => format!("{layers} layers"),
+            layers => format!("{layers} sandbox layers"),
         };
         vec![
             text::string(model, "name"),

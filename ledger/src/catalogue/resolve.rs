@@ -56,7 +56,7 @@ fn advice(text: &str, nearest: &[String], withdrawn: Option<&str>) -> String {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ResolveError {
-    #[error("{what} '{text}' not found on this node; {}", advice(text, nearest, withdrawn.as_deref()))]
+    #[error("{}", not_found(what, text, nearest, withdrawn.as_deref()))]
     NotFound {
         /// `release` or `challenge`.
         what: &'static str,
@@ -91,6 +91,16 @@ pub enum ResolveError {
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+/// A withdrawal is the whole explanation: the release is known, so it is not reported as missing.
+fn not_found(what: &str, text: &str, nearest: &[String], withdrawn: Option<&str>) -> String {
+    let advice = advice(text, nearest, withdrawn);
+    if withdrawn.is_some() {
+        advice
+    } else {
+        format!("{what} '{text}' not found on this node; {advice}")
+    }
 }
 
 fn list(candidates: &[Candidate]) -> String {

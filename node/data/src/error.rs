@@ -180,7 +180,8 @@ pub enum DataError {
         fix: &'static str,
     },
     /// Two rows are the same view of the same record.
-    #[error("{}: {location}: record '{record}' already has slice '{slice}' at {first}; remove one of the rows, or distinguish a \
+    #[error("{}: {location}: record '{record}' is a duplicate: the same id appears in slice '{slice}' at {first}; \
+     remove one of the rows, or distinguish a \
      record's views with a 'slice' column", path.display())]
     Duplicate {
         path: PathBuf,
@@ -275,7 +276,7 @@ pub enum DataError {
         fix: &'static str,
     },
     /// The same fault in several rows.
-    #[error("{first} (also at {}{})", list(also), if *more > 0 { format!(" and in {more} more rows") } else { String::new() })]
+    #[error("{first} (also at {}{})", list(also), if *more > 0 { format!(" and in {more} more row{}", if *more == 1 { "" } else { "s" }) } else { String::new() })]
     Repeated {
         /// The first of them.
         first: Box<DataError>,

@@ -209,13 +209,13 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
         named(
             &mut warnings,
             profile.features.iter().filter(constant),
-            "are constant",
+            "columns that are constant",
         );
     }
     let filled = profile.features.iter().filter(|column| column.missing > 0);
-    named(&mut warnings, filled, "have missing values");
+    named(&mut warnings, filled, "columns that have missing values");
     let unknown = profile.attributes.iter().filter(|column| column.missing > 0);
-    named(&mut warnings, unknown, "(attributes) have missing values");
+    named(&mut warnings, unknown, "attributes that have missing values");
     for (slice, count) in summary.slices.iter().zip(&summary.slice_records) {
         if *count == 0 {
             warnings.push(format!("slice '{slice}' has no records"));
@@ -228,9 +228,7 @@ fn found(profile: &Profile, summary: &Summary, options: &ReadOptions) -> Vec<Str
         }
     }
     if profile.identical > 0 {
-        let text =
-            "records have the same view and label as another record; if they are duplicates, remove them";
-        warnings.push(format!("{} {text}", profile.identical));
+        warnings.push(format!("records with the same view (model input) and label as another record: {}; if they are duplicates, remove them", profile.identical));
     }
     warnings
 }
@@ -241,10 +239,11 @@ fn named<'c>(warnings: &mut Vec<String>, columns: impl Iterator<Item = &'c Colum
     let names: Vec<&str> = columns.iter().take(NAMED_MAX).map(|c| c.name.as_str()).collect();
     if !columns.is_empty() {
         let more = if columns.len() > names.len() { ", …" } else { "" };
-        warnings.push(format!(
-            "{} columns {what}: {}{more}",
-            columns.len(),
-            names.join(", ")
-        ));
+        let count = if more.is_empty() {
+            String::new()
+        } else {
+            format!(" ({} in total)", columns.len())
+        };
+        warnings.push(format!("{what}: {}{more}{count}", names.join(", ")));
     }
 }

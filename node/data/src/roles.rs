@@ -148,7 +148,8 @@ impl Roles {
         if let Some(other) = labels.get(1) {
             let (label, other) = (name(label), name(*other));
             told.push(format!(
-                "using '{label}' as the label and passing '{other}' to models; if it leaks the label, list it in --attributes"
+                "using '{label}' as the label and passing '{other}' to models unless it is an attribute; if '{other}' \
+                 reveals the label, make sure that it is listed in --attributes"
             ));
         }
         let free = |wanted: &str| {

@@ -99,14 +99,18 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
 }
 
 fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
-    let groups = plan.replicate_groups.as_ref().map(groups_text);
+    let compares = spec.models.len() > 1;
+    let groups = plan
+        .replicate_groups
+        .as_ref()
+        .map(|cost| groups_text(cost, compares));
     let parts = [
         Some(format!(
-            "{}: {}, not signed; {} models, {} slices, ε = {} at δ = {:e}, {} aggregators, {} values per report",
+            "{}: {}, not signed; {}, {}, ε = {} at δ = {:e}, {} aggregators; each report contains {} numbers",
             spec.name,
             Stage::Draft.name(),
-            spec.models.len(),
-            spec.slice.len(),
+            text::plural(spec.models.len(), "model"),
+            text::plural(spec.slice.len(), "slice"),
             spec.epsilon,
             spec.delta,
             spec.committee.len(),
@@ -114,16 +118,19 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
         )),
         Some(plan.verdict.words.clone()),
         plan.sites.as_ref().map(|sites| sites_text(spec, sites)),
-        Some(epsilons_table(&plan.epsilons)),
+        Some(epsilons_table(&plan.epsilons, compares)),
         plan.sites
             .as_ref()
             .and_then(|_| series_text(spec, &plan.epsilons)),
-        plan.sites.is_none().then(|| expected_table(&plan.expected)),
+        plan.sites
+            .is_none()
+            .then(|| expected_table(&plan.expected, compares)),
+        early_close_text(spec, plan),
         groups,
         Some(cost_table(&plan.statistics)),
         Some(format!(
             "± values are half-widths of 95% confidence intervals, assuming a score of {:.0}% and a correlation of {} \
-             between views{}. Models of adjacent rank are assumed to be {:.1} points apart.",
+             between a model's results on the same record in different slices{}.{}",
             plan.score * 100.0,
             plan.view_correlation,
             match plan.sites {
@@ -133,10 +140,33 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
                     spec.records_max
                 ),
             },
-            plan.gap * 100.0,
+            if compares {
+                format!(
+                    " Models of adjacent rank are assumed to be {:.1} points apart.",
+                    plan.gap * 100.0
+                )
+            } else {
+                String::new()
+            },
         )),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join("\n\n")
+}
+
+/// Why rows with more reports than `reports_expected` are no more precise.
+fn early_close_text(spec: &ChallengeSpec, plan: &Plan) -> Option<String> {
+    let most = spec.reports_expected;
+    (most > 0 && plan.expected.iter().any(|row| row.reports > most)).then(|| {
+        format!(
+            "The window closes after {most} reports (reports_expected), so further reports are not counted and do not \
+             narrow the intervals. Raise or remove reports_expected to count them."
+        )
+    })
+}
+
+/// A cell that compares models, or a dash if there is only one model.
+fn comparison(compares: bool, cell: String) -> String {
+    if compares { cell } else { "–".to_owned() }
 }
 
 /// Who will take part, and whether the window is long enough for them.
@@ -193,7 +223,7 @@ fn series_text(spec: &ChallengeSpec, rows: &[EpsilonRow]) -> Option<String> {
 }
 
 /// A row for each ε.
-fn epsilons_table(rows: &[EpsilonRow]) -> String {
+fn epsilons_table(rows: &[EpsilonRow], compares: bool) -> String {
     let percent = |value: f64| format!("± {:.2}%", value * 100.0);
     let row = |row: &EpsilonRow| {
         let chances = row
@@ -213,7 +243,7 @@ fn epsilons_table(rows: &[EpsilonRow]) -> String {
             row.epsilon.to_string(),
             percent(row.field),
             percent(row.slice),
-            percent(row.difference),
+            comparison(compares, percent(row.difference)),
             if chances.is_empty() {
                 "–".to_owned()
             } else {
@@ -237,16 +267,16 @@ fn epsilons_table(rows: &[EpsilonRow]) -> String {
 }
 
 /// What replicate groups cost, beside what would be without them.
-fn groups_text(cost: &GroupsCost) -> String {
+fn groups_text(cost: &GroupsCost, compares: bool) -> String {
     let percent = |value: f64| format!("± {:.2}%", value * 100.0);
     let row = |name: String, row: &PlanRow| {
         vec![
             name,
             percent(row.field),
-            percent(row.difference),
+            comparison(compares, percent(row.difference)),
             percent(row.field_noise),
-            format!("{:.1} ranks", row.rank_set),
-            format!("{:.1} points", row.told_apart * 100.0),
+            comparison(compares, format!("{:.1} ranks", row.rank_set)),
+            comparison(compares, format!("{:.1} points", row.told_apart * 100.0)),
         ]
     };
     let table = text::table(
@@ -254,7 +284,7 @@ fn groups_text(cost: &GroupsCost) -> String {
             "replicate groups",
             "field score",
             "difference",
-            "noise only",
+            "privacy noise only",
             "rank set",
             "detectable gap",
         ],
@@ -274,7 +304,7 @@ fn groups_text(cost: &GroupsCost) -> String {
     )
 }
 
-fn expected_table(rows: &[PlanRow]) -> String {
+fn expected_table(rows: &[PlanRow], compares: bool) -> String {
     let percent = |value: f64| format!("± {:.2}%", value * 100.0);
     let row = |row: &PlanRow| {
         vec![
@@ -282,10 +312,10 @@ fn expected_table(rows: &[PlanRow]) -> String {
             row.records.to_string(),
             percent(row.field),
             percent(row.slice),
-            percent(row.difference),
+            comparison(compares, percent(row.difference)),
             percent(row.field_noise),
-            format!("{:.1} ranks", row.rank_set),
-            format!("{:.1} points", row.told_apart * 100.0),
+            comparison(compares, format!("{:.1} ranks", row.rank_set)),
+            comparison(compares, format!("{:.1} points", row.told_apart * 100.0)),
         ]
     };
     let rows: Vec<Vec<String>> = rows.iter().map(row).collect();
@@ -296,7 +326,7 @@ fn expected_table(rows: &[PlanRow]) -> String {
             "field score",
             "per slice",
             "difference",
-            "noise only",
+            "privacy noise only",
             "rank set",
             "detectable gap",
         ],
@@ -314,5 +344,16 @@ fn cost_table(rows: &[StatisticRow]) -> String {
         ]
     };
     let rows: Vec<Vec<String>> = rows.iter().map(row).collect();
-    text::table(&["statistic", "values", "share of Δ²", "noise factor"], &rows)
+    let table = text::table(
+        &["statistic", "values", "share of privacy cost", "noise multiplier"],
+        &rows,
+    );
+    if rows
+        .iter()
+        .any(|row| row.first().is_some_and(|name| name == "paired"))
+    {
+        format!("{table}\n'paired' is the statistic that compares models and slices on the same records.")
+    } else {
+        table
+    }
 }

@@ -89,8 +89,8 @@ fn reveals(found: &JoinPreview) -> String {
     }
     let reveals = &found.reveals;
     format!(
-        "Privacy guarantee per record: ε = {} at δ = {:e} ({})\n  An attacker who sees everything and starts from even \
-         odds correctly guesses whether a record is in the data at most {:.1}% of the time instead of 50%.\n  The odds \
+        "Privacy guarantee per record: ε = {} at δ = {:e} ({})\n  An attacker who sees everything can guess \
+         whether a record is in the data with at most {:.1}% accuracy (chance level: 50%).\n  The odds \
          about a record change by a factor of at most {:.2}, apart from rare events (δ = {:e}).",
         reveals.epsilon,
         reveals.delta,

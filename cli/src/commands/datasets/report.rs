@@ -33,12 +33,12 @@ pub(super) fn whole(report: &Report, errors: &[String]) -> String {
     out
 }
 
-/// What a model gets of each row: `2`, `texts`, or `pictures of 16 × 24`.
+/// What a model gets of each row: `2`, `text`, or `pictures of 16 × 24`.
 pub(super) fn views(kind: &str, image: Option<[usize; 3]>, features: u64) -> String {
     match (kind, image) {
         ("pictures", Some([width, height, _])) => format!("images of {width} × {height}"),
         ("pictures", None) => "images of varying size".to_owned(),
-        ("texts", _) => "texts".to_owned(),
+        ("texts", _) => "text".to_owned(),
         _ => features.to_string(),
     }
 }

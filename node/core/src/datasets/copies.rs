@@ -121,8 +121,8 @@ fn twice(whole: &Common, other: &Common) -> String {
 
 fn by_values(source: &str) -> String {
     format!(
-        "its ids and their values match source '{source}', so it is treated as data about the same people or entities; if \
-         they are different, give them distinct ids and add the data under another name"
+        "its records have ids that are already known, and their values match source '{source}', so it is treated as data \
+         about the same people or entities; if they are different, give them distinct ids and add the data under another name"
     )
 }
 

@@ -58,7 +58,7 @@ pub(super) fn misfit(key: &Key, value: &DeValue<'_>) -> String {
         DeValue::Table(_) => "a section".to_owned(),
     };
     let instead = instead
-        .map(|value| format!(": `{name} = {value}`"))
+        .map(|value| format!("; write `{name} = {value}`"))
         .unwrap_or_default();
     format!("`{name}`: expected {belongs}, found {found}{instead}")
 }

@@ -165,12 +165,12 @@ impl Fit {
         {
             let last = classifier.classes.len().saturating_sub(1);
             notes.push(format!(
-                "{name} declares no labels: its classes are assumed to be 0 to {last}"
+                "{name} declares no labels: its classes are assumed to be numbered from 0, with {last} as the last"
             ));
         }
         if preparation.is_by_position() && (2..=COLUMNS_TOLD_MAX).contains(&given.columns.len()) {
             notes.push(format!(
-                "{name} has no column names: columns are passed in the order of the data, {}",
+                "{name} has no column names: columns are passed in the order of the data: {}",
                 given
                     .columns
                     .iter()

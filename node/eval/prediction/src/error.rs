@@ -11,8 +11,9 @@ pub(crate) const FIXED_BYTES_MAX: usize = 512 << 20;
 pub enum Unfit {
     /// Another number of columns than an input takes.
     #[error(
-        "input '{input}' has the shape {shape:?}, but the data has {found} columns for it: {columns}; exclude extra columns \
-         with --attributes, fill empty ones with --fill, or ask the model's author to list the columns in the manifest"
+        "input '{input}' has the shape {shape:?}, but the data has {found} columns for it: {columns}; if there are too many, \
+         exclude some with --attributes; if too few, add the missing numeric columns or fill empty ones with --fill; or \
+         ask the model's author to list the columns in the manifest"
     )]
     Columns {
         input: String,

@@ -250,7 +250,7 @@ mod tests {
             (json!({"x": [[1, 1e300]]}), "is not a valid FP32"),
             (
                 json!({"x": [[1, null]]}),
-                "JSON numbers must be finite; use binary data to send NaN",
+                "JSON numbers must be finite (NaN can only be sent as binary data)",
             ),
             (
                 json!([{"name": "x", "data": [1, 2], "shape": [2, 2]}]),

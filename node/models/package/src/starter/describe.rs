@@ -198,7 +198,7 @@ impl Draft {
             input.picture = picture.cloned();
             if let Some(picture) = picture {
                 self.notes.push(format!(
-                    "images: input '{}' is preprocessed according to the files next to the model",
+                    "images: input '{}' is preprocessed with the settings from the configuration files in the model's directory",
                     input.name
                 ));
                 self.open.extend(other_size(input, picture));

@@ -11,7 +11,7 @@ use crate::binary::TEXTS_MAX;
 use crate::{Datatype, Elements, RANK_MAX};
 
 /// Said of NaN, infinities and null where a number is meant.
-pub(super) const FINITE: &str = "JSON numbers must be finite; use binary data to send NaN";
+pub(super) const FINITE: &str = "JSON numbers must be finite (NaN can only be sent as binary data)";
 
 /// Said of `[1, [2]]`.
 const MIXED: &str = "mixes arrays and elements at the same depth";

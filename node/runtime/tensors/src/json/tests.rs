@@ -94,7 +94,7 @@ fn elements_that_do_not_fit_their_datatype_are_named() {
         (
             "FP32",
             json!([null]),
-            "JSON numbers must be finite; use binary data to send NaN",
+            "JSON numbers must be finite (NaN can only be sent as binary data)",
         ),
         ("INT64", json!([null]), "null is not a valid INT64"),
         ("FP32", json!([1, []]), "mixes arrays and elements"),
@@ -111,7 +111,7 @@ fn elements_that_do_not_fit_their_datatype_are_named() {
             let body =
                 format!(r#"{{"inputs":[{{"name":"x","datatype":"FP32","shape":[3],"data":{data}}}]}}"#);
             let said = parse_request(body.as_bytes()).unwrap_err().to_string();
-            let expected = "JSON numbers must be finite; use binary data to send NaN";
+            let expected = "JSON numbers must be finite (NaN can only be sent as binary data)";
             assert!(
                 said.contains(&format!("{word} at line")) && said.ends_with(expected),
                 "{said}"
