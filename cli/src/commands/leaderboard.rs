@@ -290,7 +290,7 @@ fn groups_text(board: &Board) -> Option<String> {
 fn models_text(found: &BoardWithSpeed) -> String {
     let board = &found.board;
     let has_strengths = board.strengths.is_some();
-    let header: Vec<&str> = ["rank", "model", "field score", "95% CI", "worst slice"]
+    let header: Vec<&str> = ["rank", "model", "field score", "95% CI", "worst slice [95% CI]"]
         .into_iter()
         .chain(board.slices.iter().map(String::as_str))
         .chain(has_strengths.then_some("strength"))

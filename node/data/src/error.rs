@@ -46,6 +46,15 @@ impl fmt::Display for Location {
 /// Most locations that a repeated fault lists.
 pub const ALSO_MAX: usize = 3;
 
+/// A cell's value as an error shows it.
+fn quoted(value: &str) -> String {
+    if value.is_empty() {
+        "a missing value".to_owned()
+    } else {
+        format!("'{value}'")
+    }
+}
+
 fn list(locations: &[Location]) -> String {
     locations
         .iter()
@@ -167,7 +176,7 @@ pub enum DataError {
         found: u64,
     },
     /// A value that cannot be used.
-    #[error("{}: {location}, column '{column}': found '{found}', expected {expected}; {fix}", path.display())]
+    #[error("{}: {location}, column '{column}': found {}, expected {expected}; {fix}", path.display(), quoted(found))]
     Value {
         path: PathBuf,
         location: Location,

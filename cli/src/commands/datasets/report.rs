@@ -22,7 +22,7 @@ pub(super) fn whole(report: &Report, errors: &[String]) -> String {
             "features",
             views(summary.kind.name(), summary.image, summary.features),
         ),
-        ("label", summary.target.name().to_owned()),
+        ("label type", summary.target.name().to_owned()),
         ("slices", slices.join(", ")),
         ("version", summary.version.clone()),
     ]);
