@@ -13,8 +13,9 @@ pub(super) fn about(found: &Evaluated) -> String {
     let task = found.task.as_deref().map(text::plain).unwrap_or_default();
     let name = text::plain(&found.dataset);
     let mut lines = vec![format!(
-        "{name:<width$}{task}, {} records        (--task FILE uses another task, --save-task FILE saves this one)",
+        "{name:<width$}{task}, {} record{}        (--task FILE uses another task, --save-task FILE saves this one)",
         found.records,
+        if found.records == 1 { "" } else { "s" },
         width = INDENT.max(name.chars().count() + 3)
     )];
     if let Some(baseline) = &found.baseline {
