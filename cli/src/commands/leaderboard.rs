@@ -290,7 +290,7 @@ fn groups_text(board: &Board) -> Option<String> {
 fn models_text(found: &BoardWithSpeed) -> String {
     let board = &found.board;
     let has_strengths = board.strengths.is_some();
-    let header: Vec<&str> = ["rank", "model", "field score", "95% CI", "worst slice"]
+    let header: Vec<&str> = ["rank", "model", "field score", "95% CI", "worst slice [95% CI]"]
         .into_iter()
         .chain(board.slices.iter().map(String::as_str))
         .chain(has_strengths.then_some("strength"))
@@ -347,7 +347,7 @@ fn facts_text(board: &Board) -> String {
             "contributors",
             format!("{} (minimum {})", board.contributors, board.min_batch),
         ),
-        ("records", estimate(board.records)),
+        ("records (with privacy noise)", estimate(board.records)),
         ("unlabelled", unlabelled.unwrap_or_default()),
         (
             "previous window",
@@ -365,8 +365,8 @@ fn facts_text(board: &Board) -> String {
             "any significant difference",
             if board.separable { "yes" } else { "no" }.to_owned(),
         ),
-        ("contributor influence", number(board.influence)),
-        ("checkpoint", board.checkpoint.to_string()),
+        ("max. score shift by one contributor", number(board.influence)),
+        ("ledger checkpoint hash", board.checkpoint.to_string()),
     ])
 }
 

@@ -46,6 +46,15 @@ impl fmt::Display for Location {
 /// Most locations that a repeated fault lists.
 pub const ALSO_MAX: usize = 3;
 
+/// A cell's value as an error shows it.
+fn quoted(value: &str) -> String {
+    if value.is_empty() {
+        "a missing value".to_owned()
+    } else {
+        format!("'{value}'")
+    }
+}
+
 fn list(locations: &[Location]) -> String {
     locations
         .iter()
@@ -167,7 +176,7 @@ pub enum DataError {
         found: u64,
     },
     /// A value that cannot be used.
-    #[error("{}: {location}, column '{column}': found '{found}', expected {expected}; {fix}", path.display())]
+    #[error("{}: {location}, column '{column}': found {}, expected {expected}; {fix}", path.display(), quoted(found))]
     Value {
         path: PathBuf,
         location: Location,
@@ -180,7 +189,8 @@ pub enum DataError {
         fix: &'static str,
     },
     /// Two rows are the same view of the same record.
-    #[error("{}: {location}: record '{record}' already has slice '{slice}' at {first}; remove one of the rows, or distinguish a \
+    #[error("{}: {location}: record '{record}' is a duplicate: the same id appears in slice '{slice}' at {first}; \
+     remove one of the rows, or distinguish a \
      record's views with a 'slice' column", path.display())]
     Duplicate {
         path: PathBuf,
@@ -275,7 +285,7 @@ pub enum DataError {
         fix: &'static str,
     },
     /// The same fault in several rows.
-    #[error("{first} (also at {}{})", list(also), if *more > 0 { format!(" and in {more} more rows") } else { String::new() })]
+    #[error("{first} (also at {}{})", list(also), if *more > 0 { format!(" and in {more} more row{}", if *more == 1 { "" } else { "s" }) } else { String::new() })]
     Repeated {
         /// The first of them.
         first: Box<DataError>,
