@@ -87,7 +87,13 @@ pub(super) fn read(path: &Path, text: &str) -> Result<Loaded, TaskError> {
     let config = Config::new(path, text)?;
     check_keys(&config)?;
     let format = Format::new(&config)?;
-    let mut notes = vec!["the dataset given on the command line is used".to_owned()];
+    let mut notes = Vec::new();
+    if ["dataset_path", "dataset_name", "dataset_kwargs"]
+        .iter()
+        .any(|key| config.get(key).is_some())
+    {
+        notes.push("the dataset given on the command line is used".to_owned());
+    }
     let mut definition = format.definition()?;
     definition.system = config.get("description").map(literal_or_template).transpose()?;
     definition.system.take_if(|system| system.is_empty());

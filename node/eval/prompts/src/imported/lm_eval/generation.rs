@@ -48,7 +48,7 @@ pub(super) fn parameters(
     parameters.stop.retain(|stop| !stop.is_empty());
     if !parameters.stop.is_empty() {
         notes.push(until.map_or_else(
-            || "until is not set, so generation stops at the first blank line as in lm-eval, also inside reasoning".to_owned(),
+            || "`until` is not set: generation stops at the first blank line, even during reasoning (as in lm-eval)".to_owned(),
             |until| until.note("these stop sequences also apply inside reasoning"),
         ));
     }

@@ -457,3 +457,18 @@ metric_list:
     let error = read(&format!("{text}other: 1")).unwrap_err();
     assert!(error.starts_with("task.yaml, line 19: the key other"), "{error}");
 }
+
+#[test]
+fn notes_mention_the_dataset_only_if_the_task_names_one() {
+    let task = "task: t\noutput_type: generate_until\ndoc_to_text: '{{q}}'\ndoc_to_target: a\n";
+    let loaded = read(task).unwrap();
+    assert!(has_note(
+        &loaded,
+        "`until` is not set: generation stops at the first blank line, even"
+    ));
+    assert!(!has_note(&loaded, "the dataset given"));
+    assert!(has_note(
+        &read(&format!("{task}dataset_path: gsm8k")).unwrap(),
+        "the dataset given"
+    ));
+}
