@@ -18,8 +18,16 @@ pub(crate) use words::is_word_by_itself;
 use words::{Care, Words};
 
 /// Words after which a label is not what the answer means, as are those that end in `n't`.
-const DENIALS: [&str; 14] = [
+const DENIALS: [&str; 22] = [
     "not", "no", "never", "cannot", "non", "nicht", "kein", "keine", "pas", "nie", "não", "не", "不", "非",
+    "neither", "nor", "hardly", "weder", "ni", "nem", "né", "ни",
+];
+/// Phrases that deny the label directly after them.
+const CONTRASTS: [[&str; 2]; 4] = [
+    ["rather", "than"],
+    ["instead", "of"],
+    ["far", "from"],
+    ["anything", "but"],
 ];
 /// How answers refuse. What they name beside it is no answer, unless it stands alone; a brief label must also end its line.
 const REFUSALS: [&str; 10] = [
@@ -206,9 +214,12 @@ impl Named {
 
 /// Whether the words before a label say that it is not meant.
 fn is_denied(before: &str) -> bool {
-    before
-        .split_whitespace()
-        .any(|word| DENIALS.contains(&word.to_lowercase().as_str()) || word.ends_with("n't"))
+    let before = before.to_lowercase();
+    let words: Vec<&str> = before.split_whitespace().collect();
+    words
+        .iter()
+        .any(|word| DENIALS.contains(word) || word.ends_with("n't"))
+        || CONTRASTS.iter().any(|phrase| words.ends_with(phrase))
 }
 
 fn refuses(answer: &str) -> bool {

@@ -10,7 +10,8 @@ mod squad;
 mod tokens;
 
 pub use chrf::CHRF;
-pub use rouge::{ROUGE_L, rouge_n};
+pub use normalize::push_case_folded;
+pub use rouge::ROUGE_L;
 pub use squad::{EXACT_MATCH, EXACT_MATCH_V1, F1};
 
 /// The score against a reference without tokens, such as `?`: 1 for the same symbols, and 0 if the reference is empty.

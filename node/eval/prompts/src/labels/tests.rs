@@ -148,6 +148,8 @@ fn labels_are_read_in_other_scripts() {
         ["café", "thé"],
         &[("cafe\u{301}", "café"), ("THÉ", "thé"), ("cafe", "(none)")],
     );
+    check(["Straße", "Weg"], &[("STRASSE", "Straße")]);
+    check(["hate", "neither"], &[("It is neither.", "neither")]);
     check(["환불", "결제"], &[("환불입니다", "환불")]);
     check(["垃圾"], &[("不是垃圾", "(none)")]);
 }
@@ -242,6 +244,12 @@ fn brief_labels_in_passing_and_refusals_are_no_answers() {
             ("This is not a very positive text.", "(none)"),
             ("I don't think that this is positive.", "(none)"),
             ("This isn’t a **positive** text.", "(none)"),
+            ("neither good nor positive", "(none)"),
+            ("Neither positive nor bad.", "(none)"),
+            ("Not good, nor positive.", "(none)"),
+            ("It is far from positive.", "(none)"),
+            ("Mixed rather than positive.", "(none)"),
+            ("Neither part complains, so it is positive.", "positive"),
             ("This is a positive review.", "positive"),
             ("As the text does not complain, it is positive.", "positive"),
             ("I cannot say whether this is positive.", "(none)"),

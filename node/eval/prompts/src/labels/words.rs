@@ -3,6 +3,7 @@
 //! Each word has a space before and after it, so that a search for ` refund ` finds whole words, also side by side. Scripts that
 //! put no spaces between words make a word of each character.
 
+use fieldmark_scorers::text::push_case_folded;
 use icu_normalizer::ComposingNormalizerBorrowed;
 
 use super::letters;
@@ -129,7 +130,7 @@ impl Words {
             '’' => self.text.push('\''),
             '−' => self.text.push('-'),
             _ if care == Care::Case => self.text.push(character),
-            _ => self.text.extend(character.to_lowercase()),
+            _ => push_case_folded(&mut self.text, character),
         }
         if is_word_by_itself(character) {
             self.end_word();

@@ -21,7 +21,22 @@ const SPELLINGS: [(&str, &str); 11] = [
     ("!=", "≠"),
 ];
 
-/// The characters of a text in NFKC and lower case, with ASCII digits, dashes and quotes.
+/// Words that multiply the number before them, with their exponents.
+const MAGNITUDES: [(&str, &str); 11] = [
+    ("hundred", "e2"),
+    ("thousand", "e3"),
+    ("k", "e3"),
+    ("万", "e4"),
+    ("lakh", "e5"),
+    ("million", "e6"),
+    ("crore", "e7"),
+    ("亿", "e8"),
+    ("billion", "e9"),
+    ("bn", "e9"),
+    ("trillion", "e12"),
+];
+
+/// The characters of a text in NFKC and case-folded, with ASCII digits, dashes and quotes.
 pub(super) fn normalized(text: &str) -> Vec<char> {
     let text = protected(text);
     let mut text = ComposingNormalizerBorrowed::new_nfkc()
@@ -30,10 +45,22 @@ pub(super) fn normalized(text: &str) -> Vec<char> {
     for (spelling, replacement) in SPELLINGS {
         text = text.replace(spelling, replacement);
     }
-    text.chars()
-        .filter_map(plain)
-        .flat_map(char::to_lowercase)
-        .collect()
+    let mut folded = Vec::with_capacity(text.len());
+    for character in text.chars().filter_map(plain) {
+        push_case_folded(&mut folded, character);
+    }
+    folded
+}
+
+/// Appends a character with full case folding: `ß` becomes `ss`, and `ς` becomes `σ`.
+pub fn push_case_folded(text: &mut impl Extend<char>, character: char) {
+    // The dotless `ı` is a letter of its own, although its capital is `I`.
+    if character.is_ascii() || character == 'ı' {
+        text.extend([character.to_ascii_lowercase()]);
+    } else {
+        let upper = character.to_lowercase().flat_map(char::to_uppercase);
+        text.extend(upper.flat_map(char::to_lowercase));
+    }
 }
 
 /// The Unicode general category of a character.
@@ -64,7 +91,7 @@ fn plain(character: char) -> Option<char> {
     Some(match character {
         _ if character.is_ascii() => character,
         '‐' | '‒' | '–' | '−' => '-',
-        '‘' | '’' | 'ʼ' => '\'',
+        '‘' | '’' | 'ʼ' | '′' => '\'',
         '“' | '”' => '"',
         '⁄' | '∕' | '÷' => '/',
         '×' => '*',
@@ -72,7 +99,6 @@ fn plain(character: char) -> Option<char> {
         '٫' => '.',
         '٬' => ',',
         '٪' => '%',
-        'ς' => 'σ',
         'İ' => 'i',
         '\u{200b}' => ' ',
         '\u{fe00}'..='\u{fe0f}' => return None,
@@ -108,4 +134,33 @@ pub(super) fn without_digit_groups(text: &[char]) -> Vec<char> {
         .enumerate()
         .filter(|(at, character)| !is_separator(*at, **character));
     kept.map(|(_, character)| *character).collect()
+}
+
+/// Replaces a magnitude after a number with its exponent: `5 million` becomes `5e6`.
+pub(super) fn with_exponents(mut text: &[char]) -> Vec<char> {
+    let mut result = Vec::with_capacity(text.len());
+    while let [character, rest @ ..] = text {
+        result.push(*character);
+        text = rest;
+        if character.is_ascii_digit()
+            && let Some((exponent, rest)) = magnitude(rest)
+        {
+            result.extend(exponent.chars());
+            text = rest;
+        }
+    }
+    result
+}
+
+/// The exponent of the magnitude at the start of a text, and the text after it.
+fn magnitude(text: &[char]) -> Option<(&'static str, &[char])> {
+    let gap = text.iter().take_while(|c| matches!(c, ' ' | '*' | '{')).count();
+    let text = text.get(gap..)?;
+    MAGNITUDES.iter().find_map(|(word, exponent)| {
+        let (start, rest) = text.split_at_checked(word.chars().count())?;
+        let is_word =
+            start.iter().copied().eq(word.chars()) && !rest.first().is_some_and(|c| c.is_alphanumeric());
+        // `300 K` is a temperature.
+        (is_word && (gap == 0 || *word != "k")).then_some((*exponent, rest))
+    })
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::normalize::normalized;
 use super::tokens::{Style, tokenize};
-use super::{f1, overlap, same_symbols};
+use super::{f1, same_symbols};
 use crate::{Kind, Scorer, of_texts};
 
 /// F1 of the longest common subsequence of words.
@@ -33,19 +33,6 @@ pub(crate) fn rouge_l(prediction: &str, reference: &str) -> f64 {
         predicted.len(),
         expected.len(),
     )
-}
-
-/// ROUGE-N: F1 of the n-grams of `length` tokens.
-#[must_use]
-pub fn rouge_n(prediction: &str, reference: &str, length: usize) -> f64 {
-    let [predicted, expected] = token_ids(prediction, reference);
-    if expected.is_empty() {
-        return same_symbols(prediction, reference);
-    }
-    let mut predicted: Vec<&[usize]> = predicted.windows(length.max(1)).collect();
-    let mut expected: Vec<&[usize]> = expected.windows(length.max(1)).collect();
-    let same = overlap(&mut predicted, &mut expected);
-    f1(same, predicted.len(), expected.len())
 }
 
 /// The tokens of both texts, as indices into their joint vocabulary.

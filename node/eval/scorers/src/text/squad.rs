@@ -3,7 +3,7 @@
 //! As in SQuAD's script, case, punctuation and English articles are ignored. The deviations are those of the tokenizer, and that an
 //! article counts where it is not used as one: in `A`, `The The` and `vitamin A`.
 
-use super::normalize::{normalized, without_digit_groups};
+use super::normalize::{normalized, with_exponents, without_digit_groups};
 use super::tokens::{Style, tokenize};
 use super::{f1, overlap, same_symbols};
 use crate::{Kind, Scorer, of_texts};
@@ -75,12 +75,13 @@ fn compare(prediction: &str, reference: &str, partial: fn(&mut [String], &mut [S
     if expected.is_empty() {
         return same_symbols(prediction, reference);
     }
-    // `10 000` may be one number or two, so both readings are tried.
-    let is_same_ungrouped = || {
-        let [predicted, expected] = words(&without_digit_groups(&one), &without_digit_groups(&other));
+    // `10 000` may be one number or two, and `5 million` one token or two, so both readings are tried.
+    let has_same_values = || {
+        let [one, other] = [&one, &other].map(|text| with_exponents(&without_digit_groups(text)));
+        let [predicted, expected] = words(&one, &other);
         predicted == expected
     };
-    if predicted == expected || is_same_ungrouped() {
+    if predicted == expected || has_same_values() {
         1.0
     } else if expected
         .iter()

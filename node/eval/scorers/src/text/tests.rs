@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use serde::Deserialize;
 
 use super::chrf::chrf;
-use super::rouge::{common_subsequence, rouge_l, rouge_n};
+use super::rouge::{common_subsequence, rouge_l};
 use super::squad::{exact_match, token_f1};
 
 #[derive(Deserialize)]
@@ -13,21 +13,15 @@ struct Scores {
     references: Vec<String>,
     exact_match: f64,
     f1: f64,
-    rouge_1: f64,
-    rouge_2: f64,
     rouge_l: f64,
     chrf: f64,
 }
 
 /// Where the packages are wrong: they equate all articles, split words at `ä`, ignore Chinese, and keep curly quotes as words.
-const CORRECTED: [(&str, &str, f64); 9] = [
+const CORRECTED: [(&str, &str, f64); 5] = [
     ("a", "exact match", 0.0),
-    ("Der Zug fährt um acht Uhr ab.", "ROUGE-1", 2.0 / 3.0),
-    ("Der Zug fährt um acht Uhr ab.", "ROUGE-2", 0.4),
     ("Der Zug fährt um acht Uhr ab.", "ROUGE-L", 2.0 / 3.0),
     ("火车八点出发。", "F1", 2.0 / 3.0),
-    ("火车八点出发。", "ROUGE-1", 2.0 / 3.0),
-    ("火车八点出发。", "ROUGE-2", 0.6),
     ("火车八点出发。", "ROUGE-L", 2.0 / 3.0),
     ("He said: “the end”.", "F1", 1.0),
 ];
@@ -46,16 +40,6 @@ fn metrics_equal_those_of_squad_rouge_score_and_sacrebleu() {
         for (name, found, expected) in [
             ("exact match", ours(&exact_match), row.exact_match),
             ("F1", ours(&token_f1), row.f1),
-            (
-                "ROUGE-1",
-                ours(&|answer, reference| rouge_n(answer, reference, 1)),
-                row.rouge_1,
-            ),
-            (
-                "ROUGE-2",
-                ours(&|answer, reference| rouge_n(answer, reference, 2)),
-                row.rouge_2,
-            ),
             ("ROUGE-L", ours(&rouge_l), row.rouge_l),
             ("chrF", ours(&chrf), row.chrf),
         ] {
@@ -75,9 +59,7 @@ fn metrics_equal_those_of_squad_rouge_score_and_sacrebleu() {
 type Metric = fn(&str, &str) -> f64;
 
 /// Exact match and F1 come first.
-const METRICS: [Metric; 4] = [exact_match, token_f1, rouge_l, |one, other| {
-    rouge_n(one, other, 1)
-}];
+const METRICS: [Metric; 3] = [exact_match, token_f1, rouge_l];
 
 #[track_caller]
 fn assert_matches(metrics: &[Metric], pairs: &[(&str, &str)], is_match: bool) {
@@ -142,6 +124,19 @@ fn the_same_quantity_matches_however_it_is_written() {
         ("10\\,000", "10000"),
         ("12'500", "12\u{202f}500"),
         ("m²", "m2"),
+        ("5m/s", "5 m / s"),
+        ("$1.1 Million", "1,100,000"),
+        ("5k", "5000"),
+        ("5万", "50000"),
+        ("5′", "5'"),
+        ("5″", "5\""),
+        ("5''", "5\""),
+        ("5'", "5"),
+        ("'5'", "\"5\""),
+        ("“Apollo 11”", "'Apollo 11'"),
+        // A factorial or an accounting negative looks like an exclamation or a numbered option.
+        ("5!", "5"),
+        ("(5)", "5"),
         ("x+1", "x + 1"),
     ];
     assert_matches(&METRICS[..2], &pairs, true);
@@ -180,6 +175,17 @@ fn different_meanings_do_not_match() {
         ("A+", "A-"),
         ("AB-", "AB"),
         ("18+", "18"),
+        ("5 m/s", "5 ms"),
+        ("5m/s", "5ms"),
+        ("2 m/g", "2 mg"),
+        ("5'", "5\""),
+        ("5′", "5″"),
+        ("5’", "5''"),
+        ("5°", "5'"),
+        ("5 million", "5"),
+        ("5 million", "5 billion"),
+        ("5km", "5000m"),
+        ("kır", "kir"),
         ("vitamin A", "vitamin"),
         ("零下-5度", "零下5度"),
         ("北京", "南京"),
@@ -211,6 +217,9 @@ fn case_and_punctuation_are_ignored_in_every_script() {
         ("«Москва»", "москва"),
         ("القاهرة؟", "القاهرة"),
         ("ΟΔΟΣ", "οδος"),
+        ("STRASSE", "Straße"),
+        ("STRAẞE", "strasse"),
+        ("ᾳ", "ΑΙ"),
         ("İstanbul", "istanbul"),
         ("¿Qué?", "que\u{301}"),
         ("“O’Brien”", "O'Brien"),
@@ -239,7 +248,6 @@ fn partial_credit_works_in_every_script() {
     assert_eq!(token_f1("北京市", "北京"), 0.8);
     assert_eq!(rouge_l("Банк снизил ставку", "Поезд опоздал"), 0.0);
     assert!((rouge_l("Завод нанял 200 рабочих", "Дети нашли в реке 200 монет") - 0.2).abs() < 1e-9);
-    assert_eq!(rouge_n("Город открыл школу", "город открыл музей", 2), 0.5);
 }
 
 #[test]

@@ -26,7 +26,7 @@ pub(super) enum Style {
 
 /// The tokens of two normalised texts.
 ///
-/// A currency, percent or degree sign counts only where the other text has a different one on the same number: `$29` is `29`, but
+/// A currency, percent, degree, foot or inch sign counts only where the other text has a different one on the same number: `$29` is `29`, but
 /// not `€29`.
 pub(super) fn tokenize(texts: [&[char]; 2], style: Style) -> [Vec<String>; 2] {
     let [one, other] = texts.map(|text| Lexer::tokens(text, style));
@@ -63,6 +63,8 @@ struct Lexer<'a> {
     current: Token,
     /// Punctuation that was deleted since `current` last grew.
     deleted: Option<char>,
+    /// The quotation mark that has been opened and not yet closed.
+    open_quote: Option<char>,
     tokens: Vec<Token>,
 }
 
@@ -74,6 +76,7 @@ impl<'a> Lexer<'a> {
             before: ' ',
             current: Token::default(),
             deleted: None,
+            open_quote: None,
             tokens: Vec::new(),
         };
         while let [character, after @ ..] = lexer.rest {
@@ -217,6 +220,9 @@ impl<'a> Lexer<'a> {
 
     /// Anything that is neither a letter nor a digit.
     fn symbol(&mut self, character: char) {
+        if matches!(character, '\'' | '"') {
+            self.quote(character);
+        }
         match character {
             _ if character.is_whitespace() => self.end_token(),
             '-' if self.is_sign() => {
@@ -232,11 +238,39 @@ impl<'a> Lexer<'a> {
             _ if self.style == Style::Rouge => self.end_token(),
             '+' | '<' | '>' if self.is_operator(character) => self.own_token(character),
             '/' | '*' if self.is_beside_digit() => self.push(character),
+            '/' if self.is_in_compound_unit() => self.own_token(character),
             '=' => self.end_token(),
             _ if character.is_ascii_punctuation() => self.deleted = Some(character),
             _ if is_punctuation(character) => self.end_token(),
             _ => self.own_token(character),
         }
+    }
+
+    /// Tracks quotations. A mark after a number that closes no quotation is the unit of that number: `5'`, `5"`.
+    fn quote(&mut self, mark: char) {
+        let is_word_end = !is_spaced(self.next());
+        if is_word_end && self.open_quote == Some(mark) {
+            self.open_quote = None;
+        } else if self.current.text.is_empty() {
+            self.open_quote.get_or_insert(mark);
+        } else if is_word_end && self.before.is_ascii_digit() {
+            let unit = if self.next() == '\'' { '"' } else { mark };
+            self.current.unit.get_or_insert(unit);
+        }
+    }
+
+    /// Whether a slash divides the unit of a number: `5 m/s` is not `5 ms`.
+    fn is_in_compound_unit(&self) -> bool {
+        let is_digit = |character: char| character.is_ascii_digit();
+        let tokens = self.tokens.iter().chain([&self.current]).rev();
+        let mut words = tokens
+            .map(|token| token.text.as_str())
+            .filter(|word| !word.is_empty());
+        let (unit, number) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+        let divisor = self.rest.strip_prefix(&[' ']).unwrap_or(self.rest);
+        divisor.first().is_some_and(|next| next.is_alphabetic())
+            && unit.ends_with(char::is_alphabetic)
+            && (unit.trim_start_matches('-').starts_with(is_digit) || number.ends_with(is_digit))
     }
 
     /// Whether a hyphen is a minus sign (`-5`, `-$40`), and not part of a range or name (`3-5`, `5%-10%`, `B-52`).

@@ -32,7 +32,7 @@ PAIRS = [
 
 def main():
     """Scores each pair by each package."""
-    scorer = rouge_scorer.RougeScorer(["rouge1", "rouge2", "rougeL"], use_stemmer=False)
+    scorer = rouge_scorer.RougeScorer(["rougeL"], use_stemmer=False)
     rows = []
     for answer, references in PAIRS:
         rouge = scorer.score_multi(references, answer)
@@ -42,8 +42,6 @@ def main():
                 "references": references,
                 "exact_match": float(squad.metric_max_over_ground_truths(squad.exact_match_score, answer, references)),
                 "f1": float(squad.metric_max_over_ground_truths(squad.f1_score, answer, references)),
-                "rouge_1": rouge["rouge1"].fmeasure,
-                "rouge_2": rouge["rouge2"].fmeasure,
                 "rouge_l": rouge["rougeL"].fmeasure,
                 "chrf": sentence_chrf(answer, references).score / 100,
             }
