@@ -139,13 +139,13 @@ impl Divided {
         let (mut notes, mut warnings) = (Vec::new(), Vec::new());
         if !self.words.is_empty() {
             notes.push(format!(
-                "attributes (not passed to models as numeric features): {}",
+                "non-numeric columns, kept as attributes for slices and for models that read text: {}",
                 few(&self.words)
             ));
         }
         if !self.row_numbers.is_empty() {
             warnings.push(format!(
-                "ignored as a data frame index: {}; rename such a column to keep it",
+                "ignored the index column of a data frame ({}); rename such a column to keep it",
                 few(&self.row_numbers)
             ));
         }

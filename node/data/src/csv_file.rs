@@ -138,7 +138,7 @@ impl CsvTable {
     fn next_names(&mut self) -> Result<bool, Broken> {
         if !self.names.is_empty() {
             self.skipped = vec![format!(
-                "skipped everything up to line {} as a title",
+                "skipped the title above the header (up to line {})",
                 self.records.line
             )];
         }

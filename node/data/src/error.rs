@@ -285,7 +285,7 @@ pub enum DataError {
         fix: &'static str,
     },
     /// The same fault in several rows.
-    #[error("{first} (also at {}{})", list(also), if *more > 0 { format!(" and in {more} more row{}", if *more == 1 { "" } else { "s" }) } else { String::new() })]
+    #[error("{first} (similar errors at {}{})", list(also), if *more > 0 { format!(" and in {more} more row{}", if *more == 1 { "" } else { "s" }) } else { String::new() })]
     Repeated {
         /// The first of them.
         first: Box<DataError>,

@@ -102,7 +102,7 @@ impl Columns {
         };
         if lost {
             let detail = format!(
-                "{location}, column '{}': the id '{}' is a rounded number, so several records may share it; save ids as strings \
+                "{location}, column '{}': the id '{}' is stored as a floating-point number and has lost digits, so several records may share it; save ids as strings \
                  or integers",
                 shortened(name),
                 shortened(&text)

@@ -303,7 +303,7 @@ fn votes_need_no_features_and_name_the_words_taken() {
         "line 2",
         "'model_a'",
         "'a', 'b' or 'tie'",
-        "also at line 4, line 5",
+        "similar errors at line 4, line 5",
     ] {
         assert!(error.contains(words), "{error}");
     }

@@ -116,7 +116,11 @@ fn columns_like_the_ground_truth_need_a_flag() {
         assert_refused(
             &rows,
             "",
-            &["(predictions) or scores", "`--label label`", "`--metric accuracy`"],
+            &[
+                "(predictions) or scores",
+                "`--label label`",
+                "`--metric accuracy`",
+            ],
         );
         assert_read(&rows, "--label label", "careful 100, eager 50 of 2");
         assert_read(&rows, "--metric accuracy", "careful 50, eager 100 of 2");
