@@ -45,7 +45,11 @@ pub(crate) enum FeedbackAction {
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
     /// Delete stored predictions older than a given age
-    #[command(name = "prune", alias = "forget", after_help = "Example:\n  fieldmark feedback prune --days 30")]
+    #[command(
+        name = "prune",
+        alias = "forget",
+        after_help = "Example:\n  fieldmark feedback prune --days 30"
+    )]
     Forget(Forget),
 }
 

@@ -124,9 +124,7 @@ fn follow(run: &Run<'_>, author: &Participant) -> Result<()> {
         let released = shown.get("released").and_then(Value::as_u64).unwrap_or(0);
         let epsilon = shown.get("epsilon_released").and_then(Value::as_f64);
         let epsilon = epsilon.unwrap_or(f64::NAN);
-        run.tell(&format!(
-            "{released} of {ROUNDS} rounds, ε {epsilon:.2} so far"
-        ));
+        run.tell(&format!("{released} of {ROUNDS} rounds, ε {epsilon:.2} so far"));
     }
     Ok(())
 }

@@ -216,7 +216,7 @@ pub(crate) fn too_few(task: &Task, batch: BatchId, accepted: u64) -> Option<Abor
     (accepted < task.reports_needed()).then(|| Abort {
         batch,
         reason: AbortReason::TooFewReports,
-        detail: format!("{accepted} reports were accepted, but at least {needed} are required"),
+        detail: format!("too few were accepted: {accepted} of at least {needed}"),
     })
 }
 
