@@ -284,7 +284,7 @@ fn accuracies(found: &Value) -> Vec<(String, f64)> {
     let row = |model: &Value| {
         Some((
             model["name"].as_str()?.to_owned(),
-            model["overall"]["value"].as_f64()?,
+            model.pointer("/overall/value")?.as_f64()?,
         ))
     };
     found["models"]
