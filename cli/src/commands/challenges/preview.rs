@@ -204,7 +204,7 @@ mod tests {
             "16 sums",
             "north",
             "As long as one aggregator you trust",
-            "88.1% of the time",
+            "88.1% accuracy",
             "at most 7.39,",
             "net@1.0.0  ada     onnx",
             "25.0% of the budget of data source 'wards' (ε = 4): 100.0% remaining before, 75.0% after",

@@ -359,7 +359,7 @@ fn ids_that_are_numbers_with_a_point_are_whole_or_refused() {
     assert_eq!(open(vec![1000.0, 1001.0]).unwrap(), ["1000", "1001"]);
     let error = open(vec![1.582_218_195_625_939e18, 7.0]).unwrap_err().to_string();
     assert!(
-        error.contains("row 0, column 'id'") && error.contains("rounded"),
+        error.contains("row 0, column 'id'") && error.contains("lost digits"),
         "{error}"
     );
 }

@@ -126,12 +126,12 @@ fn unclear() -> Vec<(&'static str, Vec<u8>, &'static [&'static str])> {
         (
             "a rounded id",
             row("record_id,label,a\n1.58221819562594E+18,0,1\n"),
-            &["rounded", "strings or integers"],
+            &["lost digits", "strings or integers"],
         ),
         (
             "another rounded id",
             row("record_id,label,a\n1582218195625938944.0,0,1\n"),
-            &["rounded"],
+            &["lost digits"],
         ),
         (
             "a total with a label",
