@@ -134,11 +134,17 @@ async fn a_file_that_lies_about_its_sizes_ends_one_process() {
     };
     let Some(folder) = package("", lie) else { return };
     let builder = builder(&folder);
-    let error = Runner::start(&builder.config, spec(&folder, &builder).await)
-        .await
-        .unwrap_err();
-    assert!(matches!(error, StartError::Crashed { .. }), "{error}");
-    assert!(error.to_string().contains("wrong shape"), "{error}");
+    // llama-server logs on a thread that it does not wait for at exit, so a busy machine can lose its reason.
+    for _ in 0..20 {
+        let error = Runner::start(&builder.config, spec(&folder, &builder).await)
+            .await
+            .unwrap_err();
+        assert!(matches!(error, StartError::Crashed { .. }), "{error}");
+        if error.to_string().contains("wrong shape") {
+            return;
+        }
+    }
+    panic!("the server's reason was never reported");
 }
 
 #[tokio::test]
