@@ -11,8 +11,10 @@ use fieldmark_fl::corrupt::CorruptError;
 pub enum Location {
     /// A line of a CSV file; the header is line 1.
     Line(u64),
-    /// A row of an array; the first is row 0, as in Python. In a workbook, the number that the spreadsheet shows.
+    /// A row, by the number that is shown; in a workbook, the number that the spreadsheet shows.
     Row(u64),
+    /// A row of a Parquet file or an array, by its index from 0. Messages count from 1.
+    Index(u64),
 }
 
 /// Bits of a number that count lines or rows; those above count the parts of a table in several files.
@@ -25,15 +27,25 @@ impl Location {
         match self {
             Self::Line(line) => Self::Line(line | part),
             Self::Row(row) => Self::Row(row | part),
+            Self::Index(index) => Self::Index(index | part),
+        }
+    }
+
+    /// The id of a record that has none. Ids identify records across versions, so an index stays as it is.
+    pub(crate) fn record_id(self) -> String {
+        match self {
+            Self::Index(index) => Self::Row(index).to_string(),
+            other => other.to_string(),
         }
     }
 }
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, number) = match self {
+        let (what, number) = match *self {
             Self::Line(line) => ("line", line),
             Self::Row(row) => ("row", row),
+            Self::Index(index) => ("row", index.saturating_add(1)),
         };
         let (part, place) = (number >> PLACE_BITS, number & ((1 << PLACE_BITS) - 1));
         match part {

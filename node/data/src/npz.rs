@@ -161,7 +161,7 @@ impl Table for NpzTable {
             return step.err().map(Err);
         }
         self.at += 1;
-        Some(Ok(Location::Row(self.at - 1)))
+        Some(Ok(Location::Index(self.at - 1)))
     }
 
     fn version(&mut self) -> Result<String, DataError> {

@@ -395,9 +395,9 @@ impl Table for ParquetTable {
                 }
             }
         }
-        let location = Location::Row(self.number);
+        let location = Location::Index(self.number);
         if self.pictures {
-            self.unnamed = location.to_string();
+            self.unnamed = location.record_id();
         }
         self.at += 1;
         self.number += 1;

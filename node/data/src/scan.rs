@@ -153,7 +153,8 @@ struct Scan {
     profiler: Profiler,
     errors: Vec<DataError>,
     refused: u64,
-    places_are_lines: bool,
+    /// The kind of location that the rows have.
+    locate: fn(u64) -> Location,
     target: TargetKind,
     /// Rows whose record is another than that of the row before.
     starts: u64,
@@ -181,7 +182,7 @@ impl Scan {
             profiler: Profiler::new(rows.columns()),
             errors: Vec::new(),
             refused: 0,
-            places_are_lines: false,
+            locate: Location::Row,
             target: options.target,
             starts: 0,
             last_id: String::new(),
@@ -240,11 +241,12 @@ impl Scan {
         };
         let id: [u8; 16] = id_hash(&row.record_id);
         self.follow(&row.record_id);
-        let (is_line, location) = match row.location {
-            Location::Line(line) => (true, line),
-            Location::Row(number) => (false, number),
+        let (locate, location): (fn(u64) -> Location, u64) = match row.location {
+            Location::Line(line) => (Location::Line, line),
+            Location::Row(number) => (Location::Row, number),
+            Location::Index(index) => (Location::Index, index),
         };
-        self.places_are_lines = is_line;
+        self.locate = locate;
         let entry = Entry {
             id,
             row: self.rows,
@@ -315,8 +317,8 @@ impl Scan {
         for problem in &grouped.problems {
             self.errors.push(DataError::Duplicate {
                 path: path.clone(),
-                location: self.location(problem.location),
-                first: self.location(problem.first),
+                location: (self.locate)(problem.location),
+                first: (self.locate)(problem.first),
                 record: String::new(),
                 slice: problem
                     .slice
@@ -351,14 +353,6 @@ impl Scan {
             scattered,
             sort_bytes: bytes,
         })
-    }
-
-    fn location(&self, number: u64) -> Location {
-        if self.places_are_lines {
-            Location::Line(number)
-        } else {
-            Location::Row(number)
-        }
     }
 
     fn summary(

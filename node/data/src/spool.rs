@@ -134,6 +134,7 @@ pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
     let (kind, number) = match row.location {
         Location::Line(line) => (0, line),
         Location::Row(number) => (1, number),
+        Location::Index(index) => (2, index),
     };
     out.push(kind);
     out.extend(number.to_le_bytes());
@@ -199,12 +200,12 @@ fn text(out: &mut Vec<u8>, text: Option<&str>) {
 
 pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
     let mut left = Left(bytes);
-    let line = left.byte()? == 0;
+    let kind = left.byte()?;
     let number = u64::from_le_bytes(left.take()?);
-    let location = if line {
-        Location::Line(number)
-    } else {
-        Location::Row(number)
+    let location = match kind {
+        0 => Location::Line(number),
+        1 => Location::Row(number),
+        _ => Location::Index(number),
     };
     let record_id = left.needed()?;
     let slice = match left.text()?.ok_or_else(broken)? {

@@ -48,7 +48,7 @@ impl Columns {
             location,
             attributes: self.attributes.iter().map(&mut attribute).collect(),
             record_id: match self.roles.are_by_row() {
-                true => location.to_string(),
+                true => location.record_id(),
                 false => self.id(location, cells.cell(self.roles.id))?,
             },
             slice: self

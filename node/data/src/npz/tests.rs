@@ -71,7 +71,7 @@ fn values_and_row_counts_are_checked() {
     let features = [0.0_f32, f32::INFINITY].map(f32::to_le_bytes).concat();
     let (_dir, path) = npz("<f4", "(2, 1)", &features);
     let error = crate::open(&path).unwrap_err().to_string();
-    assert!(error.contains("row 1, column 'features[0]'"), "{error}");
+    assert!(error.contains("row 2, column 'features[0]'"), "{error}");
     let (_dir, path) = npz("<f4", "(1, 2)", &features);
     assert!(
         crate::open(&path)

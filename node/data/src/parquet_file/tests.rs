@@ -186,7 +186,7 @@ fn missing_and_unseen_values_name_row_and_column() {
     // The column `hour` lacks its last value: no feature then, unless something stands for it.
     let error = crate::open(&path).unwrap_err().to_string();
     assert!(
-        error.contains("row 5, column 'hour'") && error.contains("--fill"),
+        error.contains("row 6, column 'hour'") && error.contains("--fill"),
         "{error}"
     );
     let labels = ReadOptions {
@@ -194,7 +194,35 @@ fn missing_and_unseen_values_name_row_and_column() {
         ..options()
     };
     let error = crate::open_with(&path, &labels).unwrap_err().to_string();
-    assert!(error.contains("row 1, column 'label': found '1'"), "{error}");
+    assert!(error.contains("row 2, column 'label': found '1'"), "{error}");
+}
+
+#[test]
+fn records_without_ids_keep_their_index_although_messages_count_from_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("data.parquet");
+    let schema = "message m { required int32 label; required int32 x; }";
+    let schema = Arc::new(parse_message_type(schema).unwrap());
+    let file = File::create(&path).unwrap();
+    let mut writer = SerializedFileWriter::new(file, schema, Arc::default()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    while let Some(mut column) = group.next_column().unwrap() {
+        let values = column.typed::<parquet::data_type::Int32Type>();
+        values.write_batch(&[3, 7], None, None).unwrap();
+        column.close().unwrap();
+    }
+    group.close().unwrap();
+    writer.close().unwrap();
+    let mut options = ReadOptions {
+        by_row: true,
+        ..ReadOptions::default()
+    };
+    let records = crate::open_with(&path, &options).unwrap().records().unwrap();
+    let ids: Vec<String> = records.map(|source| source.unwrap().record_id).collect();
+    assert_eq!(ids, ["row 0", "row 1"]);
+    options.labels = vec!["7".into()];
+    let error = crate::open_with(&path, &options).unwrap_err().to_string();
+    assert!(error.contains("row 1, column 'label': found '3'"), "{error}");
 }
 
 /// Writes one column.
@@ -359,7 +387,7 @@ fn ids_that_are_numbers_with_a_point_are_whole_or_refused() {
     assert_eq!(open(vec![1000.0, 1001.0]).unwrap(), ["1000", "1001"]);
     let error = open(vec![1.582_218_195_625_939e18, 7.0]).unwrap_err().to_string();
     assert!(
-        error.contains("row 0, column 'id'") && error.contains("lost digits"),
+        error.contains("row 1, column 'id'") && error.contains("lost digits"),
         "{error}"
     );
 }
