@@ -57,6 +57,8 @@ impl fmt::Display for Location {
 
 /// Most locations that a repeated fault lists.
 pub const ALSO_MAX: usize = 3;
+/// Most other values that a repeated error lists.
+const VALUES_MAX: usize = 5;
 
 /// A cell's value as an error shows it.
 fn quoted(value: &str) -> String {
@@ -67,12 +69,17 @@ fn quoted(value: &str) -> String {
     }
 }
 
-fn list(locations: &[Location]) -> String {
-    locations
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(", ")
+/// Where an error occurs again, and with which other values.
+fn repeats(locations: &[Location], more: u64, values: &[Box<str>]) -> String {
+    let locations: Vec<String> = locations.iter().map(ToString::to_string).collect();
+    let more = match more {
+        0 => String::new(),
+        1 => " and in 1 more row".to_owned(),
+        more => format!(" and in {more} more rows"),
+    };
+    let values: Vec<String> = values.iter().map(|value| quoted(value)).collect();
+    let also = if values.is_empty() { "" } else { "; also found " };
+    format!("{}{more}{also}{}", locations.join(", "), values.join(", "))
 }
 
 /// What the system said of a step with a file.
@@ -297,7 +304,7 @@ pub enum DataError {
         fix: &'static str,
     },
     /// The same fault in several rows.
-    #[error("{first} (similar errors at {}{})", list(also), if *more > 0 { format!(" and in {more} more row{}", if *more == 1 { "" } else { "s" }) } else { String::new() })]
+    #[error("{first} (similar errors at {})", repeats(also, *more, values))]
     Repeated {
         /// The first of them.
         first: Box<DataError>,
@@ -305,6 +312,8 @@ pub enum DataError {
         also: Vec<Location>,
         /// Further rows.
         more: u64,
+        /// The first few values that differ from that of the first error.
+        values: Vec<Box<str>>,
     },
     /// Several arrays that cannot be used.
     #[error("{}", faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
@@ -416,7 +425,7 @@ impl DataError {
             if let Some(location) = error.location()
                 && let Some(like) = kept.iter_mut().find(|kept| kept.is_like(&error))
             {
-                like.repeat(location);
+                like.repeat(location, error);
             } else {
                 kept.push(error);
             }
@@ -431,23 +440,38 @@ impl DataError {
         }
     }
 
-    /// Takes note that the fault is there again.
-    pub(crate) fn repeat(&mut self, at: Location) {
-        if let Self::Repeated { also, more, .. } = self {
-            if also.len() < ALSO_MAX {
-                also.push(at);
-            } else {
-                *more += 1;
-            }
-            return;
+    /// Adds a similar error at another location.
+    pub(crate) fn repeat(&mut self, at: Location, similar: Self) {
+        if !matches!(self, Self::Repeated { .. }) {
+            let path = PathBuf::new();
+            *self = Self::Repeated {
+                first: Box::new(std::mem::replace(self, Self::Empty { path })),
+                also: Vec::new(),
+                more: 0,
+                values: Vec::new(),
+            };
         }
-        let path = PathBuf::new();
-        let first = Box::new(std::mem::replace(self, Self::Empty { path }));
-        *self = Self::Repeated {
+        let Self::Repeated {
             first,
-            also: vec![at],
-            more: 0,
+            also,
+            more,
+            values,
+        } = self
+        else {
+            return;
         };
+        if also.len() < ALSO_MAX {
+            also.push(at);
+        } else {
+            *more += 1;
+        }
+        if let (Self::Value { found: known, .. }, Self::Value { found, .. }) = (&**first, similar)
+            && found != *known
+            && values.len() < VALUES_MAX
+            && !values.contains(&found)
+        {
+            values.push(found);
+        }
     }
 
     /// Whether one row is at fault and others can still be read.

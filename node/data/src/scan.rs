@@ -207,7 +207,7 @@ impl Scan {
         if let Some(location) = error.location()
             && let Some(like) = self.errors.iter_mut().find(|kept| kept.is_like(&error))
         {
-            like.repeat(location);
+            like.repeat(location, error);
         } else if self.errors.len() < ERRORS_MAX {
             self.errors.push(error);
         }

@@ -291,7 +291,7 @@ fn votes_need_no_features_and_name_the_words_taken() {
     assert_eq!((report.summary.records, report.summary.labels.len()), (3, 3));
     assert_eq!((report.summary.features, report.profile.identical), (0, 0));
     let report = checked(
-        b"record_id,label\nv0,model_a\nv1,tie\nv2,model_b\nv3,model_a\n",
+        b"record_id,label\nv0,model_a\nv1,tie\nv2,model_b\nv3,model_a\nv4,model_b\nv5,tie (bothbad)\n",
         &votes,
     )
     .unwrap();
@@ -303,7 +303,7 @@ fn votes_need_no_features_and_name_the_words_taken() {
         "line 2",
         "'model_a'",
         "'a', 'b' or 'tie'",
-        "similar errors at line 4, line 5",
+        "similar errors at line 4, line 5, line 6 and in 1 more row; also found 'model_b', 'tie (bothbad)')",
     ] {
         assert!(error.contains(words), "{error}");
     }
