@@ -262,7 +262,10 @@ impl Roles {
             return Some("is a totals row");
         }
         let is_word = |cell: Cell<'_>| matches!(cell, Cell::Text(text) if shape(text.trim()) == Shape::None);
-        let units = first && self.text.is_none() && (no_id || UNITS.contains(&id.to_lowercase().as_str()));
+        let has_no_text = |at| cells.cell(at).is_missing() && self.is_unlabelled(label);
+        let units = first
+            && self.text.is_none_or(has_no_text)
+            && (no_id || UNITS.contains(&id.to_lowercase().as_str()));
         (units && texts().all(is_word)).then_some("contains units")
     }
 }

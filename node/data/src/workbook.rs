@@ -40,7 +40,7 @@ pub(crate) struct WorkbookTable {
 }
 
 impl WorkbookTable {
-    /// Opens the sheet named `wanted`, or the only one with values; `is_header` recognises the row of column names.
+    /// Opens the sheet named `wanted`, or the only one with a table; `is_header` recognises the row of column names.
     pub(crate) fn open(
         path: &Path,
         wanted: Option<&str>,
@@ -53,7 +53,7 @@ impl WorkbookTable {
             let detail = format!("sheet '{}' is empty; select another with --sheet", sheet.name);
             return Err(DataError::options(path, detail));
         };
-        let mut notes = Vec::new();
+        let mut notes = Vec::from_iter(sheet.note.take());
         if sheet.rows.range(..top).next().is_some() {
             notes.push(format!(
                 "skipped the rows above row {} as a title",

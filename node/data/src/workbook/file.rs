@@ -19,6 +19,8 @@ use crate::error::{DataError, io_error, shortened};
 pub(super) const BYTES_MAX: u64 = 512 << 20;
 /// Sheets that an error lists.
 const LISTED_MAX: usize = 20;
+/// Most values of a sheet of notes, each in a row of its own. A longer column could be a list of records.
+const NOTES_MAX: usize = 10;
 
 /// Why a workbook cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -70,7 +72,7 @@ impl From<XlsxError> for Problem {
     }
 }
 
-/// The sheet named `wanted`, or the only visible one with values, and the file's BLAKE3 hash.
+/// The sheet named `wanted`, or the only visible one with a table, and the file's BLAKE3 hash.
 pub(super) fn read(path: &Path, wanted: Option<&str>) -> Result<(Sheet, String), DataError> {
     let file = File::open(path).map_err(|error| io_error(path, "open", error))?;
     if file.metadata().is_ok_and(|about| about.len() > BYTES_MAX) {
@@ -117,7 +119,15 @@ impl<'b> Workbook<'b> {
     }
 
     fn read(mut self, wanted: Option<&str>) -> Result<Sheet, Problem> {
-        let mut sheet = Sheet::new(self.select(wanted)?);
+        let (name, skipped) = self.select(wanted)?;
+        let mut sheet = Sheet::new(name);
+        sheet.note = (!skipped.is_empty()).then(|| {
+            format!(
+                "read the sheet '{}', the only one with a table; select another with --sheet: {}",
+                shortened(&sheet.name),
+                listed(&skipped)
+            )
+        });
         if let Sheets::Xlsx(book) = &mut self.sheets {
             xlsx::read(book, &mut sheet)?;
             return Ok(sheet);
@@ -146,7 +156,8 @@ impl<'b> Workbook<'b> {
         Ok(sheet)
     }
 
-    fn select(&mut self, wanted: Option<&str>) -> Result<String, Problem> {
+    /// The sheet to read, and the sheets of notes that were skipped.
+    fn select(&mut self, wanted: Option<&str>) -> Result<(String, Vec<String>), Problem> {
         let mut sheets = self.sheets.sheets_metadata().to_vec();
         sheets.retain(|sheet| sheet.typ == SheetType::WorkSheet);
         let names: Vec<String> = sheets.iter().map(|sheet| sheet.name.clone()).collect();
@@ -154,32 +165,46 @@ impl<'b> Workbook<'b> {
             let is_alike = |name: &&String| name.trim().to_lowercase() == wanted.trim().to_lowercase();
             let exact = names.iter().find(|name| *name == wanted);
             let found = exact.or_else(|| names.iter().find(is_alike));
-            return found.cloned().ok_or_else(|| Problem::UnknownSheet {
-                wanted: shortened(wanted),
-                available: listed(&names),
-            });
+            return found
+                .map(|name| (name.clone(), Vec::new()))
+                .ok_or_else(|| Problem::UnknownSheet {
+                    wanted: shortened(wanted),
+                    available: listed(&names),
+                });
         }
-        let mut filled = Vec::new();
-        for sheet in sheets {
-            if sheet.visible == SheetVisible::Visible && self.has_values(&sheet.name)? {
+        let (mut filled, mut tables) = (Vec::new(), Vec::new());
+        for sheet in sheets
+            .into_iter()
+            .filter(|sheet| sheet.visible == SheetVisible::Visible)
+        {
+            let rows = self.rows_of_values(&sheet.name)?;
+            let is_notes = rows.len() <= NOTES_MAX && rows.is_sorted_by(|one, next| one < next);
+            if !is_notes {
+                tables.push(sheet.name.clone());
+            }
+            if !rows.is_empty() {
                 filled.push(sheet.name);
             }
         }
-        match filled.as_slice() {
-            [] => Err(Problem::NoSheet(listed(&names))),
-            [only] => Ok(only.clone()),
+        match (filled.as_slice(), tables.as_slice()) {
+            ([], _) => Err(Problem::NoSheet(listed(&names))),
+            ([only], _) | (_, [only]) => {
+                let others = filled.iter().filter(|name| *name != only);
+                Ok((only.clone(), others.cloned().collect()))
+            }
             _ => Err(Problem::SeveralSheets(listed(&filled))),
         }
     }
 
-    fn has_values(&mut self, name: &str) -> Result<bool, Problem> {
+    /// The row of each of the first values of a sheet: enough of them to tell a table from notes.
+    fn rows_of_values(&mut self, name: &str) -> Result<Vec<usize>, Problem> {
         if let Sheets::Xlsx(book) = &mut self.sheets {
-            return xlsx::has_values(book, name);
+            return xlsx::rows_of_values(book, name, NOTES_MAX + 1);
         }
         let range = self.sheets.worksheet_range(name).map_err(Problem::invalid)?;
-        Ok(range
-            .used_cells()
-            .any(|(.., value)| Stored::of(value.clone()).is_some()))
+        let cells = range.used_cells();
+        let values = cells.filter(|(.., value)| Stored::of((*value).clone()).is_some());
+        Ok(values.map(|(row, ..)| row).take(NOTES_MAX + 1).collect())
     }
 }
 

@@ -19,6 +19,8 @@ pub(super) type Row = BTreeMap<u32, Stored>;
 #[derive(Debug, Default)]
 pub(super) struct Sheet {
     pub(super) name: String,
+    /// Why it was selected, if other sheets have values too.
+    pub(super) note: Option<String>,
     /// The rows that have values.
     pub(super) rows: BTreeMap<u32, Row>,
     /// Merged cells; the value of each is in its top left cell.

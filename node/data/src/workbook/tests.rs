@@ -267,11 +267,17 @@ fn a_sheet_is_selected_only_where_there_is_no_choice() {
         ("May", sheet(TICKETS, &[])),
     ];
     assert_eq!(raw(&xlsx(&sheets), None).unwrap().0, TICKETS);
-    sheets.push(("Read me", sheet("Exported today", &[])));
+    sheets.insert(0, ("Read me", sheet("Exported today\nby Ada", &[])));
+    let (read, notes) = raw(&xlsx(&sheets), None).unwrap();
+    assert_eq!(read, TICKETS);
+    assert!(format!("{notes:?}").contains("--sheet: 'Read me'"), "{notes:?}");
+    let questions = ("Questions", sheet(&["Why?"; 11].join("\n"), &[]));
+    assert!(raw(&xlsx(&[questions, ("May", sheet(TICKETS, &[]))]), None).is_err());
+    sheets.push(("Totals", sheet("refund|2", &[])));
     let bytes = xlsx(&sheets);
     let error = raw(&bytes, None).unwrap_err();
     assert!(
-        error.contains("sheets: 'May', 'Read me'; select one with --sheet"),
+        error.contains("sheets: 'Read me', 'May', 'Totals'; select one with --sheet"),
         "{error}"
     );
     assert_eq!(raw(&bytes, Some("may")).unwrap().0, TICKETS);
@@ -279,7 +285,7 @@ fn a_sheet_is_selected_only_where_there_is_no_choice() {
     assert!(
         raw(&bytes, Some("June"))
             .unwrap_err()
-            .contains("available: 'Empty', 'Hidden', 'May'")
+            .contains("available: 'Read me', 'Empty', 'Hidden', 'May'")
     );
     assert!(
         raw(&bytes, Some("Empty"))

@@ -13,18 +13,25 @@ const AGGREGATES: [&str; 10] = [
     "SUM", "SUBTOTAL", "AVERAGE", "MEDIAN", "COUNT", "COUNTA", "COUNTIF", "MIN", "MAX", "STDEV",
 ];
 
-/// Whether any cell of a sheet has a value.
-pub(super) fn has_values(book: &mut Xlsx<impl Read + Seek>, name: &str) -> Result<bool, Problem> {
+/// The row of each of the first `most` values of a sheet.
+pub(super) fn rows_of_values(
+    book: &mut Xlsx<impl Read + Seek>,
+    name: &str,
+    most: usize,
+) -> Result<Vec<usize>, Problem> {
+    let mut rows = Vec::new();
     let mut cells = match book.worksheet_cells_reader(name) {
-        Err(XlsxError::NotAWorksheet(_)) => return Ok(false),
+        Err(XlsxError::NotAWorksheet(_)) => return Ok(rows),
         cells => cells?,
     };
-    while let Some(cell) = cells.next_cell()? {
+    while rows.len() < most
+        && let Some(cell) = cells.next_cell()?
+    {
         if Stored::of(cell.get_value().clone().into()).is_some() {
-            return Ok(true);
+            rows.push(cell.get_position().0 as usize);
         }
     }
-    Ok(false)
+    Ok(rows)
 }
 
 /// Reads the sheet that `sheet` names into it.

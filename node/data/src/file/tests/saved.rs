@@ -49,6 +49,17 @@ fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
+fn a_table_of_texts_may_have_a_row_of_units() {
+    let errors = |second: &str| {
+        let text = format!("id,text,label,amount\n{second}\n1,It broke,refund,5\n2,Too late,delivery,7\n");
+        let report = checked(text.as_bytes(), &ReadOptions::default()).unwrap();
+        assert_eq!(report.summary.records, 2);
+        report.errors.len()
+    };
+    assert_eq!([",,,$", ",No label,,$", ",,refund,$"].map(errors), [0, 1, 1]);
+}
+
+#[test]
 fn every_way_to_save_a_table_gives_the_same_records() {
     let expected = records(CLEAN.as_bytes(), &ReadOptions::default()).unwrap();
     assert_eq!(
