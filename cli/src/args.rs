@@ -305,7 +305,7 @@ pub(crate) struct Evaluate {
     #[arg(long, value_name = "NAME|PATH", required_unless_present_any = ["scores", "forget", "task", "example"])]
     pub(crate) dataset: Option<String>,
     /// Evaluate on N evenly spaced records, for a quick test
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", value_parser = text::record_count)]
     pub(crate) limit: Option<u32>,
     #[command(flatten)]
     pub(crate) reading: datasets::Reading,

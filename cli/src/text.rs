@@ -15,6 +15,12 @@ pub(crate) fn finite(text: &str) -> Result<f64, String> {
     number.ok_or_else(|| "expected a finite number, such as 4 or 1e-6".to_owned())
 }
 
+/// A number of records from a flag.
+pub(crate) fn record_count(text: &str) -> Result<u32, String> {
+    let count = text.parse().ok().filter(|count| *count > 0);
+    count.ok_or_else(|| "expected a positive number of records, such as 100".to_owned())
+}
+
 /// Lines of `name  value`, names padded to the same width; what has no value is left out.
 pub(crate) fn fields(rows: &[(&str, String)]) -> String {
     let told = || rows.iter().filter(|(_, value)| !value.trim().is_empty());

@@ -45,7 +45,7 @@ pub(crate) struct Compress {
     #[arg(long, hide_short_help = true)]
     pub(crate) agreement: bool,
     /// Evaluate on N records, spread across the dataset
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", value_parser = text::record_count)]
     pub(crate) limit: Option<u32>,
     /// For generative language models, a task file with the prompt and scoring, as for `evaluate` [default: inferred from the
     /// data]

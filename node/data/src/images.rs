@@ -63,13 +63,14 @@ impl Count {
         self.pictures += u64::from(done);
     }
 
+    /// `what` is in the past tense, which fits one image and several.
     fn describe(&self, what: &str) -> Option<String> {
         (self.pictures > 0).then(|| {
-            format!(
-                "{} images {what} (first: {})",
-                self.pictures,
-                shortened(&self.first)
-            )
+            let first = shortened(&self.first);
+            match self.pictures {
+                1 => format!("1 image {what} ({first})"),
+                count => format!("{count} images {what} (first: {first})"),
+            }
         })
     }
 }
@@ -454,20 +455,20 @@ impl Rows for ImageRows {
         if let List::Table(rows) = &self.list {
             notes.extend(rows.notes());
         }
-        let turned = "were rotated or flipped according to their orientation metadata";
+        let turned = "had orientation metadata, which was applied by rotating or flipping";
         notes.extend(self.turned.describe(turned));
-        let transparent = "have transparency and were placed on a white background";
+        let transparent = "had transparency, which was replaced with a white background";
         notes.extend(self.transparent.describe(transparent));
         notes
     }
 
     fn warnings(&self) -> Vec<String> {
         let mut warnings = self.columns().warnings.clone();
-        let reduced = "have more than 8 bits per channel and were reduced to 8";
+        let reduced = "had more than 8 bits per channel, which were reduced to 8";
         warnings.extend(self.reduced.describe(reduced));
         warnings.extend(
             self.moving
-                .describe("are animated, so only their first frame is read"),
+                .describe("had several frames, of which only the first is read"),
         );
         warnings
     }

@@ -26,8 +26,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// The arrays that a dataset needs.
 const NEEDED: [&str; 3] = ["record_id", "label", "features"];
 /// How they are saved.
-const SAVED: &str = "save the file with numpy.savez(FILE, record_id=IDS, label=LABELS, features=NUMBERS), or with X for the \
- features and y for the labels";
+const SAVED: &str = "save the file with numpy.savez(FILE, record_id=numpy.arange(len(y)), label=y, features=X), or with your own ids";
 
 /// The rows of a file.
 pub(crate) struct NpzTable {

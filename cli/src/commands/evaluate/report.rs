@@ -79,8 +79,8 @@ fn table(found: &Evaluated) -> String {
     header.push(&metric);
     let others: &[&str] = match (are_numbers, found.task.is_some() || answering.is_any()) {
         (true, _) => &["MAE", "RMSE"],
-        (false, false) => &["balanced accuracy"],
-        (false, true) => &[],
+        (false, false) if found.models.iter().any(|model| model.balanced.is_some()) => &["balanced accuracy"],
+        (false, _) => &[],
     };
     header.extend(others);
     header.extend(answering.names());
