@@ -1,6 +1,6 @@
 //! What the cells of a record say, whichever file they come from.
 
-mod literal;
+pub(crate) mod literal;
 
 use std::borrow::Cow;
 

@@ -18,16 +18,30 @@ pub(crate) fn parse(cell: &str) -> Option<Value> {
     if !starts.iter().any(|start| cell.starts_with(start)) {
         return None;
     }
-    let mut parser = Parser { rest: cell };
-    let value = parser.value(0)?;
-    parser.rest.is_empty().then_some(value)
+    Parser::whole(cell, false)
+}
+
+/// `ast.literal_eval`, which here also accepts JSON. Tuples become lists. Commas are required: without one, Python would join two
+/// strings.
+pub(crate) fn python(text: &str) -> Option<Value> {
+    serde_json::from_str(text)
+        .ok()
+        .or_else(|| Parser::whole(text, true))
 }
 
 struct Parser<'a> {
     rest: &'a str,
+    needs_commas: bool,
 }
 
 impl<'a> Parser<'a> {
+    /// The value that is the whole text.
+    fn whole(rest: &'a str, needs_commas: bool) -> Option<Value> {
+        let mut parser = Self { rest, needs_commas };
+        let value = parser.value(0)?;
+        parser.rest.trim_start().is_empty().then_some(value)
+    }
+
     fn value(&mut self, depth: usize) -> Option<Value> {
         if depth > DEPTH_MAX {
             return None;
@@ -46,8 +60,8 @@ impl<'a> Parser<'a> {
         }
         match word {
             "None" | "nan" | "null" => Some(Value::Null),
-            "True" | "true" => Some(Value::Bool(true)),
-            "False" | "false" => Some(Value::Bool(false)),
+            "True" | "true" | "TRUE" => Some(Value::Bool(true)),
+            "False" | "false" | "FALSE" => Some(Value::Bool(false)),
             // NumPy prints 1.0 as `1.`.
             number => number
                 .strip_suffix('.')
@@ -68,7 +82,9 @@ impl<'a> Parser<'a> {
             } else {
                 items.push(item);
             }
-            self.eat(",");
+            if !self.eat(",") && self.needs_commas && !self.rest.starts_with(end) {
+                return None;
+            }
         }
         match (items.is_empty(), fields.is_empty()) {
             (true, _) if end == "}" => Some(Value::Object(fields)),
@@ -185,7 +201,24 @@ mod tests {
         }
     }
 
+    #[test]
+    fn python_literals_need_commas() {
+        assert_eq!(
+            python(r#"['it\'s', "\xe9", '', (1, -2.5,), None, True ] "#),
+            Some(json!(["it's", "é", "", [1, -2.5], null, true]))
+        );
+        for text in ["[sic]", "['a' 'b']", "[ ( ]", "['a", "007", "1 2"] {
+            assert_eq!(python(text), None, "{text}");
+        }
+    }
+
     proptest::proptest! {
+        #[test]
+        fn a_printed_list_is_read_back(items in proptest::collection::vec("(?s).{0,8}", 0..4)) {
+            let list = json!(items);
+            proptest::prop_assert_eq!(python(&crate::template::value(&list).to_string()), Some(list));
+        }
+
         #[test]
         fn any_cell_can_be_parsed(cell in r#"\[([\[\](){}'",: \\xu1é]|array|dtype=){0,20}"#) {
             let _ = parse(&cell);

@@ -20,6 +20,8 @@ use crate::{
 use filters::{Filter, Pipeline};
 use python::Pattern;
 
+use crate::record::literal;
+
 /// The `[lm_eval]` table of `task.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -206,7 +208,7 @@ impl Task {
                     cells::render(template, record, &[]).map_err(|detail| format!("its target: {detail}"))?;
                 let is_index = self.has_choices() && text.bytes().all(|byte| byte.is_ascii_digit());
                 let is_list = text.starts_with('[') && text.ends_with(']');
-                let literal = (is_index || is_list).then(|| python::literal(&text));
+                let literal = (is_index || is_list).then(|| literal::python(&text));
                 literal.flatten().unwrap_or(Value::String(text))
             }
             None => cells::target(record, column, self.has_choices()),
@@ -231,11 +233,11 @@ impl Task {
             (Some(template), _) => {
                 let text = cells::render(template, record, &[])
                     .map_err(|detail| format!("its choices: {detail}"))?;
-                let list = python::literal(&text).filter(Value::is_array);
+                let list = literal::python(&text).filter(Value::is_array);
                 Some(list.ok_or_else(|| format!("its choices are not a list, or one is missing: {text}"))?)
             }
             (None, [column]) => match record.fields.get(column) {
-                Some(Value::String(cell)) => python::literal(cell),
+                Some(Value::String(cell)) => literal::python(cell),
                 Some(cell) => Some(cell.clone()),
                 None => return Err(format!("it has no choices in '{column}'")),
             },

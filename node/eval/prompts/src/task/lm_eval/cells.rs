@@ -6,9 +6,9 @@
 use minijinja::Value as Filled;
 use serde_json::Value;
 
-use super::python;
 use crate::{
     Record,
+    record::literal,
     task::columns,
     template::{self, Template},
 };
@@ -44,13 +44,18 @@ pub(super) fn render(
 pub(super) fn target(record: &Record, column: &str, has_choices: bool) -> Value {
     let cell = record.fields.get(column).cloned().unwrap_or_default();
     let printed = cell.as_str().filter(|_| is_untyped(record));
-    match printed.and_then(python::literal) {
+    match printed.and_then(typed) {
         Some(Value::Array(items)) if has_choices => Value::Array(items),
         Some(Value::Array(items)) if items.iter().all(Value::is_string) => {
             [cell].into_iter().chain(items).collect()
         }
         _ => cell,
     }
+}
+
+/// The value that a cell prints, as Python or as NumPy does.
+fn typed(cell: &str) -> Option<Value> {
+    literal::python(cell).or_else(|| literal::parse(cell))
 }
 
 fn is_untyped(record: &Record) -> bool {
@@ -71,7 +76,7 @@ fn restored(source: &str, record: &Record, name: &str) -> Option<Value> {
     if !is_untyped(record) || !is_in_expression(source, name) {
         return None;
     }
-    let value = python::literal(cell)?;
+    let value = typed(cell)?;
     let is_quoted = source.contains(&format!("'{cell}'")) || source.contains(&format!("\"{cell}\""));
     let is_typed = match &value {
         Value::Number(number) => number.to_string() == cell,
@@ -90,4 +95,22 @@ fn is_in_expression(source: &str, name: &str) -> bool {
     let is_separator = |character: char| !character.is_alphanumeric() && character != '_';
     tags.filter(|tag| tag.trim_matches(['-', ' ']) != name)
         .any(|tag| tag.split(is_separator).any(|word| word == name))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn targets_may_be_printed_by_python_or_numpy() {
+        for cell in ["['a', 'b']", "['a' 'b']"] {
+            let record = Record {
+                id: "1".into(),
+                fields: [("answers".to_owned(), json!(cell))].into_iter().collect(),
+            };
+            assert_eq!(target(&record, "answers", false), json!([cell, "a", "b"]));
+        }
+    }
 }

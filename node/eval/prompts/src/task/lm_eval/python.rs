@@ -1,6 +1,6 @@
-//! The parts of Python that lm-eval's task files rely on: `re`, `ast.literal_eval` and `str`.
+//! The parts of Python that lm-eval's task files rely on: `re` and `str`.
 
-use std::{fmt::Write as _, iter::Peekable, str::Chars};
+use std::fmt::Write as _;
 
 use fancy_regex::{Captures, Regex, RegexBuilder};
 use serde_json::Value;
@@ -82,54 +82,6 @@ pub(crate) fn to_text(value: &Value) -> String {
         .map_or_else(|| template::value(value).to_string(), str::to_owned)
 }
 
-/// `ast.literal_eval`, which here also accepts JSON. Tuples become lists.
-pub(super) fn literal(text: &str) -> Option<Value> {
-    if let Ok(value) = serde_json::from_str(text) {
-        return Some(value);
-    }
-    let mut json = String::with_capacity(text.len());
-    let mut characters = text.chars().peekable();
-    while let Some(character) = characters.next() {
-        match character {
-            '\'' | '"' => json.push_str(&Value::from(string(&mut characters, character)?).to_string()),
-            '(' => json.push('['),
-            ']' | ')' => {
-                json.truncate(json.trim_end().trim_end_matches(',').len());
-                json.push(']');
-            }
-            'N' if characters.by_ref().take(3).eq("one".chars()) => json.push_str("null"),
-            other => json.push(other.to_ascii_lowercase()),
-        }
-    }
-    serde_json::from_str(&json).ok()
-}
-
-/// The rest of a string literal, up to its closing quote.
-fn string(characters: &mut Peekable<Chars<'_>>, quote: char) -> Option<String> {
-    let mut text = String::new();
-    loop {
-        match characters.next()? {
-            '\\' => match characters.next()? {
-                'n' => text.push('\n'),
-                'r' => text.push('\r'),
-                't' => text.push('\t'),
-                'x' => text.push(code_point(characters, 2)?),
-                'u' => text.push(code_point(characters, 4)?),
-                'U' => text.push(code_point(characters, 8)?),
-                escaped @ ('\\' | '\'' | '"') => text.push(escaped),
-                other => text.extend(['\\', other]),
-            },
-            end if end == quote => return Some(text),
-            other => text.push(other),
-        }
-    }
-}
-
-fn code_point(characters: &mut Peekable<Chars<'_>>, digits: usize) -> Option<char> {
-    let digits: String = characters.take(digits).collect();
-    char::from_u32(u32::from_str_radix(&digits, 16).ok()?)
-}
-
 /// A replacement with its escapes and group references (`\1`, `\g<name>`) expanded.
 fn expanded(captures: &Captures<'_, str>, replacement: &str) -> String {
     let group = |name: &str| {
@@ -208,9 +160,6 @@ fn is_repetition(rest: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -241,24 +190,5 @@ mod tests {
             .unwrap()
             .substitute("ab cd", r"\g<b>$\1", 1);
         assert_eq!(swapped.as_deref(), Some("b$a cd"));
-    }
-
-    #[test]
-    fn literals_are_evaluated() {
-        assert_eq!(
-            literal(r#"['it\'s', "\xe9", '', (1, -2.5,), None, True]"#),
-            Some(json!(["it's", "é", "", [1, -2.5], null, true]))
-        );
-        for text in ["[sic]", "['a' 'b']", "[ ( ]", "['a"] {
-            assert_eq!(literal(text), None, "{text}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn a_printed_list_is_read_back(items in proptest::collection::vec("(?s).{0,8}", 0..4)) {
-            let list = json!(items);
-            prop_assert_eq!(literal(&to_text(&list)), Some(list));
-        }
     }
 }
