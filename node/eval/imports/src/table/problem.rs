@@ -73,6 +73,16 @@ pub enum TableProblem {
         other: String,
         highest: f32,
     },
+    /// Numbers above 100 may be a model, and then show that the other scores are not percentages or grades.
+    #[error(
+        "`{large}` has numbers up to {highest}, which could be scores on the same scale as `{other}`. State the worst and the \
+         best possible score with --scale LOW..HIGH; on a scale up to 100, `{large}` is ignored"
+    )]
+    LargeNumbers {
+        large: String,
+        highest: f32,
+        other: String,
+    },
     /// Percentages beside plain numbers above 1.
     #[error("`{0}` mixes percentages or fractions with scores above 1. Write all scores in the same way")]
     MixedNotation(String),

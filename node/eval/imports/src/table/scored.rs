@@ -28,7 +28,11 @@ pub(super) fn find<'t>(
         return Err(table.without_scores());
     }
     if table.with(Role::Model).is_some() {
-        if columns.iter().any(|column| column.cells.usual_magnitude() < 2) && scale.is_none() {
+        // Unknown large numbers could be the score, unless another column clearly is.
+        let is_score = |column: &&Column| {
+            column.cells.usual_magnitude() < 2 && (column.metric.is_some() || column.cells.is_binary())
+        };
+        if columns.iter().any(is_score) && scale.is_none() {
             columns.retain(|column| column.metric.is_some() || column.cells.usual_magnitude() < 2);
         }
         return by_metric(table, columns, requested, |column| &column.name);
@@ -139,7 +143,8 @@ pub(super) fn choose<'n>(
     Ok((chosen, choice.note()))
 }
 
-/// Drops unknown columns of numbers too large to be scores. Any other column on another scale could be a model, and is refused.
+/// Drops unknown columns of numbers too large to be scores, unless they could share a scale with the others and thereby change
+/// their scores. Any other column on another scale could be a model, and is refused.
 fn keep_one_scale(columns: &mut Vec<&Column>, scale: Option<Scale>) -> Result<(), TableProblem> {
     if let Some(scale) = scale {
         let limit = magnitude(scale.high.abs().max(scale.low.abs())).max(1);
@@ -179,6 +184,14 @@ fn keep_one_scale(columns: &mut Vec<&Column>, scale: Option<Scale>) -> Result<()
             unit: unit.name.clone(),
             other: other.name.clone(),
             highest: other.cells.highest,
+        });
+    }
+    let large = columns.iter().find(|column| !fits(column));
+    if let (Some(large), Some(kept)) = (large, of(1).next()) {
+        return Err(TableProblem::LargeNumbers {
+            large: large.name.clone(),
+            highest: large.cells.highest,
+            other: kept.name.clone(),
         });
     }
     columns.retain(|column| fits(column));

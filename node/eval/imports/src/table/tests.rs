@@ -216,6 +216,36 @@ fn a_column_that_could_be_a_model_is_not_ignored() {
 }
 
 #[test]
+fn an_ignored_column_changes_no_score() {
+    let points = "id,a,b 1,60,140 2,80,180";
+    assert_refused(points, "", &["`b` has numbers up to 180", "--scale"]);
+    assert_read(points, "--scale 0..200", "a 35, b 80 of 2");
+    let long = "id,model,dropout,points 1,a,0.2,150 1,b,0.5,120";
+    assert_refused(long, "", &["`dropout`, `points`", "--metric"]);
+    assert_read(long, "--metric points --scale 0..200", "a 75, b 60 of 1");
+    assert_read("id,model,size,solved 1,a,340,1 1,b,510,0", "", "a 100, b 0 of 1");
+    for (rows, flags) in [
+        ("id,a,b 1,60,150 2,80,", "--scale 0..100"),
+        ("id,a,b 1,0.5,340 2,1,", ""),
+        ("id,a,b 1,1,timeout 2,0,", ""),
+        ("id,label,a,b 1,cat,cat,LABEL_0 2,dog,cat,", ""),
+        ("id,label,a,b 1,cat,cat,340 2,dog,cat,", ""),
+    ] {
+        let without: Vec<&str> = rows
+            .split(' ')
+            .map(|row| row.rsplit_once(',').unwrap().0)
+            .collect();
+        let read = table(rows, flags);
+        assert_eq!(
+            summary(&read),
+            summary(&table(&without.join(" "), flags)),
+            "{rows}"
+        );
+        assert_noted(&read, "are ignored: `b`");
+    }
+}
+
+#[test]
 fn a_lower_is_better_metric_is_refused_with_a_fix() {
     assert_refused(
         "id,model,loss 1,a,0.1 1,b,0.9",
