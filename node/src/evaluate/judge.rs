@@ -171,6 +171,7 @@ impl Question<'_> {
         Ok(ViewOutcome {
             // Before version 6, a label outside the task's classes was never correct.
             correct: is_correct(&ACCURACY, label) && (is_current || truth.is_some()),
+            confidence: answer.confidence.unwrap_or(view.confidence),
             ..view.answering(said.text().and_then(|class| place(&class)), truth, positive)
         })
     }

@@ -138,7 +138,11 @@ impl Classifier {
         if let Some((independent, sets)) = &self.sets {
             let class = |probabilities: &Vec<f64>| {
                 let held = Independent::held(probabilities);
-                self.certain(sets.iter().position(|set| *set == held))
+                Classification {
+                    // The labels are independent, and each is predicted or not, whichever is likelier.
+                    confidence: Some(probabilities.iter().map(|p| p.max(1.0 - p).min(1.0)).product()),
+                    ..self.certain(sets.iter().position(|set| *set == held))
+                }
             };
             return Ok(independent.read(outputs)?.iter().map(class).collect());
         }
@@ -171,6 +175,7 @@ impl Classifier {
         Classification {
             logits: (0..self.classes.len()).map(logit).collect(),
             named: Some(class.map_or(Named::Other, Named::Class)),
+            confidence: None,
         }
     }
 
@@ -232,6 +237,7 @@ impl Scores {
                 logits
             },
             named: None,
+            confidence: None,
         }
     }
 }

@@ -246,3 +246,30 @@ fn evaluate_and_the_noiseless_private_sums_agree_for_every_metric() {
         assert!(seen.len() > 3, "case {number} always has the same score");
     }
 }
+
+#[test]
+fn the_confidence_of_a_multi_label_model_is_the_probability_of_its_set() {
+    let case = Case {
+        labels: &["toxic", "insult"],
+        role: Some(Role::IndependentProbabilities),
+        numbers: &[0.0],
+        ..Case::default()
+    };
+    let (signature, _) = case.model(&mut ChaCha20Rng::seed_from_u64(0));
+    let question = Question {
+        slices: &[],
+        extra: &case.extra,
+        version: 5,
+    };
+    let decoder = question.decoder(&signature, &strings(&["toxic"])).unwrap();
+    // The second set is not among the labels of the data.
+    let output = Tensor::fp32("y", [2, 2], &[0.75, 0.125, 0.75, 0.875]);
+    let view = |prediction: &Prediction| {
+        let view = question
+            .view(&Target::Class("toxic".to_owned()), prediction)
+            .unwrap();
+        (view.correct, view.confidence)
+    };
+    let views: Vec<_> = decoder.decode(&[output], 2).unwrap().iter().map(view).collect();
+    assert_eq!(views, [(true, 0.75 * 0.875), (false, 0.75 * 0.875)]);
+}

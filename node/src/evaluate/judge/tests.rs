@@ -29,6 +29,7 @@ fn scores(classes: &[String], logits: &[f32]) -> Prediction {
         Classification {
             logits: logits.to_vec(),
             named: None,
+            confidence: None,
         },
     )
 }
@@ -87,6 +88,7 @@ fn the_class_that_a_model_names_is_its_answer_however_likely() {
             Classification {
                 logits,
                 named: Some(named),
+                confidence: None,
             },
         );
         question.view(&source.target, &said).unwrap()
