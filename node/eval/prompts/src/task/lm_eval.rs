@@ -15,12 +15,11 @@ use crate::{
     DefinitionError, Message, Record, Reply, Role,
     answer::{Unread, final_answer},
     choices::{self, CHOICES_MAX},
+    record::literal,
     template::Template,
 };
 use filters::{Filter, Pipeline};
 use python::Pattern;
-
-use crate::record::literal;
 
 /// The `[lm_eval]` table of `task.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
