@@ -152,7 +152,8 @@ impl<'a> Data<'a> {
             .find(|column| self.distinct(column) > 0)
             .or_else(|| self.longest(&prose))
             .or_else(|| named(&TEXTS_BY_KIND, &free).next())
-            .or(longest)
+            // Where the column that is named as the input is empty, dates and amounts do not stand in for it.
+            .or(longest.filter(|_| named(&INPUTS, &free).next().is_none()))
             .ok_or_else(|| {
                 self.unclear("cannot detect the input column; select it with --text".to_owned())
             })?;

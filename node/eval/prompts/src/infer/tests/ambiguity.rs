@@ -166,3 +166,11 @@ fn parts_of_the_input_are_not_rivals() {
     let row = json!({"ctx": "A man sits down. Then he", "ctx_a": "A man sits down.", "endings": ["eats", "flies"], "label": 0});
     check(&[row], "ctx → label, multiple choice", "accuracy", "A");
 }
+
+#[test]
+fn an_empty_input_column_is_not_replaced_by_another_value() {
+    let mut rows = table("text:long, label:2, opened:word");
+    rows.iter_mut().for_each(|row| row["text"] = Value::Null);
+    let error = inferred(&rows, &Stated::default()).unwrap_err().to_string();
+    assert!(error.contains("--text"), "{error}");
+}
