@@ -139,7 +139,7 @@ impl Divided {
         let (mut notes, mut warnings) = (Vec::new(), Vec::new());
         if !self.words.is_empty() {
             notes.push(format!(
-                "non-numeric columns, kept as attributes for slices and for models that read text: {}",
+                "columns that are not numeric features, kept as attributes for slices and for models that read text: {}",
                 few(&self.words)
             ));
         }

@@ -310,7 +310,7 @@ fn a_check_tells_every_fault_and_what_is_worth_knowing() {
     let errors = errors.join("\n");
     for words in [
         "line 3, column 'a': found 'NaN', expected a number",
-        "(similar errors at line 5)",
+        "(similar errors at line 5; also found a missing value)",
         "line 4: found 3 values",
         "line 7",
     ] {

@@ -209,3 +209,15 @@ fn an_empty_folder_holds_no_rows() {
         Err(DataError::Empty { .. })
     ));
 }
+
+#[test]
+fn notes_count_one_image_and_several() {
+    let mut count = Count::default();
+    count.take(true, "a.png");
+    assert_eq!(count.describe("had text").unwrap(), "1 image had text (a.png)");
+    count.take(true, "b.png");
+    assert_eq!(
+        count.describe("had text").unwrap(),
+        "2 images had text (first: a.png)"
+    );
+}

@@ -178,7 +178,7 @@ fn all_arrays_at_fault_are_told_with_how_to_save_them() {
     }
     let error = save(&[("X", "<f8", "False"), ("y", "<i8", "False")]);
     assert!(
-        error.contains("available: X, y") && error.contains("label=LABELS"),
+        error.contains("available: X, y") && error.contains("label=y, features=X"),
         "{error}"
     );
 }

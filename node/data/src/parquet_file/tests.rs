@@ -207,7 +207,7 @@ fn records_without_ids_keep_their_index_although_messages_count_from_one() {
     let mut writer = SerializedFileWriter::new(file, schema, Arc::default()).unwrap();
     let mut group = writer.next_row_group().unwrap();
     while let Some(mut column) = group.next_column().unwrap() {
-        let values = column.typed::<parquet::data_type::Int32Type>();
+        let values = column.typed::<Int32Type>();
         values.write_batch(&[3, 7], None, None).unwrap();
         column.close().unwrap();
     }

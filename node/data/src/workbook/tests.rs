@@ -270,7 +270,7 @@ fn a_sheet_is_selected_only_where_there_is_no_choice() {
     sheets.insert(0, ("Read me", sheet("Exported today\nby Ada", &[])));
     let (read, notes) = raw(&xlsx(&sheets), None).unwrap();
     assert_eq!(read, TICKETS);
-    assert!(format!("{notes:?}").contains("--sheet: 'Read me'"), "{notes:?}");
+    assert!(notes.contains("--sheet: 'Read me'"), "{notes}");
     let questions = ("Questions", sheet(&["Why?"; 11].join("\n"), &[]));
     assert!(raw(&xlsx(&[questions, ("May", sheet(TICKETS, &[]))]), None).is_err());
     sheets.push(("Totals", sheet("refund|2", &[])));
