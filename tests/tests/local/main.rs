@@ -10,6 +10,7 @@ mod frameworks;
 mod gpus;
 mod input_drift;
 mod language_models;
+mod resume;
 #[expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
