@@ -11,8 +11,10 @@ use fieldmark_fl::corrupt::CorruptError;
 pub enum Location {
     /// A line of a CSV file; the header is line 1.
     Line(u64),
-    /// A row of an array; the first is row 0, as in Python. In a workbook, the number that the spreadsheet shows.
+    /// A row, by the number that is shown; in a workbook, the number that the spreadsheet shows.
     Row(u64),
+    /// A row of a Parquet file or an array, by its index from 0. Messages count from 1.
+    Index(u64),
 }
 
 /// Bits of a number that count lines or rows; those above count the parts of a table in several files.
@@ -25,15 +27,25 @@ impl Location {
         match self {
             Self::Line(line) => Self::Line(line | part),
             Self::Row(row) => Self::Row(row | part),
+            Self::Index(index) => Self::Index(index | part),
+        }
+    }
+
+    /// The id of a record that has none. Ids identify records across versions, so an index stays as it is.
+    pub(crate) fn record_id(self) -> String {
+        match self {
+            Self::Index(index) => Self::Row(index).to_string(),
+            other => other.to_string(),
         }
     }
 }
 
 impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (what, number) = match self {
+        let (what, number) = match *self {
             Self::Line(line) => ("line", line),
             Self::Row(row) => ("row", row),
+            Self::Index(index) => ("row", index.saturating_add(1)),
         };
         let (part, place) = (number >> PLACE_BITS, number & ((1 << PLACE_BITS) - 1));
         match part {
@@ -45,6 +57,8 @@ impl fmt::Display for Location {
 
 /// Most locations that a repeated fault lists.
 pub const ALSO_MAX: usize = 3;
+/// Most other values that a repeated error lists.
+const VALUES_MAX: usize = 5;
 
 /// A cell's value as an error shows it.
 fn quoted(value: &str) -> String {
@@ -55,12 +69,17 @@ fn quoted(value: &str) -> String {
     }
 }
 
-fn list(locations: &[Location]) -> String {
-    locations
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(", ")
+/// Where an error occurs again, and with which other values.
+fn repeats(locations: &[Location], more: u64, values: &[Box<str>]) -> String {
+    let locations: Vec<String> = locations.iter().map(ToString::to_string).collect();
+    let more = match more {
+        0 => String::new(),
+        1 => " and in 1 more row".to_owned(),
+        more => format!(" and in {more} more rows"),
+    };
+    let values: Vec<String> = values.iter().map(|value| quoted(value)).collect();
+    let also = if values.is_empty() { "" } else { "; also found " };
+    format!("{}{more}{also}{}", locations.join(", "), values.join(", "))
 }
 
 /// What the system said of a step with a file.
@@ -285,7 +304,7 @@ pub enum DataError {
         fix: &'static str,
     },
     /// The same fault in several rows.
-    #[error("{first} (similar errors at {}{})", list(also), if *more > 0 { format!(" and in {more} more row{}", if *more == 1 { "" } else { "s" }) } else { String::new() })]
+    #[error("{first} (similar errors at {})", repeats(also, *more, values))]
     Repeated {
         /// The first of them.
         first: Box<DataError>,
@@ -293,6 +312,8 @@ pub enum DataError {
         also: Vec<Location>,
         /// Further rows.
         more: u64,
+        /// The first few values that differ from that of the first error.
+        values: Vec<Box<str>>,
     },
     /// Several arrays that cannot be used.
     #[error("{}", faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
@@ -404,7 +425,7 @@ impl DataError {
             if let Some(location) = error.location()
                 && let Some(like) = kept.iter_mut().find(|kept| kept.is_like(&error))
             {
-                like.repeat(location);
+                like.repeat(location, error);
             } else {
                 kept.push(error);
             }
@@ -419,23 +440,38 @@ impl DataError {
         }
     }
 
-    /// Takes note that the fault is there again.
-    pub(crate) fn repeat(&mut self, at: Location) {
-        if let Self::Repeated { also, more, .. } = self {
-            if also.len() < ALSO_MAX {
-                also.push(at);
-            } else {
-                *more += 1;
-            }
-            return;
+    /// Adds a similar error at another location.
+    pub(crate) fn repeat(&mut self, at: Location, similar: Self) {
+        if !matches!(self, Self::Repeated { .. }) {
+            let path = PathBuf::new();
+            *self = Self::Repeated {
+                first: Box::new(std::mem::replace(self, Self::Empty { path })),
+                also: Vec::new(),
+                more: 0,
+                values: Vec::new(),
+            };
         }
-        let path = PathBuf::new();
-        let first = Box::new(std::mem::replace(self, Self::Empty { path }));
-        *self = Self::Repeated {
+        let Self::Repeated {
             first,
-            also: vec![at],
-            more: 0,
+            also,
+            more,
+            values,
+        } = self
+        else {
+            return;
         };
+        if also.len() < ALSO_MAX {
+            also.push(at);
+        } else {
+            *more += 1;
+        }
+        if let (Self::Value { found: known, .. }, Self::Value { found, .. }) = (&**first, similar)
+            && found != *known
+            && values.len() < VALUES_MAX
+            && !values.contains(&found)
+        {
+            values.push(found);
+        }
     }
 
     /// Whether one row is at fault and others can still be read.

@@ -49,6 +49,17 @@ fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
 }
 
 #[test]
+fn a_table_of_texts_may_have_a_row_of_units() {
+    let errors = |second: &str| {
+        let text = format!("id,text,label,amount\n{second}\n1,It broke,refund,5\n2,Too late,delivery,7\n");
+        let report = checked(text.as_bytes(), &ReadOptions::default()).unwrap();
+        assert_eq!(report.summary.records, 2);
+        report.errors.len()
+    };
+    assert_eq!([",,,$", ",No label,,$", ",,refund,$"].map(errors), [0, 1, 1]);
+}
+
+#[test]
 fn every_way_to_save_a_table_gives_the_same_records() {
     let expected = records(CLEAN.as_bytes(), &ReadOptions::default()).unwrap();
     assert_eq!(
@@ -291,7 +302,7 @@ fn votes_need_no_features_and_name_the_words_taken() {
     assert_eq!((report.summary.records, report.summary.labels.len()), (3, 3));
     assert_eq!((report.summary.features, report.profile.identical), (0, 0));
     let report = checked(
-        b"record_id,label\nv0,model_a\nv1,tie\nv2,model_b\nv3,model_a\n",
+        b"record_id,label\nv0,model_a\nv1,tie\nv2,model_b\nv3,model_a\nv4,model_b\nv5,tie (bothbad)\n",
         &votes,
     )
     .unwrap();
@@ -303,7 +314,7 @@ fn votes_need_no_features_and_name_the_words_taken() {
         "line 2",
         "'model_a'",
         "'a', 'b' or 'tie'",
-        "similar errors at line 4, line 5",
+        "similar errors at line 4, line 5, line 6 and in 1 more row; also found 'model_b', 'tie (bothbad)')",
     ] {
         assert!(error.contains(words), "{error}");
     }

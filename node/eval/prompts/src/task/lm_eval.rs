@@ -15,6 +15,7 @@ use crate::{
     DefinitionError, Message, Record, Reply, Role,
     answer::{Unread, final_answer},
     choices::{self, CHOICES_MAX},
+    record::literal,
     template::Template,
 };
 use filters::{Filter, Pipeline};
@@ -206,7 +207,7 @@ impl Task {
                     cells::render(template, record, &[]).map_err(|detail| format!("its target: {detail}"))?;
                 let is_index = self.has_choices() && text.bytes().all(|byte| byte.is_ascii_digit());
                 let is_list = text.starts_with('[') && text.ends_with(']');
-                let literal = (is_index || is_list).then(|| python::literal(&text));
+                let literal = (is_index || is_list).then(|| literal::python(&text));
                 literal.flatten().unwrap_or(Value::String(text))
             }
             None => cells::target(record, column, self.has_choices()),
@@ -231,11 +232,11 @@ impl Task {
             (Some(template), _) => {
                 let text = cells::render(template, record, &[])
                     .map_err(|detail| format!("its choices: {detail}"))?;
-                let list = python::literal(&text).filter(Value::is_array);
+                let list = literal::python(&text).filter(Value::is_array);
                 Some(list.ok_or_else(|| format!("its choices are not a list, or one is missing: {text}"))?)
             }
             (None, [column]) => match record.fields.get(column) {
-                Some(Value::String(cell)) => python::literal(cell),
+                Some(Value::String(cell)) => literal::python(cell),
                 Some(cell) => Some(cell.clone()),
                 None => return Err(format!("it has no choices in '{column}'")),
             },
