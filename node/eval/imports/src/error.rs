@@ -85,6 +85,8 @@ pub enum ScoresError {
         place: String,
         limit: u64,
     },
+    #[error("{path} has no record ids, so its scores cannot be matched with the dataset: {fix}")]
+    NoIds { path: PathBuf, fix: &'static str },
     #[error("{path} has no per-record scores{reason}")]
     NoScores {
         path: PathBuf,

@@ -9,7 +9,7 @@ use crate::error::ScoresError;
 use crate::format::Format;
 use crate::json::Words;
 use crate::lines;
-use crate::metric::{Choice, says_right};
+use crate::metric::{Choice, Wanted, says_right};
 use crate::run::{FileRuns, Found, Run, kept, narrowed, print};
 
 /// What is needed of a sample.
@@ -78,7 +78,8 @@ struct Performance {
 }
 
 /// Reads a file, which may be about several models and tasks.
-pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<FileRuns, ScoresError> {
+pub(crate) fn read<'o>(path: &Path, wanted: impl Into<Wanted<'o>>) -> Result<FileRuns, ScoresError> {
+    let wanted = wanted.into();
     // By model, task, metric and evaluation.
     let mut runs: Vec<Run> = Vec::new();
     let torn = lines::each(path, Format::EveryEvalEver, |line| {
@@ -108,14 +109,14 @@ pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<FileRuns, Scores
         }
         Ok(())
     })?;
-    chosen(path, runs, metric, torn)
+    chosen(path, runs, wanted, torn)
 }
 
 /// Leaves one metric of each model and task.
 fn chosen(
     path: &Path,
     mut runs: Vec<Run>,
-    metric: Option<&str>,
+    wanted: Wanted<'_>,
     torn: Option<String>,
 ) -> Result<FileRuns, ScoresError> {
     let mut notes: Vec<String> = torn.into_iter().collect();
@@ -126,7 +127,7 @@ fn chosen(
             run.model == model && run.task == task && run.made == made
         });
         let mut same: Vec<Run> = same.collect();
-        let mut choice = Choice::new(metric);
+        let mut choice = Choice::new(wanted);
         choice.of(path, same.iter().map(|run| run.metric.as_str()))?;
         notes.extend(choice.note().filter(|note| !notes.contains(note)));
         let is_only = same.len() == 1;
@@ -134,7 +135,7 @@ fn chosen(
         // A name that a tool made up for this one result says nothing, and differs between files.
         if let [run] = same.as_mut_slice()
             && is_only
-            && metric.is_none()
+            && wanted.metric.is_none()
             && !says_right(&run.metric)
         {
             run.metric = "score".to_owned();
@@ -173,6 +174,8 @@ impl Sample<'_> {
         Found {
             id: self.sample_id.0.into(),
             view: None,
+            stated: score.filter(|_| !failed),
+            own_id: None,
             print: Some(print(&*self.input.raw.0)),
             text: kept(&self.input.raw.0),
             truth: kept(&truth.join(" or ")),

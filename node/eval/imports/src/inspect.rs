@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::error::ScoresError;
 use crate::format::Format;
 use crate::json;
+use crate::metric::Wanted;
 use crate::run::FileRuns;
 
 mod archive;
@@ -65,7 +66,8 @@ struct JsonLog<'a> {
 }
 
 /// Reads a `.eval` file. One that was not finished has its parts in a journal.
-pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<FileRuns, ScoresError> {
+pub(crate) fn read<'o>(path: &Path, wanted: impl Into<Wanted<'o>>) -> Result<FileRuns, ScoresError> {
+    let wanted = wanted.into();
     let mut archive = Archive::open(path)?;
     let header = archive.header();
     let text = archive.part(header)?;
@@ -87,11 +89,12 @@ pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<FileRuns, Scores
         samples,
         reductions,
     }
-    .into_runs(metric)
+    .into_runs(wanted)
 }
 
 /// Reads a log that is JSON.
-pub(crate) fn read_json(path: &Path, metric: Option<&str>) -> Result<FileRuns, ScoresError> {
+pub(crate) fn read_json<'o>(path: &Path, wanted: impl Into<Wanted<'o>>) -> Result<FileRuns, ScoresError> {
+    let wanted = wanted.into();
     let text = fs::read(path).map_err(ScoresError::io(path))?;
     let mut mended = Vec::new();
     let log: JsonLog<'_> = json::read(&text, &mut mended).map_err(fault(path, "the log"))?;
@@ -106,7 +109,7 @@ pub(crate) fn read_json(path: &Path, metric: Option<&str>) -> Result<FileRuns, S
             .collect(),
         reductions: log.reductions.unwrap_or_default(),
     }
-    .into_runs(metric)
+    .into_runs(wanted)
 }
 
 fn fault<'a>(path: &'a Path, place: &'a str) -> impl FnOnce(serde_json::Error) -> ScoresError + 'a {

@@ -82,7 +82,7 @@ impl About {
 }
 
 /// The metric of all runs; where tasks have their own, each of them.
-fn metric(runs: &[Run]) -> Result<String, ScoresError> {
+pub(crate) fn metric(runs: &[Run]) -> Result<String, ScoresError> {
     let mut metrics: Vec<&str> = Vec::new();
     for (at, run) in runs.iter().enumerate() {
         let before = runs.iter().take(at).find(|before| before.task == run.task);
@@ -102,7 +102,7 @@ fn metric(runs: &[Run]) -> Result<String, ScoresError> {
 }
 
 /// Two runs of one model on one task are two models: their names get what differs, such as a folder or a date.
-fn tell_apart(runs: &mut [Run]) {
+pub(crate) fn tell_apart(runs: &mut [Run]) {
     let folder = |up: usize| {
         move |run: &Run| {
             let folder = run.file.ancestors().nth(up).and_then(Path::file_name);

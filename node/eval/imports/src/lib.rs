@@ -8,6 +8,7 @@
 //! | `totals` | warnings where a tool's own totals differ |
 //! | `metric`, `scale` | which score is compared, and scores from 0 to 1 |
 //! | `join` | answers of several files about the same record |
+//! | `raw` | scores as the files state them, for private reports |
 //! | `json`, `lines`, `parallel` | what the readers share |
 
 mod error;
@@ -22,6 +23,7 @@ mod metric;
 mod parallel;
 mod predictions;
 mod promptfoo;
+mod raw;
 mod run;
 mod scale;
 mod table;
@@ -37,10 +39,12 @@ use fieldmark_node_data::ReadOptions;
 pub use error::ScoresError;
 pub use format::Format;
 pub use predictions::PredictionsWriter;
+pub use raw::{RawScore, RawScores, read_raw};
 pub use scale::{InvalidScale, Scale};
 pub use table::TableProblem;
 
-use run::FileRuns;
+use metric::Wanted;
+use run::{FileRuns, Run};
 
 /// How files are read.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -60,6 +64,23 @@ pub struct Options {
 /// # Errors
 /// [`ScoresError`] naming the file, the place, the reason and what to do.
 pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError> {
+    let (format, formats) = formats(files)?;
+    let (format, read) = match format {
+        Format::Table | Format::Predictions => table::read(files, options)?,
+        _ => (
+            format,
+            read_results(files, &formats, options.metric.as_deref().into())?,
+        ),
+    };
+    let mut samples = whole(read, options.scale)?;
+    if format != Format::Predictions {
+        samples.metric = metric::common(&samples.metric).to_owned();
+    }
+    Ok(samples)
+}
+
+/// The format that all files share, and its variant in each.
+fn formats(files: &[PathBuf]) -> Result<(Format, Vec<Format>), ScoresError> {
     let formats = parallel::each(files, |_, file| format::of(file))?;
     let (Some(first), Some(&format)) = (files.first(), formats.first()) else {
         return Err(ScoresError::NoFiles);
@@ -72,22 +93,14 @@ pub fn read(files: &[PathBuf], options: &Options) -> Result<Samples, ScoresError
             second_format: *other,
         });
     }
-    let (format, read) = match format {
-        Format::Table | Format::Predictions => table::read(files, options)?,
-        _ => (format, read_results(files, &formats, options.metric.as_deref())?),
-    };
-    let mut samples = whole(read, options.scale)?;
-    if format != Format::Predictions {
-        samples.metric = metric::common(&samples.metric).to_owned();
-    }
-    Ok(samples)
+    Ok((format, formats))
 }
 
 /// Reads the result files of one of the evaluation tools.
 fn read_results(
     files: &[PathBuf],
     formats: &[Format],
-    metric: Option<&str>,
+    metric: Wanted<'_>,
 ) -> Result<Vec<FileRuns>, ScoresError> {
     let work: Vec<(&PathBuf, &Format)> = files.iter().zip(formats).collect();
     parallel::each(&work, |at, &(file, &format)| match format {
@@ -104,8 +117,8 @@ fn read_results(
     })
 }
 
-/// Rescales and joins the runs of all files, and keeps each note once.
-fn whole(read: Vec<FileRuns>, scale: Option<Scale>) -> Result<Samples, ScoresError> {
+/// The runs of all files, and each note once.
+fn flattened(read: Vec<FileRuns>) -> (Vec<Run>, Vec<String>) {
     let (mut runs, mut notes) = (Vec::new(), Vec::new());
     for file in read {
         runs.extend(file.runs);
@@ -115,6 +128,12 @@ fn whole(read: Vec<FileRuns>, scale: Option<Scale>) -> Result<Samples, ScoresErr
             }
         }
     }
+    (runs, notes)
+}
+
+/// Rescales and joins the runs of all files.
+fn whole(read: Vec<FileRuns>, scale: Option<Scale>) -> Result<Samples, ScoresError> {
+    let (mut runs, notes) = flattened(read);
     let rescaled = scale::to_unit(&mut runs, scale);
     let mut samples = join::join(runs)?;
     samples.notes.splice(0..0, notes);

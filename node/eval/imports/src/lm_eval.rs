@@ -15,7 +15,7 @@ use crate::error::ScoresError;
 use crate::format::Format;
 use crate::json::{self, Mark, Words};
 use crate::lines::{self, LineFault};
-use crate::metric::Choice;
+use crate::metric::{Choice, Wanted};
 use crate::run::{FileRuns, Found, Run, kept, narrowed, print};
 use crate::totals;
 
@@ -26,17 +26,23 @@ use question::{Asked, Replies, Written};
 use results::Results;
 
 /// Reads one file, which is about one model and one task. `texts` says whether what the model read is kept.
-pub(crate) fn read(path: &Path, metric: Option<&str>, texts: bool) -> Result<FileRuns, ScoresError> {
+pub(crate) fn read<'o>(
+    path: &Path,
+    wanted: impl Into<Wanted<'o>>,
+    texts: bool,
+) -> Result<FileRuns, ScoresError> {
+    let wanted = wanted.into();
     // `exact_match,strict-match` names a filter too, as in lm-eval's own results.
-    let (metric, filter) = match metric.and_then(|metric| metric.split_once(',')) {
+    let (metric, filter) = match wanted.metric.and_then(|metric| metric.split_once(',')) {
         Some((metric, filter)) => (Some(metric), Some(filter.to_owned())),
-        None => (metric, None),
+        None => (wanted.metric, None),
     };
     let mut reading = Reading {
         path,
         texts,
         asked: metric.unwrap_or_default(),
-        choice: Choice::new(metric),
+        choice: Choice::new(Wanted { metric, ..wanted }),
+        wanted,
         filter,
         other_filters: Vec::new(),
         results: Results::beside(path, &FileName::of(path)),
@@ -53,6 +59,7 @@ struct Reading<'p> {
     texts: bool,
     asked: &'p str,
     choice: Choice<'p>,
+    wanted: Wanted<'p>,
     filter: Option<String>,
     other_filters: Vec<String>,
     results: Results<'p>,
@@ -64,6 +71,7 @@ struct Reading<'p> {
 
 impl Reading<'_> {
     fn take(&mut self, line: &[u8]) -> Result<(), LineFault> {
+        let own_id = self.wanted.is_raw.then(|| own_id(line, self.wanted.id)).flatten();
         let mut line: Line<'_> = json::line(line)?;
         if line.filter.is_empty() {
             let count = self.lines_by_id.entry(line.id.to_string()).or_default();
@@ -92,6 +100,8 @@ impl Reading<'_> {
         self.found.push(Found {
             id: line.id.into(),
             view: None,
+            stated: score,
+            own_id,
             print: (!line.hash.is_empty()).then(|| print(&*line.hash)),
             text: self.texts.then(|| kept(&line.asked.text())).flatten(),
             truth: self.texts.then(|| kept(&read.truth)).flatten(),
@@ -130,7 +140,7 @@ impl Reading<'_> {
         let mut notes: Vec<String> = self.choice.note().into_iter().chain(torn).collect();
         let mut others = self.choice.usable();
         let metric = self.choice.chosen.unwrap_or_default();
-        if self.results.is_lower_better(&metric) {
+        if !self.wanted.is_raw && self.results.is_lower_better(&metric) {
             others.retain(|other| !self.results.is_lower_better(other));
             let path = self.path.to_owned();
             return Err(ScoresError::LowerIsBetter { path, metric, others });
@@ -163,6 +173,15 @@ impl Reading<'_> {
             notes,
         })
     }
+}
+
+/// The id in the `doc` of a line, which is the record as the dataset has it.
+fn own_id(line: &[u8], stated: Option<&str>) -> Option<Box<str>> {
+    #[derive(Deserialize)]
+    struct Sample {
+        doc: serde_json::Map<String, serde_json::Value>,
+    }
+    crate::raw::id_in(&json::line::<Sample>(line).ok()?.doc, stated)
 }
 
 /// Lists and texts in place of a number are parts of a metric over all records.

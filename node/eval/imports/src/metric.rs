@@ -68,19 +68,40 @@ pub(crate) fn lower_is_better(metric: &str) -> bool {
         .any(|word| LOWER_IS_BETTER.contains(&word.to_lowercase().as_str()))
 }
 
+/// What is read from a file.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Wanted<'o> {
+    pub(crate) metric: Option<&'o str>,
+    /// Whether scores are taken as stated. They are not compared, so lower-is-better metrics are accepted.
+    pub(crate) is_raw: bool,
+    /// The field with a record's id, for raw scores.
+    pub(crate) id: Option<&'o str>,
+}
+
+impl<'o> From<Option<&'o str>> for Wanted<'o> {
+    fn from(metric: Option<&'o str>) -> Self {
+        Self {
+            metric,
+            ..Self::default()
+        }
+    }
+}
+
 /// The metric that is read from a file, once a record with scores was seen.
 #[derive(Debug)]
 pub(crate) struct Choice<'o> {
     asked: Option<&'o str>,
+    is_raw: bool,
     pub(crate) chosen: Option<String>,
     /// All that were seen when it was chosen.
     pub(crate) known: Vec<String>,
 }
 
 impl<'o> Choice<'o> {
-    pub(crate) fn new(asked: Option<&'o str>) -> Self {
+    pub(crate) fn new(wanted: Wanted<'o>) -> Self {
         Self {
-            asked,
+            asked: wanted.metric,
+            is_raw: wanted.is_raw,
             chosen: None,
             known: Vec::new(),
         }
@@ -115,8 +136,8 @@ impl<'o> Choice<'o> {
             }
             None => good().find(|name| says_right(name)).or_else(|| good().next()),
         };
-        match chosen {
-            Some(chosen) if !lower_is_better(chosen) => Ok(chosen.clone()),
+        match chosen.or(self.known.first().filter(|_| self.is_raw)) {
+            Some(chosen) if self.is_raw || !lower_is_better(chosen) => Ok(chosen.clone()),
             chosen => Err(ScoresError::LowerIsBetter {
                 path: path.to_owned(),
                 metric: chosen.or(self.known.first()).cloned().unwrap_or_default(),
@@ -125,11 +146,11 @@ impl<'o> Choice<'o> {
         }
     }
 
-    /// The known metrics that are better the higher they are.
+    /// The known metrics that can be chosen: unless scores are raw, those that are better the higher they are.
     pub(crate) fn usable(&self) -> Vec<String> {
         self.known
             .iter()
-            .filter(|name| !lower_is_better(name))
+            .filter(|name| self.is_raw || !lower_is_better(name))
             .cloned()
             .collect()
     }
@@ -187,7 +208,7 @@ mod tests {
     use super::*;
 
     fn choose(asked: Option<&str>, metrics: &[&str]) -> Result<String, String> {
-        let mut choice = Choice::new(asked);
+        let mut choice = Choice::new(asked.into());
         choice
             .of(Path::new("a.jsonl"), metrics.iter().copied())
             .map(|chosen| chosen.unwrap().to_owned())

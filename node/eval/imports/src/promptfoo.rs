@@ -15,7 +15,7 @@ use crate::error::ScoresError;
 use crate::format::Format;
 use crate::json::{Fields, Mark, Words, without_mark};
 use crate::lines::torn;
-use crate::metric::Choice;
+use crate::metric::{Choice, Wanted};
 use crate::run::{FileRuns, Found, Run, kept, narrowed};
 use crate::totals;
 
@@ -163,7 +163,12 @@ struct Rendered<'a> {
 }
 
 /// Reads a file of either form.
-pub(crate) fn read(path: &Path, format: Format, metric: Option<&str>) -> Result<FileRuns, ScoresError> {
+pub(crate) fn read<'o>(
+    path: &Path,
+    format: Format,
+    wanted: impl Into<Wanted<'o>>,
+) -> Result<FileRuns, ScoresError> {
+    let wanted = wanted.into();
     let text = fs::read(path).map_err(ScoresError::io(path))?;
     let text = without_mark(&text);
     let mut notes = Vec::new();
@@ -178,7 +183,7 @@ pub(crate) fn read(path: &Path, format: Format, metric: Option<&str>) -> Result<
     if tests.iter().any(|tested| tested.test_idx.is_none()) || tests.is_empty() {
         tests = legacy::numbered(tests, file.table);
     }
-    let mut choice = Choice::new(metric);
+    let mut choice = Choice::new(wanted);
     let mut names = vec![PASS, SCORE];
     for (name, _) in tests.iter().flat_map(|tested| &tested.named_scores.0) {
         if !names.contains(&&**name) {
@@ -190,7 +195,7 @@ pub(crate) fn read(path: &Path, format: Format, metric: Option<&str>) -> Result<
     let (records, repeats) = identity::records(path, &tests);
     notes.extend(repeats);
     let metric = choice.chosen.unwrap_or_default();
-    let runs = runs(path, format, &tests, &records, &metric);
+    let runs = runs(path, format, &tests, &records, &metric, wanted);
     notes.extend(file.warnings(path, &tests, &runs, &metric));
     let runs: Vec<Run> = runs.into_iter().map(|(_, run)| run).collect();
     if runs.iter().all(|run| run.answers.is_empty()) {
@@ -290,6 +295,7 @@ fn runs(
     tests: &[Tested<'_>],
     records: &BTreeMap<usize, Record>,
     metric: &str,
+    wanted: Wanted<'_>,
 ) -> Vec<(usize, Run)> {
     let mut columns: BTreeMap<(usize, &str, &str), (&Tested<'_>, Run)> = BTreeMap::new();
     for tested in tests {
@@ -310,7 +316,11 @@ fn runs(
         };
         if let (Some(score), Some(record)) = (score, tested.test_idx.and_then(|index| records.get(&index))) {
             run.failed += usize::from(tested.has_failed());
-            run.answers.push(tested.found(*record, score));
+            let own_id = wanted.is_raw.then(|| tested.own_id(wanted.id)).flatten();
+            run.answers.push(Found {
+                own_id,
+                ..tested.found(*record, score)
+            });
         }
     }
     let labels = columns
@@ -372,6 +382,13 @@ impl Tested<'_> {
         all
     }
 
+    /// The id among the variables of the test, or else in its metadata.
+    fn own_id(&self, stated: Option<&str>) -> Option<Box<str>> {
+        let metadata = || self.test_case.get("metadata")?.as_object();
+        let variables = self.variables().into_iter().collect();
+        crate::raw::id_in(&variables, stated).or_else(|| crate::raw::id_in(metadata()?, stated))
+    }
+
     fn by(&self, metric: &str) -> Option<f64> {
         match metric {
             PASS => Some(f64::from(u8::from(self.success))),
@@ -395,6 +412,8 @@ impl Tested<'_> {
         Found {
             id: record.id.to_string().into(),
             view: None,
+            stated: (!self.has_failed()).then_some(score),
+            own_id: None,
             print: Some(record.print),
             text: kept(&self.text()),
             truth: self.truth().and_then(kept),

@@ -36,6 +36,10 @@ pub(crate) struct Found {
     pub(crate) text: Option<Box<str>>,
     pub(crate) truth: Option<Box<str>>,
     pub(crate) answer: Answer,
+    /// The score in full precision; `None` where the file states none, and that of `answer` is a placeholder.
+    pub(crate) stated: Option<f64>,
+    /// The id in the record's own fields, where `id` is only its position. Read only for raw scores.
+    pub(crate) own_id: Option<Box<str>>,
 }
 
 /// One of several rows of a record.

@@ -16,7 +16,7 @@ use fieldmark_node_data::{ReadOptions, raw_table};
 use serde_json::Value;
 
 use crate::error::{ScoresError, list};
-use crate::metric::lower_is_better;
+use crate::metric::{Wanted, lower_is_better};
 use crate::run::FileRuns;
 use crate::{Format, Options, parallel, predictions};
 
@@ -26,6 +26,7 @@ mod keys;
 mod names;
 mod predicted;
 mod problem;
+pub(crate) mod raw;
 mod runs;
 mod scored;
 
@@ -38,11 +39,23 @@ use runs::Content;
 /// Reads tables together, because what identifies a record may depend on all of them. Also returns whether they are
 /// [`Format::Table`] or [`Format::Predictions`].
 pub(crate) fn read(files: &[PathBuf], options: &Options) -> Result<(Format, Vec<FileRuns>), ScoresError> {
+    let wanted = options.metric.as_deref().into();
+    let load = |path: &Path| {
+        load(path, options, wanted, |names, rows| {
+            Table::new(path, names, rows, options)
+        })
+    };
+    read_with(files, load, |tables| interpret(tables, options))
+}
+
+/// Loads the files, and interprets them unless they are predictions files.
+fn read_with(
+    files: &[PathBuf],
+    load: impl Fn(&Path) -> Result<Loaded, ScoresError> + Sync,
+    interpret: impl FnOnce(&[Table]) -> Result<Vec<FileRuns>, ScoresError>,
+) -> Result<(Format, Vec<FileRuns>), ScoresError> {
     let (mut tables, mut predictions) = (Vec::new(), Vec::new());
-    for (path, loaded) in files
-        .iter()
-        .zip(parallel::each(files, |_, path| load(path, options))?)
-    {
+    for (path, loaded) in files.iter().zip(parallel::each(files, |_, path| load(path))?) {
         match loaded {
             Loaded::Table(table) => tables.push(table),
             Loaded::Predictions(runs) => predictions.push((path, runs)),
@@ -55,7 +68,7 @@ pub(crate) fn read(files: &[PathBuf], options: &Options) -> Result<(Format, Vec<
             second: (*path).clone(),
             second_format: Format::Predictions,
         }),
-        (Some(_), None) => Ok((Format::Table, interpret(&tables, options)?)),
+        (Some(_), None) => Ok((Format::Table, interpret(&tables)?)),
         (None, _) => Ok((
             Format::Predictions,
             predictions.into_iter().map(|(_, runs)| runs).collect(),
@@ -68,9 +81,13 @@ enum Loaded {
     Predictions(FileRuns),
 }
 
-fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
-    let metric = options.metric.as_deref();
-    if let Some(runs) = predictions::read(path, metric)? {
+fn load(
+    path: &Path,
+    options: &Options,
+    wanted: Wanted<'_>,
+    table: impl FnOnce(&[String], Vec<Vec<String>>) -> Result<Table, ScoresError>,
+) -> Result<Loaded, ScoresError> {
+    if let Some(runs) = predictions::read(path, wanted)? {
         return Ok(Loaded::Predictions(runs));
     }
     let reading = ReadOptions {
@@ -88,11 +105,11 @@ fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
         .into_iter()
         .map(|row| row.into_iter().map(cell).collect());
     let rows: Vec<Vec<String>> = rows.collect();
-    if let Some(mut runs) = predictions::read_resaved(path, metric, &raw.names, &rows)? {
+    if let Some(mut runs) = predictions::read_resaved(path, wanted, &raw.names, &rows)? {
         runs.notes.splice(0..0, raw.notes);
         return Ok(Loaded::Predictions(runs));
     }
-    let mut table = Table::new(path, &raw.names, rows, options)?;
+    let mut table = table(&raw.names, rows)?;
     let unread = raw.unread.iter().map(|column| {
         format!(
             "{}: cannot read the column {column}; it was skipped",
@@ -193,8 +210,20 @@ impl Table {
         options: &Options,
     ) -> Result<Self, ScoresError> {
         let metric = options.metric.as_deref();
+        let mut table = Self::named(path, names, rows, metric);
+        table
+            .assign_roles(&options.reading)
+            .map_err(|problem| table.error(problem))?;
+        table.drop_summary_rows();
+        table.keep_one_metric(metric)?;
+        table.count_cells();
+        Ok(table)
+    }
+
+    /// A table whose columns have the roles that their names imply.
+    fn named(path: &Path, names: &[String], rows: Vec<Vec<String>>, metric: Option<&str>) -> Self {
         let columns = names.iter().enumerate();
-        let mut table = Self {
+        Self {
             path: path.to_owned(),
             columns: columns
                 .map(|(at, name)| Column::named(at, name, metric))
@@ -204,18 +233,15 @@ impl Table {
             label: None,
             metric: None,
             notes: Vec::new(),
-        };
-        table
-            .assign_roles(&options.reading)
-            .map_err(|problem| table.error(problem))?;
-        table.drop_summary_rows();
-        table.keep_one_metric(metric)?;
-        for row in &table.rows {
-            for column in &mut table.columns {
+        }
+    }
+
+    fn count_cells(&mut self) {
+        for row in &self.rows {
+            for column in &mut self.columns {
                 column.cells.add(column.cell(row));
             }
         }
-        Ok(table)
     }
 
     fn assign_roles(&mut self, reading: &ReadOptions) -> Result<(), TableProblem> {
@@ -274,7 +300,7 @@ impl Table {
         if metrics.len() > METRICS_MAX || !(is_repeated || metrics.iter().any(is_named)) {
             return Ok(());
         }
-        let (chosen, note) = scored::choose(self, metrics.into_iter(), requested)?;
+        let (chosen, note) = scored::choose(self, metrics.into_iter(), requested.into())?;
         self.rows.retain(|row| plain(column.cell(row)) == plain(&chosen));
         self.notes.extend(note);
         self.metric = Some(chosen);

@@ -11,7 +11,7 @@ use super::reducer::Reducer;
 use super::summary::{Metric, Sample};
 use crate::error::{ScoresError, list};
 use crate::json::{Mark, Words};
-use crate::metric::Choice;
+use crate::metric::{Choice, Wanted};
 use crate::run::{FileRuns, Found, Run, narrowed};
 use crate::totals;
 
@@ -43,16 +43,19 @@ pub(super) struct Log<'a> {
 }
 
 impl Log<'_> {
-    /// `requested` is a metric, optionally followed by a comma and a reducer.
-    pub(super) fn into_runs(mut self, requested: Option<&str>) -> Result<FileRuns, ScoresError> {
-        let (requested, reducer) = match requested.and_then(|metric| metric.rsplit_once(',')) {
+    /// The wanted metric may be followed by a comma and a reducer.
+    pub(super) fn into_runs(mut self, wanted: Wanted<'_>) -> Result<FileRuns, ScoresError> {
+        let (requested, reducer) = match wanted.metric.and_then(|metric| metric.rsplit_once(',')) {
             Some((metric, reducer)) => (Some(metric), Some(reducer)),
-            None => (requested, None),
+            None => (wanted.metric, None),
         };
-        let (metric, mut notes) = self.choose(requested)?;
+        let (metric, mut notes) = self.choose(Wanted {
+            metric: requested,
+            ..wanted
+        })?;
         let reducers = self.header.eval.config.epochs_reducer.clone().unwrap_or_default();
         let reducer = reducer.or(reducers.first().map(String::as_str)).unwrap_or(MEAN);
-        let records = self.scored_epochs(&metric, &mut notes);
+        let records = self.scored_epochs(&metric, wanted.is_raw, &mut notes);
         let has_epochs = records.iter().any(|epochs| epochs.len() > 1);
         let mut run = Run {
             file: self.path.to_owned(),
@@ -69,7 +72,7 @@ impl Log<'_> {
             run.answers = all.into_iter().map(|(_, found)| found).collect();
             mean
         } else {
-            run.answers = self.reduce(records, &metric, reducer, &mut notes)?;
+            run.answers = self.reduce(records, &metric, reducer, wanted.is_raw, &mut notes)?;
             if has_epochs {
                 run.metric = format!("{},{reducer}", metric.name);
             }
@@ -98,7 +101,7 @@ impl Log<'_> {
     }
 
     /// Chooses among the metrics of all samples, because the first sample may be unscored.
-    fn choose(&self, requested: Option<&str>) -> Result<(Metric, Vec<String>), ScoresError> {
+    fn choose(&self, wanted: Wanted<'_>) -> Result<(Metric, Vec<String>), ScoresError> {
         let all = || self.samples.iter().flat_map(|sample| &sample.metrics);
         let mut known: Vec<&Metric> = Vec::new();
         for metric in all() {
@@ -107,7 +110,7 @@ impl Log<'_> {
             }
         }
         known.retain(|metric| all().any(|other| other.name == metric.name && other.score.is_some()));
-        let mut choice = Choice::new(requested);
+        let mut choice = Choice::new(wanted);
         let chosen = choice.of(self.path, known.iter().map(|metric| metric.name.as_str()))?;
         let status = self.header.status.as_deref().unwrap_or("started");
         let Some(metric) = known.iter().find(|metric| Some(metric.name.as_str()) == chosen) else {
@@ -129,7 +132,12 @@ impl Log<'_> {
     }
 
     /// By record, its scored epochs in their order. Like Inspect, this leaves out samples without a score.
-    fn scored_epochs(&mut self, chosen: &Metric, notes: &mut Vec<String>) -> Vec<Vec<(u32, Found)>> {
+    fn scored_epochs(
+        &mut self,
+        chosen: &Metric,
+        is_raw: bool,
+        notes: &mut Vec<String>,
+    ) -> Vec<Vec<(u32, Found)>> {
         let mut samples = std::mem::take(&mut self.samples);
         // The journal of a log lists a sample again when it is retried.
         let mut seen = std::collections::HashSet::new();
@@ -158,6 +166,7 @@ impl Log<'_> {
             };
             unknown += usize::from(metric.score.is_none());
             found.answer.score = metric.score.map_or(0.0, narrowed);
+            found.stated = metric.score;
             found.answer.is_unread = metric.score.is_none();
             found.answer.text.clone_from(&metric.answer);
             found.answer.read = metric.answer;
@@ -175,7 +184,7 @@ impl Log<'_> {
                 "{unscored} of {total} samples of {model} failed or were left unscored. They are excluded, as in Inspect."
             ));
         }
-        if unknown > 0 {
+        if unknown > 0 && !is_raw {
             notes.push(format!(
                 "{unknown} of {total} samples of {model} have a `{}` value that is not a score. They count as \
                  incorrect, as in Inspect.",
@@ -191,6 +200,7 @@ impl Log<'_> {
         records: Vec<Vec<(u32, Found)>>,
         metric: &Metric,
         name: &str,
+        is_raw: bool,
         notes: &mut Vec<String>,
     ) -> Result<Vec<Found>, ScoresError> {
         let is_wanted =
@@ -212,14 +222,13 @@ impl Log<'_> {
         }
         let total = records.len();
         let reduced = records.into_iter().filter_map(|epochs| {
-            let score = match stored
+            let scores: Vec<f64> = scores(&epochs).collect();
+            let stored = stored
                 .as_ref()
-                .and_then(|stored| stored.get(&*epochs.first()?.1.id))
-            {
-                Some(score) => *score,
-                None => reducer?.apply(&scores(&epochs).collect::<Vec<_>>()),
-            };
-            merge(epochs, narrowed(score?))
+                .and_then(|stored| stored.get(&*epochs.first()?.1.id));
+            let score = stored.copied().unwrap_or_else(|| reducer?.apply(&scores));
+            let of_all = || reducer.filter(|_| is_raw)?.limited(scores.len()).apply(&scores);
+            merge(epochs, score.or_else(of_all)?)
         });
         let reduced: Vec<Found> = reduced.collect();
         if reduced.len() < total {
@@ -247,11 +256,13 @@ impl Log<'_> {
 }
 
 fn scores(epochs: &[(u32, Found)]) -> impl Iterator<Item = f64> {
-    epochs.iter().map(|(_, found)| f64::from(found.answer.score))
+    epochs.iter().map(|(_, found)| found.stated.unwrap_or(0.0))
 }
 
 /// The epoch that is closest to the reduced score, with that score and the tokens of all epochs.
-fn merge(epochs: Vec<(u32, Found)>, score: f32) -> Option<Found> {
+fn merge(epochs: Vec<(u32, Found)>, exact: f64) -> Option<Found> {
+    let score = narrowed(exact);
+    let is_stated = epochs.iter().any(|(_, found)| found.stated.is_some());
     let tokens = |of: fn(&Found) -> Option<u32>| {
         epochs
             .iter()
@@ -266,6 +277,7 @@ fn merge(epochs: Vec<(u32, Found)>, score: f32) -> Option<Found> {
     let all = epochs.into_iter().map(|(_, found)| found);
     let mut found = all.min_by(|one, other| distance(one).total_cmp(&distance(other)))?;
     found.answer.score = score;
+    found.stated = is_stated.then_some(exact);
     (found.answer.tokens_in, found.answer.tokens_out) = tokens;
     Some(found)
 }

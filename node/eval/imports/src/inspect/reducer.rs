@@ -34,6 +34,16 @@ impl Reducer {
         }
     }
 
+    /// The reducer that draws at most `epochs` epochs.
+    pub(super) fn limited(self, epochs: usize) -> Self {
+        let epochs = u32::try_from(epochs).unwrap_or(u32::MAX);
+        match self {
+            Self::PassAt(k) => Self::PassAt(k.min(epochs)),
+            Self::PassAll(k) => Self::PassAll(k.min(epochs)),
+            other => other,
+        }
+    }
+
     /// The score of a sample from those of its epochs, in their order; `None` if there are too few.
     pub(super) fn apply(self, scores: &[f64]) -> Option<f64> {
         let total = u32::try_from(scores.len()).ok().filter(|total| *total > 0)?;

@@ -122,6 +122,8 @@ impl Summary<'_> {
             found: Found {
                 id: self.id.0.into(),
                 view: None,
+                stated: None,
+                own_id: None,
                 print: Some(print(&*self.input.0)),
                 text: kept(&self.input.0),
                 truth: kept(&self.target.text()),

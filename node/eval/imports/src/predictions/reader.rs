@@ -15,6 +15,7 @@ use crate::error::ScoresError;
 use crate::format::Format;
 use crate::json::{self, Fields, Words};
 use crate::lines;
+use crate::metric::Wanted;
 use crate::run::{FileRuns, Found, Run, View, print};
 
 /// Most bytes that are read to recognise the header of a CSV file.
@@ -27,33 +28,33 @@ type Row<'a> = [&'a str; COLUMNS.len()];
 type RowKey = (usize, Box<str>, Box<str>);
 
 /// Reads a file in one of the formats that are written; `None` if it is some other file.
-pub(crate) fn read(path: &Path, metric: Option<&str>) -> Result<Option<FileRuns>, ScoresError> {
+pub(crate) fn read(path: &Path, wanted: Wanted<'_>) -> Result<Option<FileRuns>, ScoresError> {
     let open = || File::open(path).map_err(ScoresError::io(path));
-    let mut runs = Runs::new(path);
+    let mut runs = Runs::new(path, wanted.is_raw);
     let is_read = match FileType::of(path) {
         Some(FileType::Csv) => runs.read_csv(open()?.take(HEADER_BYTES_MAX), open()?)?,
         Some(FileType::Parquet) => runs.read_parquet(open()?)?,
         Some(FileType::JsonLines) => runs.read_json(open()?)?,
         None => false,
     };
-    is_read.then(|| runs.finish(metric)).transpose()
+    is_read.then(|| runs.finish(wanted.metric)).transpose()
 }
 
 /// Reads the cells of any table, such as a workbook; `None` if it has other columns.
 pub(crate) fn read_resaved(
     path: &Path,
-    metric: Option<&str>,
+    wanted: Wanted<'_>,
     names: &[String],
     rows: &[Vec<String>],
 ) -> Result<Option<FileRuns>, ScoresError> {
     let Some(places) = Places::of(names.iter().map(String::as_str)) else {
         return Ok(None);
     };
-    let mut runs = Runs::new(path);
+    let mut runs = Runs::new(path, wanted.is_raw);
     for row in rows {
         runs.add(places.row(|at| row.get(at).map(|cell| unescaped(cell))))?;
     }
-    runs.finish(metric).map(Some)
+    runs.finish(wanted.metric).map(Some)
 }
 
 /// Where each of the [`COLUMNS`] is in a file.
@@ -79,6 +80,8 @@ struct Runs<'p> {
     path: &'p Path,
     runs: Vec<Run>,
     rows: usize,
+    /// Whether any score is accepted.
+    is_raw: bool,
     /// The last repetition, and how often the repetitions have started again. A record may have
     /// several rows in one slice.
     seen: HashMap<RowKey, (u32, u32)>,
@@ -86,11 +89,12 @@ struct Runs<'p> {
 }
 
 impl<'p> Runs<'p> {
-    fn new(path: &'p Path) -> Self {
+    fn new(path: &'p Path, is_raw: bool) -> Self {
         Self {
             path,
             runs: Vec::new(),
             rows: 0,
+            is_raw,
             seen: HashMap::new(),
             notes: Vec::new(),
         }
@@ -157,7 +161,7 @@ impl<'p> Runs<'p> {
             id,
             model,
             _,
-            _,
+            score,
             _,
             _,
             target,
@@ -204,6 +208,8 @@ impl<'p> Runs<'p> {
                 text: None,
                 truth: text(target),
                 answer,
+                stated: number(score),
+                own_id: None,
             });
         }
         Ok(())
@@ -235,7 +241,10 @@ impl<'p> Runs<'p> {
         } else {
             number(score)
         };
-        let Some(value) = value.filter(|value| is_valid(*value)) else {
+        let Some(value) = value
+            .filter(|value| is_valid(*value))
+            .or(self.is_raw.then_some(0.0))
+        else {
             let problem = TableProblem::Cell {
                 column: "score".to_owned(),
                 row: format!("row {}", self.rows),
@@ -283,7 +292,7 @@ fn text(field: &str) -> Option<Box<str>> {
 }
 
 /// Spreadsheets may save a decimal comma.
-fn number(field: &str) -> Option<f32> {
+fn number<T: std::str::FromStr>(field: &str) -> Option<T> {
     field
         .parse()
         .or_else(|_| field.trim().replacen(',', ".", 1).parse())

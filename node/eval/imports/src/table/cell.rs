@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use icu_normalizer::ComposingNormalizerBorrowed;
 
+use crate::run::narrowed;
+
 /// What a cell says.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Cell {
@@ -75,7 +77,7 @@ impl Cell {
             _ => {}
         }
         let cell = &*normalized(cell);
-        if let Some(number) = number(cell) {
+        if let Some(number) = number(cell).map(narrowed).filter(|number| number.is_finite()) {
             return Self::Score(number);
         }
         let word = cell.to_lowercase();
@@ -90,6 +92,16 @@ impl Cell {
             Self::Text
         }
     }
+}
+
+/// The score that a cell states, in full precision. `error` states none.
+pub(super) fn stated(cell: &str) -> Option<f64> {
+    let cell = normalized(cell.trim()).replace('−', "-");
+    let word = || match Cell::of(&cell) {
+        Cell::Score(score) if !cell.eq_ignore_ascii_case("error") => Some(f64::from(score)),
+        _ => None,
+    };
+    number(&cell).or_else(word)
 }
 
 /// A text with composed accents and ASCII for full-width characters.
@@ -113,7 +125,7 @@ pub(super) fn comparable(text: &str) -> String {
 }
 
 /// A number, a percentage or a fraction, also with a decimal comma.
-fn number(cell: &str) -> Option<f32> {
+fn number(cell: &str) -> Option<f64> {
     if let Some(percent) = cell.strip_suffix('%') {
         return Some(plain(percent.trim_end())? / 100.0);
     }
@@ -124,11 +136,11 @@ fn number(cell: &str) -> Option<f32> {
     plain(cell)
 }
 
-fn plain(number: &str) -> Option<f32> {
+fn plain(number: &str) -> Option<f64> {
     if !number.starts_with(|c: char| c.is_ascii_digit() || matches!(c, '.' | ',' | '-' | '+')) {
         return None;
     }
-    let read: Option<f32> = if number.contains(',') {
+    let read: Option<f64> = if number.contains(',') {
         number.replacen(',', ".", 1).parse().ok()
     } else {
         number.parse().ok()

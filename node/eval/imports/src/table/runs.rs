@@ -145,8 +145,8 @@ pub(super) fn of(
                     print: cell(text).map(print),
                     text: cell(text).and_then(kept),
                     truth: cell(truth).and_then(|cell| content.truth(cell)),
-                    view: None,
                     answer,
+                    ..Found::default()
                 });
             }
             runs.push(Run {
@@ -180,7 +180,7 @@ fn model_name(table: &Table, content: &Content<'_>, column: &Column, (model, var
     }
 }
 
-fn predictions_note(predicted: &Predicted<'_>) -> String {
+pub(super) fn predictions_note(predicted: &Predicted<'_>) -> String {
     let name = &predicted.target.column.name;
     if predicted.is_regression {
         return format!(

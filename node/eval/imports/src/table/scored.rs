@@ -4,7 +4,7 @@ use super::columns::{Column, magnitude, names_of};
 use super::names::{Role, is_bare_prediction, is_generic, plain};
 use super::{Table, TableProblem, generic_metric};
 use crate::error::ScoresError;
-use crate::metric::Choice;
+use crate::metric::{Choice, Wanted};
 use crate::scale::Scale;
 
 /// Columns of scores, one for each model.
@@ -94,7 +94,11 @@ fn by_metric<'t>(
     requested: Option<&str>,
     metric: fn(&Column) -> &str,
 ) -> Result<Scores<'t>, ScoresError> {
-    let (chosen, note) = choose(table, columns.iter().map(|column| metric(column)), requested)?;
+    let (chosen, note) = choose(
+        table,
+        columns.iter().map(|column| metric(column)),
+        requested.into(),
+    )?;
     let (columns, alternatives) =
         (columns.into_iter()).partition(|column| plain(metric(column)) == plain(&chosen));
     Ok(Scores {
@@ -110,8 +114,9 @@ fn by_metric<'t>(
 pub(super) fn choose<'n>(
     table: &Table,
     metrics: impl Iterator<Item = &'n str>,
-    requested: Option<&str>,
+    wanted: Wanted<'_>,
 ) -> Result<(String, Option<String>), ScoresError> {
+    let requested = wanted.metric;
     let mut known: Vec<&str> = Vec::new();
     for name in metrics {
         if !known.iter().any(|other| plain(other) == plain(name)) {
@@ -127,7 +132,10 @@ pub(super) fn choose<'n>(
             .find(|other| plain(other) == plain(name))
             .unwrap_or(name)
     };
-    let mut choice = Choice::new(requested.map(spelled));
+    let mut choice = Choice::new(Wanted {
+        metric: requested.map(spelled),
+        ..wanted
+    });
     let chosen = choice
         .of(&table.path, known.iter().copied())?
         .unwrap_or_default()
