@@ -47,7 +47,7 @@ fn filler(text: &str) -> Result<f64, String> {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Data options")]
 pub(crate) struct Reading {
-    /// Label type: class, value (regression) or preference (a, b or tie)
+    /// Label type: class, value (regression), preference (a, b or tie), text (expected answers) or none
     #[arg(long, value_name = "KIND", default_value = "class")]
     pub(crate) target: String,
     /// Source record ID column [default: record_id or id]

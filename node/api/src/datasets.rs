@@ -48,7 +48,7 @@ pub struct Dataset {
     /// records.
     #[serde(default)]
     pub slice_records: Vec<u64>,
-    /// Label type: `class`, `value` or `preference`. Empty if registered by an older version, which means `class`.
+    /// Label type: `class`, `value`, `preference`, `text` or `none`. Empty if registered by an older version, which means `class`.
     #[serde(default)]
     pub target: String,
     /// Groups for fairness statistics, sorted.

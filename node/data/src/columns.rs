@@ -84,12 +84,17 @@ impl Divided {
             match kind {
                 Kind::Empty if name.is_empty() => {}
                 Kind::Empty => {
-                    divided.empty.push(shortened(name));
+                    divided
+                        .empty
+                        .extend((!options.target.is_free_form()).then(|| shortened(name)));
                     divided.attributes.push((at, name.clone(), Kind::Words));
                 }
                 Kind::RowNumbers => divided.row_numbers.push(shortened(name)),
                 Kind::Numbers if !no_features && (released || !name.is_empty()) => {
                     divided.features.push((at, name.clone()));
+                }
+                kind if name.is_empty() && options.target.is_free_form() => {
+                    divided.attributes.push((at, key(at, name), kind));
                 }
                 _ if name.is_empty() => {
                     let detail = format!("column {} has values but no name; name it or remove it", at + 1);
@@ -108,10 +113,15 @@ impl Divided {
         Ok(divided)
     }
 
-    fn check(&self, path: &Path) -> Result<(), DataError> {
+    fn check(&self, path: &Path, target: TargetKind) -> Result<(), DataError> {
+        let attributes_max = if target.is_free_form() {
+            FEATURES_MAX
+        } else {
+            ATTRIBUTES_MAX
+        };
         for (what, found, limit) in [
             ("feature columns", self.features.len(), FEATURES_MAX),
-            ("attributes", self.attributes.len(), ATTRIBUTES_MAX),
+            ("attributes", self.attributes.len(), attributes_max),
         ] {
             if found > limit {
                 let (path, limit) = (path.to_owned(), limit as u64);
@@ -206,9 +216,9 @@ impl Columns {
             return Err(DataError::options(path, detail));
         }
         let divided = Divided::new(path, &names, &roles, options, &layout)?;
-        let votes = options.target == TargetKind::Preference;
+        let needs_input = matches!(options.target, TargetKind::Class | TargetKind::Value);
         let is_empty = divided.features.is_empty() && options.features.is_empty();
-        if roles.text.is_none() && roles.file.is_none() && !votes && is_empty {
+        if roles.text.is_none() && roles.file.is_none() && needs_input && is_empty {
             return Err(match divided.words.first() {
                 Some(words) => {
                     let detail = format!(
@@ -220,7 +230,7 @@ impl Columns {
                 None => missing(path, &names, "x0"),
             });
         }
-        divided.check(path)?;
+        divided.check(path, options.target)?;
         let (mut notes, warnings) = divided.describe();
         notes.extend(told_classes(&layout.classes));
         notes.extend(roles.told.iter().cloned());
@@ -247,6 +257,10 @@ impl Columns {
         })
     }
 
+    fn is_free_form(&self) -> bool {
+        self.options.target.is_free_form()
+    }
+
     /// Whether views are texts.
     pub(crate) fn is_text(&self) -> bool {
         self.roles.text.is_some()
@@ -259,7 +273,7 @@ impl Columns {
             .layout
             .as_ref()
             .is_some_and(|layout| layout.separator.is_some());
-        let is_strict = self.decimal == Decimal::Point && self.options.fill.is_none();
+        let is_strict = self.decimal == Decimal::Point && self.options.fill.is_none() && !self.is_free_form();
         if is_text_file && is_strict && !self.is_text() {
             &self.features
         } else {
@@ -281,6 +295,11 @@ impl Columns {
     /// What the current row of a table is if it is no record; the first releases took every row for one.
     pub(crate) fn aside(&self, cells: &(impl Cells + ?Sized), first: bool) -> Option<&'static str> {
         let aside = || self.roles.aside(&self.names, cells, first);
-        if self.released { None } else { aside() }
+        // A free-form table has lost such rows already.
+        if self.released || self.is_free_form() {
+            None
+        } else {
+            aside()
+        }
     }
 }

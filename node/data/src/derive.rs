@@ -18,7 +18,7 @@ use crate::images::planes;
 use crate::options::{RULES_MAX, Range, ReadOptions};
 use crate::predicate::Predicate;
 use crate::row::{CLEAN, Row};
-use crate::source::{SliceName, Source, View};
+use crate::source::{SliceName, Source, Target, TargetKind, View};
 use crate::summary::{DataKind, Summary};
 use crate::value::is_gap;
 
@@ -166,6 +166,7 @@ pub(crate) struct Derive {
     /// Whether pictures are of a stated size.
     sized: bool,
     max: f32,
+    has_target: bool,
     fill: f64,
     secret: [u8; 32],
 }
@@ -199,6 +200,7 @@ impl Derive {
             corruptions,
             sized: options.image.width.is_some() && options.image.height.is_some(),
             max: options.range.map_or(1.0, |range| range.high),
+            has_target: options.target != TargetKind::None,
             fill: options.fill.unwrap_or(0.0),
             secret: secret.copied().unwrap_or_default(),
         })
@@ -254,7 +256,11 @@ impl Derive {
         }
         Ok(Source {
             record_id: first.record_id,
-            target: first.target,
+            target: if self.has_target {
+                first.target
+            } else {
+                Target::Class(String::new())
+            },
             group: first.group,
             attributes,
             views,
@@ -278,6 +284,7 @@ impl Derive {
             record_id: record.as_bytes(),
         };
         match (corruption, clean) {
+            (Corruption::Text(_), View::Text(text)) if text.trim().is_empty() => Ok(clean.clone()),
             (Corruption::Text(operator), View::Text(text)) => {
                 let text = corrupt::text::apply(operator, text, severity, &key).map_err(failed)?;
                 Ok(View::Text(text))

@@ -94,8 +94,12 @@ fn converted(path: &Path) -> String {
         _ => return "convert it to one of these formats".to_owned(),
     };
     let (from, to) = (path.display(), path.with_extension("parquet"));
+    let other = match reader {
+        "json" => "for language models or supplied scores, use --target text or --target none; otherwise ",
+        _ => "",
+    };
     format!(
-        "convert it with:\n  python -c \"import pandas; pandas.read_{reader}('{from}'{more}).to_parquet('{}')\"",
+        "{other}convert it with:\n  python -c \"import pandas; pandas.read_{reader}('{from}'{more}).to_parquet('{}')\"",
         to.display()
     )
 }

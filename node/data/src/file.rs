@@ -34,6 +34,9 @@ pub(crate) fn examine(path: &Path, options: &ReadOptions) -> Result<(Scanned, Re
         Err(DataError::Io { .. }) if keeps_rows => read(path, options, false),
         outcome => outcome,
     };
+    if options.target.is_free_form() {
+        return outcome;
+    }
     let (scanned, found) = outcome.map_err(explained)?;
     if options.label.is_none() && options.layout.is_none() {
         truth::check_unambiguous(path, &found)?;

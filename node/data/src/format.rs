@@ -9,6 +9,7 @@ use crate::columns::Columns;
 use crate::csv_file::CsvTable;
 use crate::error::{DataError, io_error};
 use crate::folder::Folder;
+use crate::free_form;
 use crate::images::ImageRows;
 use crate::npz::NpzTable;
 use crate::options::ReadOptions;
@@ -67,6 +68,7 @@ fn rows(path: &Path, options: &ReadOptions, survey: Option<Survey>) -> Result<Bo
     let pictures = table.has_pictures();
     let columns = Columns::new(path, table.names().to_vec(), options, pictures);
     let columns = columns.map_err(|error| error.beside(table.left_out()))?;
+    free_form::check_corruptible(path, &*table, &columns, options)?;
     let mut rows = TableRows::new(table, columns);
     rows.survey = survey;
     if pictures {
@@ -147,6 +149,9 @@ enum Opened {
 }
 
 fn open_path(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, DataError> {
+    if purpose == Purpose::Dataset && options.target.is_free_form() {
+        return free_form::open(path, options).map(Opened::Table);
+    }
     let opened = find(path, options, purpose)?;
     let (Opened::Table(table), Some(label)) = (&opened, &options.label) else {
         return Ok(opened);

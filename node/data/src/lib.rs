@@ -13,7 +13,8 @@
 //! What columns mean is in `columns.rs`, the formats and their limits in `docs/guides/datasets.md`.
 //!
 //! Memory is bounded whatever the number of rows: what has to be compared over the whole file is sorted in
-//! unlinked temporary files. Only a workbook's sheet is held in memory, up to a fixed number of cells.
+//! unlinked temporary files. A workbook's sheet is held in memory, up to a fixed number of cells, and so are [`Fields`] and
+//! tables with free-text labels or without labels (`free_form.rs`), up to a fixed number of rows.
 //!
 //! ```no_run
 //! let file = fieldmark_node_data::open("digits.csv")?;
@@ -30,10 +31,12 @@ mod csv_file;
 mod date;
 mod derive;
 mod error;
+mod fields;
 mod file;
 mod folder;
 mod form;
 mod format;
+mod free_form;
 mod header;
 mod images;
 mod layout;
@@ -69,6 +72,7 @@ mod workbook;
 pub use date::in_utc;
 pub use error::{ALSO_MAX, DataError, Location};
 pub use fieldmark_images::Picture;
+pub use fields::Fields;
 pub use file::{DatasetFile, Records};
 pub use form::Form;
 pub use images::{Planes, picture, picture_file};

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, Read};
 use std::path::Path;
 
 use serde_json::{Map, Value};
@@ -76,11 +76,42 @@ pub struct RawTable {
 /// # Errors
 /// [`DataError`] naming the file and the line.
 pub fn raw_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
-    let ending = path.extension().and_then(|ending| ending.to_str());
-    let mut found = match ending.map(str::to_lowercase).as_deref() {
-        Some("jsonl" | "ndjson" | "json") => of_json(path)?,
-        _ => of_table(path, options)?,
+    Ok(read(path, options, Keep::Records)?.table)
+}
+
+/// Which rows of a file are kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Keep {
+    Records,
+    /// Also repeated headers, units and totals rows.
+    All,
+}
+
+/// A table with the origin of its rows.
+#[derive(Debug)]
+pub(crate) struct Located {
+    pub(crate) table: RawTable,
+    /// Of each row that was kept.
+    pub(crate) locations: Vec<Location>,
+    /// BLAKE3 of the content, in hex.
+    pub(crate) version: String,
+}
+
+/// Whether a file is read as JSON records.
+pub(crate) fn is_json(path: &Path) -> bool {
+    let ending = path.extension().unwrap_or_default();
+    ["jsonl", "ndjson", "json"]
+        .iter()
+        .any(|json| ending.eq_ignore_ascii_case(json))
+}
+
+/// As [`raw_table`], with the origin of the rows.
+pub(crate) fn read(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, DataError> {
+    let mut located = match is_json(path) {
+        true => of_json(path)?,
+        false => of_table(path, options, keep)?,
     };
+    let found = &mut located.table;
     if found.rows.is_empty() {
         return Err(DataError::Empty {
             path: path.to_owned(),
@@ -99,7 +130,7 @@ pub fn raw_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataErr
         .names
         .iter_mut()
         .for_each(|name| *name = name.trim().to_owned());
-    Ok(found)
+    Ok(located)
 }
 
 fn too_long(path: &Path) -> DataError {
@@ -129,7 +160,7 @@ pub(crate) fn is_header(names: &[String], options: &ReadOptions) -> bool {
     }
 }
 
-fn of_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
+fn of_table(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, DataError> {
     let mut table = format::table(path, options, Purpose::Raw)?;
     let usual = USUAL
         .into_iter()
@@ -159,14 +190,20 @@ fn of_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataError> {
         .map(|(at, name)| (name.clone(), table.classes(at).to_vec()));
     found.classes = classes.filter(|(_, classes)| !classes.is_empty()).collect();
     found.remove_blank_columns();
-    found.remove_non_records(&locations);
+    if keep == Keep::Records {
+        found.remove_non_records(&mut locations);
+    }
     if table.has_header_row() && stated(options).next().is_none() {
         let texts = |row: &Vec<Value>| row.iter().map(|value| text(value).into_owned()).collect();
         let sample: Vec<Vec<String>> = found.rows.iter().take(SAMPLE_ROWS).map(texts).collect();
         header::check_present(path, &found.names, &sample)?;
     }
     found.rename_duplicates(path, options)?;
-    Ok(found)
+    Ok(Located {
+        table: found,
+        locations,
+        version: table.version()?,
+    })
 }
 
 impl RawTable {
@@ -190,13 +227,15 @@ impl RawTable {
     }
 
     /// Removes repeated headers, units and totals rows, with a note for each.
-    fn remove_non_records(&mut self, locations: &[Location]) {
+    fn remove_non_records(&mut self, locations: &mut Vec<Location>) {
         let kinds: Vec<Option<&str>> = (0..self.rows.len()).map(|at| self.non_record(at)).collect();
         let removed = locations.iter().zip(&kinds);
         let note = |(location, kind): (&Location, &Option<&str>)| {
             Some(format!("{location} {} and was skipped", (*kind)?))
         };
         self.notes.extend(removed.filter_map(note));
+        let mut of_locations = kinds.iter();
+        locations.retain(|_| of_locations.next() == Some(&None));
         let mut kinds = kinds.iter();
         self.rows.retain(|_| kinds.next() == Some(&None));
     }
@@ -308,13 +347,25 @@ fn ending_is_json(path: &Path) -> bool {
         .is_some_and(|ending| ending.eq_ignore_ascii_case("json"))
 }
 
-fn of_json(path: &Path) -> Result<RawTable, DataError> {
+/// Hashes the bytes that are read.
+struct Hashed<'h>(File, &'h mut blake3::Hasher);
+
+impl Read for Hashed<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let length = self.0.read(buffer)?;
+        self.1.update(buffer.get(..length).unwrap_or_default());
+        Ok(length)
+    }
+}
+
+fn of_json(path: &Path) -> Result<Located, DataError> {
     let file = File::open(path).map_err(|error| io_error(path, "open", error))?;
     let bytes = file
         .metadata()
         .map_err(|error| io_error(path, "read", error))?
         .len();
-    let mut file = BufReader::new(file);
+    let (mut hasher, mut locations) = (blake3::Hasher::new(), Vec::new());
+    let mut file = BufReader::new(Hashed(file, &mut hasher));
     let start = file.fill_buf().map_err(|error| io_error(path, "read", error))?;
     let mark = if start.starts_with(BOM) { BOM.len() } else { 0 };
     let is_array = start.iter().skip(mark).find(|byte| !byte.is_ascii_whitespace()) == Some(&b'[');
@@ -338,6 +389,7 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
         file.read_to_end(&mut text)
             .map_err(|error| io_error(path, "read", error))?;
         records = serde_json::from_slice(&text).map_err(|error| broken(error.line(), error))?;
+        locations.extend((0..records.len() as u64).map(Location::Row));
     } else {
         for (at, line) in file.split(b'\n').enumerate() {
             let line = line.map_err(|error| io_error(path, "read", error))?;
@@ -349,6 +401,7 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
                 return Err(too_long(path));
             }
             records.push(serde_json::from_slice(line).map_err(|error| broken(at + 1, error))?);
+            locations.push(Location::Line(at as u64 + 1));
         }
     }
     let is_one =
@@ -360,6 +413,14 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
         let detail = "the file is a single JSON object, not a table; expected one object per line or an array of objects";
         return Err(DataError::options(path, detail.to_owned()));
     }
+    Ok(Located {
+        table: of_objects(records),
+        locations,
+        version: hasher.finalize().to_hex().to_string(),
+    })
+}
+
+fn of_objects(records: Vec<Map<String, Value>>) -> RawTable {
     let mut names: Vec<String> = Vec::new();
     for name in records.iter().flat_map(Map::keys) {
         if !names.contains(name) {
@@ -373,11 +434,11 @@ fn of_json(path: &Path) -> Result<RawTable, DataError> {
             .collect()
     };
     let rows = records.into_iter().map(row).collect();
-    Ok(RawTable {
+    RawTable {
         names,
         rows,
         ..RawTable::default()
-    })
+    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use std::path::Path;
 use crate::error::{DataError, shortened};
 use crate::options::ReadOptions;
 use crate::several;
+use crate::source::TargetKind;
 use crate::table::{Cell, Cells};
 use crate::value::{Shape, is_gap, shape, trimmed};
 
@@ -15,6 +16,18 @@ use crate::value::{Shape, is_gap, shape, trimmed};
 const ID: [&str; 2] = ["record_id", "id"];
 /// Names of the column with the truth.
 pub(crate) const LABEL: [&str; 4] = ["label", "target", "class", "y"];
+/// Further names of these two columns in evaluation data, used where none of the names above is present.
+const FREE_FORM_ID: [&str; 3] = ["sample_id", "doc_id", "question_id"];
+const ANSWER: [&str; 8] = [
+    "answer",
+    "answers",
+    "expected",
+    "expected_output",
+    "reference",
+    "ground_truth",
+    "output",
+    "summary",
+];
 /// Names of the column with the files of pictures.
 const FILE: [&str; 2] = ["file", "file_name"];
 /// The place of the id where no column names records.
@@ -127,16 +140,21 @@ impl Roles {
         };
         let layout = options.layout.as_ref();
         let known = layout.and_then(|l| l.id.as_ref());
-        let usual: &[&str] = if pictures { &["record_id"] } else { &ID };
+        let (usual, usual_labels) = usual_names(names, options, pictures);
         let ids = chosen(path, names, ("--id", options.id.as_ref(), known), usual)?;
         let id = ids.first().copied().or(file).or(options.by_row.then_some(BY_ROW));
         let id = id.ok_or_else(|| missing(path, names, "record_id"))?;
         let known = layout.and_then(|l| l.label.as_ref());
-        let labels = chosen(path, names, ("--label", options.label.as_ref(), known), &LABEL)?;
+        let labels = chosen(
+            path,
+            names,
+            ("--label", options.label.as_ref(), known),
+            usual_labels,
+        )?;
         let labels: Vec<usize> = labels.into_iter().filter(|at| *at != id).collect();
-        let none = options.may_lack_label.then_some(NO_LABEL);
+        let none = (options.may_lack_label || options.target == TargetKind::None).then_some(NO_LABEL);
         let Some(label) = labels.first().copied().or(none) else {
-            return Err(missing(path, names, "label"));
+            return Err(missing_label(path, names, options.target));
         };
         let name = |at: usize| names.get(at).map_or("", String::as_str);
         if let Some(other) = ids.get(1) {
@@ -265,6 +283,33 @@ impl Roles {
         let units = first && self.text.is_none() && (no_id || UNITS.contains(&id.to_lowercase().as_str()));
         (units && texts().all(is_word)).then_some("contains units")
     }
+}
+
+/// The names by which the id column and the label column are found.
+fn usual_names(
+    names: &[String],
+    options: &ReadOptions,
+    pictures: bool,
+) -> (&'static [&'static str], &'static [&'static str]) {
+    let lacks =
+        |stated: &Option<String>, usual: &[&str]| stated.is_none() && candidates(names, usual).is_empty();
+    let ids: &[&str] = match options.target.is_free_form() && lacks(&options.id, &ID) {
+        true => &FREE_FORM_ID,
+        false if pictures => &["record_id"],
+        false => &ID,
+    };
+    match options.target == TargetKind::Text && lacks(&options.label, &LABEL) {
+        true => (ids, &ANSWER),
+        false => (ids, &LABEL),
+    }
+}
+
+fn missing_label(path: &Path, names: &[String], target: TargetKind) -> DataError {
+    let mut error = missing(path, names, "label");
+    if let (TargetKind::Text, DataError::Missing { fix, .. }) = (target, &mut error) {
+        *fix = "select the column of expected answers with --label, or use --target none if there is none";
+    }
+    error
 }
 
 /// Labels that were stated, that the models at hand answer, or that the other labels explain: beside `+`, `-` is a sign.

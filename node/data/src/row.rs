@@ -8,7 +8,7 @@ use std::path::Path;
 use fieldmark_protocol::text;
 
 use crate::error::{DataError, Location, shortened};
-use crate::source::{SliceName, Target, View};
+use crate::source::{SliceName, Target, TargetKind, View};
 
 /// Most bytes of a record's id.
 const RECORD_ID_BYTES_MAX: usize = 256;
@@ -33,8 +33,8 @@ pub(crate) struct Row {
 
 impl Row {
     /// Checks id, slice, label and group. Features are checked where they are parsed, where their column
-    /// has a name.
-    pub(crate) fn check(&self, path: &Path) -> Result<(), DataError> {
+    /// has a name. A label in free text has no limits.
+    pub(crate) fn check(&self, path: &Path, kind: TargetKind) -> Result<(), DataError> {
         let fail = |column: &str, found: &str, expected, fix| {
             let (path, column, found) = (path.to_owned(), column.into(), shortened(found).into());
             Err(DataError::Value {
@@ -59,8 +59,16 @@ impl Row {
         }
         let is_name = |name: &str| !name.is_empty() && is_free(name, LABEL_BYTES_MAX);
         let expected = "1 to 128 bytes without control characters";
-        if let Some(label) = self.target.class().filter(|label| !is_name(label)) {
-            return fail("label", label, expected, "label the record or remove it");
+        if let Some(label) = self
+            .target
+            .class()
+            .filter(|label| !kind.is_free_form() && !is_name(label))
+        {
+            let fix = match label {
+                "" => "label the record or remove it",
+                _ => "shorten the label or, for expected answers in free text, use --target text",
+            };
+            return fail("label", label, expected, fix);
         }
         match self.group.as_deref().filter(|group| !is_name(group)) {
             Some(group) => fail("group", group, expected, "shorten the group name"),
@@ -68,11 +76,24 @@ impl Row {
         }
     }
 
-    /// A hash of what all rows of a record must share: target, group and attributes.
-    pub(crate) fn shared_hash(&self) -> [u8; 8] {
+    /// What a row without a text or features is compared by: its label and attributes, or else its id.
+    pub(crate) fn remainder(&self) -> String {
+        let attributes = self.attributes.iter().flatten().map(String::as_str);
+        let values = self.target.class().into_iter().chain(attributes);
+        let values: Vec<&str> = values.filter(|value| !value.is_empty()).collect();
+        match values.is_empty() {
+            true => self.record_id.clone(),
+            false => values.join("\n"),
+        }
+    }
+
+    /// A hash of what all rows of a record must share: target, group and attributes. In a free-form table any column may be
+    /// model input, so attributes may differ between slices.
+    pub(crate) fn shared_hash(&self, kind: TargetKind) -> [u8; 8] {
+        let attributes = self.attributes.iter().filter(|_| !kind.is_free_form());
         let mut hasher = DefaultHasher::new();
         self.hash_target(&mut hasher);
-        for part in std::iter::once(&self.group).chain(&self.attributes) {
+        for part in std::iter::once(&self.group).chain(attributes) {
             hasher.write_u64(part.as_ref().map_or(u64::MAX, |text| text.len() as u64));
             hasher.write(part.as_deref().unwrap_or_default().as_bytes());
         }

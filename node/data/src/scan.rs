@@ -220,14 +220,14 @@ impl Scan {
         let slice = self.slices.number(&row.slice, SLICES_MAX);
         let slice = slice.ok_or_else(|| self.too_many("slices", SLICES_MAX))?;
         let label = match self.target {
-            TargetKind::Value => 0,
+            TargetKind::Value | TargetKind::Text | TargetKind::None => 0,
             _ => {
                 let label = match &row.target {
                     Target::Preference(preference) => preference.name(),
                     target => target.class().unwrap_or_default(),
                 };
                 let label = self.labels.number(label, LABELS_MAX);
-                let what = "distinct labels; for regression use --target value";
+                let what = "distinct labels; for regression use --target value, for expected answers in free text --target text";
                 label.ok_or_else(|| self.too_many(what, LABELS_MAX))?
             }
         };
@@ -250,7 +250,7 @@ impl Scan {
             row: self.rows,
             location,
             slice,
-            shared: row.shared_hash(),
+            shared: row.shared_hash(self.target),
             rules: rules.bits(row),
             label,
             group,

@@ -19,23 +19,35 @@ pub enum TargetKind {
     Value,
     /// Which of two answers was preferred: `a`, `b` or `tie`.
     Preference,
+    /// An expected answer in free text, which may be empty. The target is a [`Target::Class`].
+    Text,
+    /// Nothing: the table needs no label column. The target is an empty [`Target::Class`].
+    None,
 }
 
 impl TargetKind {
-    /// Its name: `class`, `value` or `preference`.
+    /// Whether the dataset is any table with record ids that [`crate::raw_table`] reads, and has no set of labels.
+    #[must_use]
+    pub fn is_free_form(self) -> bool {
+        matches!(self, Self::Text | Self::None)
+    }
+
+    /// Its name: `class`, `value`, `preference`, `text` or `none`.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Class => "class",
             Self::Value => "value",
             Self::Preference => "preference",
+            Self::Text => "text",
+            Self::None => "none",
         }
     }
 
     /// The kind of a name; `None` when there is none.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::Class, Self::Value, Self::Preference]
+        [Self::Class, Self::Value, Self::Preference, Self::Text, Self::None]
             .into_iter()
             .find(|kind| kind.name() == name)
     }
@@ -65,7 +77,7 @@ impl Preference {
 /// The truth about one source record.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Target {
-    /// The name of its class.
+    /// The name of its class, or the expected answer of [`TargetKind::Text`].
     Class(String),
     /// A finite number.
     Value(f64),

@@ -57,7 +57,7 @@ pub struct Summary {
     pub text: bool,
     /// What a label is.
     pub target: TargetKind,
-    /// Labels found, sorted; none when labels are numbers.
+    /// Labels found, sorted; none when labels are numbers or free text.
     pub labels: Vec<String>,
     /// Groups found, sorted.
     pub groups: Vec<String>,

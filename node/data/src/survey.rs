@@ -368,7 +368,11 @@ impl Survey {
             None => {
                 let counts = |at: usize| at != roles.label || options.target == TargetKind::Value;
                 let columns = looked.iter().copied().zip(seen).filter(|(at, _)| counts(*at));
-                sign(path, names, &columns.collect::<Vec<_>>(), separator, STATE_SIGN)?
+                match sign(path, names, &columns.collect::<Vec<_>>(), separator, STATE_SIGN) {
+                    // Models get the cells of such a table as they are written.
+                    Err(_) if options.target.is_free_form() => None,
+                    found => found?,
+                }
             }
         };
         let mut layout = Layout {
@@ -389,7 +393,9 @@ impl Survey {
         let column = |(at, kind): (usize, Option<Kind>)| {
             let name = names.get(at).map_or("", String::as_str);
             let kind = kind.or_else(|| Some(found(at)?.kind_in(at, name, roles, options)));
-            let before = known.kind(&key(at, name));
+            let before = known
+                .kind(&key(at, name))
+                .filter(|_| !options.target.is_free_form());
             let length = found(at).map_or(0, |seen| seen.letters / seen.filled.max(1));
             let kind = followed(path, name, before, kind.unwrap_or(Kind::Numbers))?;
             Ok((at, name, kind, length))

@@ -76,6 +76,10 @@ pub(crate) trait Table: Cells {
     fn json(&self, _column: usize) -> Option<Value> {
         None
     }
+    /// Whether a column has lists or objects, whose cells are their JSON text.
+    fn is_nested(&self, _column: usize) -> bool {
+        false
+    }
     /// What was left out on the way to the first row, or is read as something else than it looks like.
     fn skipped(&self) -> Vec<String> {
         Vec::new()

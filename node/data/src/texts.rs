@@ -70,6 +70,15 @@ pub(crate) fn find_texts(
     let found = || standing_out(&first).or_else(|| Some(named(&words)?[0]));
     let prose = kept.cloned().or_else(|| found().map(str::to_owned));
     (layout.textual, layout.prose) = (are_texts && !has_numbers, prose);
+    // Without numbers, the longest strings are what copies are recognised by.
+    if options.target.is_free_form() && !has_numbers {
+        let longest = first.iter().rev().max_by_key(|(_, length)| *length);
+        layout.prose = layout
+            .prose
+            .take()
+            .or(longest.map(|(name, _)| (*name).to_owned()));
+        layout.textual = layout.prose.is_some();
+    }
 }
 
 /// Finds the two columns of texts that models compare, one of which may be that of the texts.

@@ -43,6 +43,9 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
     let options = datasets::reading::options(&args.reading)?;
     let loss = match options.target {
         TargetKind::Value => Loss::SquaredError,
+        TargetKind::Text | TargetKind::None => {
+            return Err(Failure::usage("training needs labels; use --target class or --target value").into());
+        }
         _ => Loss::CrossEntropy,
     };
     let file = fieldmark_node_data::open_with(&data, &options)?;

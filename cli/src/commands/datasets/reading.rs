@@ -12,7 +12,7 @@ use crate::failure::Failure;
 pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failure> {
     let target = TargetKind::parse(&args.target).ok_or_else(|| {
         let message = format!(
-            "invalid --target '{}': expected class, value or preference",
+            "invalid --target '{}': expected class, value, preference, text or none",
             args.target
         );
         Failure::usage(message)

@@ -44,7 +44,7 @@ impl Columns {
             }
             value
         };
-        let row = Row {
+        let mut row = Row {
             location,
             attributes: self.attributes.iter().map(&mut attribute).collect(),
             record_id: match self.roles.are_by_row() {
@@ -54,12 +54,17 @@ impl Columns {
             slice: self
                 .roles
                 .slice
-                .map_or(Cow::Borrowed(CLEAN), |at| self.word(cells.cell(at)).into()),
+                .map(|at| self.word(cells.cell(at)))
+                .filter(|slice| !slice.is_empty() || !self.is_free_form())
+                .map_or(Cow::Borrowed(CLEAN), Cow::Owned),
             target: self.target(location, cells.cell(self.roles.label))?,
             group: self.roles.group.and_then(optional),
             view,
         };
-        row.check(&self.path)?;
+        if self.is_free_form() && !self.is_text() && self.features.is_empty() {
+            row.view = View::Text(row.remainder());
+        }
+        row.check(&self.path, self.options.target)?;
         Ok(row)
     }
 
@@ -127,6 +132,9 @@ impl Columns {
             Cell::Text(text) => text.to_owned(),
             other => other.text(),
         };
+        if self.is_free_form() && (self.options.corruptions.is_empty() || text.len() <= TEXT_BYTES_MAX) {
+            return Ok(text);
+        }
         let column = self.roles.text.and_then(|at| self.names.get(at));
         let column = column.map_or("text", String::as_str);
         if text.trim().is_empty() {
@@ -206,8 +214,11 @@ impl Columns {
                     numbers.push(number);
                     continue;
                 }
-                (Some(Ok(number)), _) => self.bounded(location, name, number),
+                (Some(Ok(number)), _) if number.is_finite() || !self.is_free_form() => {
+                    self.bounded(location, name, number)
+                }
                 (None, Some(fill)) => Ok(fill),
+                _ if self.is_free_form() => Ok(f64::NAN),
                 (found, _) => Err(self.no_number(location, name, cell, found.is_none())),
             };
             match number {
@@ -263,7 +274,7 @@ impl Columns {
     }
 
     fn target(&self, location: Location, cell: Cell<'_>) -> Result<Target, DataError> {
-        if !self.roles.has_label() {
+        if !self.roles.has_label() && !self.is_free_form() {
             return Ok(match self.options.target {
                 TargetKind::Value => Target::Value(0.0),
                 _ => Target::Class("0".to_owned()),
@@ -272,13 +283,15 @@ impl Columns {
         let mut text = self.word(cell);
         let column = self.names.get(self.roles.label).map_or("label", String::as_str);
         let known = &self.options.labels;
-        if !self.released && self.roles.is_unlabelled(cell) {
+        if !self.released && !self.is_free_form() && self.roles.is_unlabelled(cell) {
             let fix =
                 "label the record or remove it; if this value is a class, list all classes with --labels";
             return Err(self.value(location, column, &text, "a label", fix));
         }
         let wrong = |text: &str, expected, fix| self.value(location, column, text, expected, fix);
         match self.options.target {
+            // Conditions can use a label column that `None` ignores; `Derive` removes it from the record.
+            TargetKind::Text | TargetKind::None => Ok(Target::Class(cell.text())),
             TargetKind::Class => {
                 if self.whole_labels
                     && let Some(whole) = without_zeros(&text)

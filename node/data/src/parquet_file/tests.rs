@@ -572,6 +572,25 @@ fn raw_tables_have_the_values_of_json_lines() {
 }
 
 #[test]
+fn nested_columns_are_registered_with_free_text_labels() {
+    let columns = "required int64 id; repeated binary answers (UTF8); repeated binary turns (UTF8);";
+    let list = |values| leveled(values, &[1, 1, 0], &[0, 1, 0]);
+    let (_dir, path) = noted(columns, [ids().1, list(&["a", "b"]), list(&["Hi", "Bye"])], &[]);
+    let options = ReadOptions {
+        target: crate::TargetKind::Text,
+        ..ReadOptions::default()
+    };
+    let file = crate::open_with(&path, &options).unwrap();
+    let fields = crate::Fields::of(&file).unwrap();
+    let first = file.records().unwrap().next().unwrap().unwrap();
+    assert_eq!(first.target.class(), Some(r#"["a","b"]"#));
+    assert_eq!(
+        fields.get(0, &first, "clean").unwrap()["turns"],
+        serde_json::json!(["Hi", "Bye"])
+    );
+}
+
+#[test]
 fn a_needed_column_that_cannot_be_read_is_an_error() {
     let list = || leveled(&["a", "b"], &[1, 1], &[0, 0]);
     let columns = "required int64 id; repeated binary label (UTF8); required int64 class; required int64 x;";

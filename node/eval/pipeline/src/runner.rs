@@ -225,6 +225,10 @@ fn for_targets(
         (TargetKind::Preference, _) => Err(Unfit::Answer(
             "preference data has no labels to compare predictions with; use labelled data".to_owned(),
         )),
+        (TargetKind::Text | TargetKind::None, _) => Err(Unfit::Answer(
+            "data with --target text or none has no classes to compare predictions with; use --target class"
+                .to_owned(),
+        )),
         (TargetKind::Class, Decoder::Text | Decoder::Word(_)) => Ok((decoder, BTreeMap::new())),
         (TargetKind::Class, Decoder::Labels(independent)) => {
             let sets = labels

@@ -331,7 +331,10 @@ fn refuse_others(options: &ReadOptions) -> Result<(), CommandError> {
         ("--size", options.image.width.is_some()),
         ("--channels", options.image.channels.is_some()),
         ("--severity-of", !options.corruptions.is_empty()),
-        ("--target", options.target != TargetKind::Class),
+        (
+            "--target",
+            !matches!(options.target, TargetKind::Class | TargetKind::Text),
+        ),
         ("--labels", !options.labels.is_empty()),
         ("--attributes", !options.attributes.is_empty()),
         ("--base", options.base.is_some()),
