@@ -7,12 +7,16 @@
 
 mod decode;
 mod error;
+pub mod frames;
 mod jpeg;
 mod resize;
+pub mod sample;
+mod shaping;
 
 pub use decode::{Decoded, decode};
 pub use error::{PictureError, SIDE_MAX};
-pub use resize::Filter;
+pub use resize::{Filter, Resizing};
+pub use shaping::Shaping;
 
 /// A picture as people see it: upright, 8 bits a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +32,20 @@ pub struct Picture {
 }
 
 impl Picture {
+    /// An image without pixels, which stands for one that could not be decoded within its limits.
+    pub const EMPTY: Self = Self {
+        width: 0,
+        height: 0,
+        channels: 1,
+        bytes: Vec::new(),
+    };
+
+    /// Whether the image has no pixels.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.bytes.is_empty()
+    }
+
     /// The picture in shades of grey.
     #[must_use]
     pub fn grey(&self) -> Self {

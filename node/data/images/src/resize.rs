@@ -1,5 +1,7 @@
 //! Resizing as Pillow's `Image.resize` does it on 8-bit pixels: along rows and along columns, one after the other, each
 //! time with weights in 2^22nd and a result of 8 bits.
+//!
+//! Only the pixels that a crop keeps are computed, so time and memory are linear in the pixels of input and output.
 #![expect(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
@@ -8,8 +10,9 @@
 )]
 
 use std::f64::consts::PI;
+use std::ops::Range;
 
-use crate::Picture;
+use crate::{Middle, Picture};
 
 /// Bits behind the point of a weight.
 const WEIGHT_BITS: u32 = 22;
@@ -68,28 +71,97 @@ struct Window {
     weights: Vec<i32>,
 }
 
-fn windows(from: usize, to: usize, filter: Filter) -> Vec<Window> {
-    let scale = from as f64 / to as f64;
-    let stretch = scale.max(1.0);
-    let support = filter.support() * stretch;
-    let window = |at: usize| {
-        let centre = (at as f64 + 0.5) * scale;
-        let first = (centre - support + 0.5).max(0.0) as usize;
-        let last = ((centre + support + 0.5) as usize).min(from);
-        let weight = |pixel| filter.weight((pixel as f64 - centre + 0.5) / stretch);
-        let weights: Vec<f64> = (first..last).map(weight).collect();
-        let sum: f64 = weights.iter().sum();
-        let fixed = |weight: &f64| {
-            let weight = if sum == 0.0 { *weight } else { weight / sum };
-            let scaled = weight * f64::from(1 << WEIGHT_BITS);
-            (if weight < 0.0 { scaled - 0.5 } else { scaled + 0.5 }) as i32
-        };
-        Window {
-            first,
-            weights: weights.iter().map(fixed).collect(),
+/// One side of an image that is resized from `from` to `to` pixels, of which `kept` are computed.
+struct Axis {
+    from: usize,
+    to: usize,
+    kept: Range<usize>,
+    filter: Filter,
+}
+
+impl Axis {
+    /// The side of which a crop to `crop` pixels is kept.
+    fn new(from: usize, to: usize, crop: usize, middle: Middle, filter: Filter) -> Self {
+        let (first, _) = middle.of(to, crop);
+        Self {
+            from,
+            to,
+            kept: first..first + crop.min(to),
+            filter,
         }
-    };
-    (0..to).map(window).collect()
+    }
+
+    fn scale(&self) -> f64 {
+        self.from as f64 / self.to as f64
+    }
+
+    fn centre(&self, at: usize) -> f64 {
+        (at as f64 + 0.5) * self.scale()
+    }
+
+    /// The source pixels that the new pixel `at` depends on.
+    fn reach(&self, at: usize) -> Range<usize> {
+        if self.from == self.to {
+            return at..at + 1;
+        }
+        let (centre, support) = (self.centre(at), self.filter.support() * self.scale().max(1.0));
+        (centre - support + 0.5).max(0.0) as usize..((centre + support + 0.5) as usize).min(self.from)
+    }
+
+    /// The source pixels that any kept pixel depends on.
+    fn needed(&self) -> Range<usize> {
+        self.reach(self.kept.start).start..self.reach(self.kept.end.saturating_sub(1)).end
+    }
+
+    /// The window of each kept pixel, with positions counted from the start of [`Self::needed`].
+    fn windows(&self) -> impl Iterator<Item = Window> {
+        let (stretch, origin) = (self.scale().max(1.0), self.needed().start);
+        self.kept.clone().map(move |at| {
+            let (centre, reach) = (self.centre(at), self.reach(at));
+            let weight = |pixel| self.filter.weight((pixel as f64 - centre + 0.5) / stretch);
+            let weights: Vec<f64> = reach.clone().map(weight).collect();
+            let sum: f64 = weights.iter().sum();
+            let fixed = |weight: &f64| {
+                let weight = if sum == 0.0 { *weight } else { weight / sum };
+                let scaled = weight * f64::from(1 << WEIGHT_BITS);
+                (if weight < 0.0 { scaled - 0.5 } else { scaled + 0.5 }) as i32
+            };
+            Window {
+                first: reach.start - origin,
+                weights: weights.iter().map(fixed).collect(),
+            }
+        })
+    }
+
+    /// The nearest source pixel of each kept pixel.
+    fn nearest(&self) -> Vec<usize> {
+        let scale = self.scale();
+        // Added up, as Pillow does: a product would round in another way.
+        let first = added(scale * 0.5, scale, self.kept.start as u64);
+        std::iter::successors(Some(first), |centre| Some(centre + scale))
+            .take(self.kept.len())
+            .map(|centre| (centre as usize).min(self.from - 1))
+            .collect()
+    }
+}
+
+/// `sum` after `step` was added `times` times, with the rounding of every addition, in logarithmic time. Both are positive.
+fn added(mut sum: f64, step: f64, mut times: u64) -> f64 {
+    const FRACTION: u64 = (1 << (f64::MANTISSA_DIGITS - 1)) - 1;
+    while times > 0 {
+        // The largest number with the same exponent.
+        let last = sum.to_bits() | FRACTION;
+        sum += step;
+        times -= 1;
+        // After one addition with this exponent has rounded ties to even, each further one adds the same number of units.
+        let (bits, next) = (sum.to_bits(), (sum + step).to_bits());
+        if next <= last {
+            let skipped = (last - bits).checked_div(next - bits).unwrap_or(times).min(times);
+            sum = f64::from_bits(bits + skipped * (next - bits));
+            times -= skipped;
+        }
+    }
+    sum
 }
 
 /// A channel of a new pixel, from its weighted sum.
@@ -106,12 +178,19 @@ fn add<'p>(sums: impl IntoIterator<Item = &'p mut i32>, bytes: &[u8], weight: i3
     }
 }
 
-/// Rows of `width` pixels with other pixels in the place of theirs.
-fn along_rows<const CHANNELS: usize>(bytes: &[u8], width: usize, windows: &[Window]) -> Vec<u8> {
-    let (pixels, _) = bytes.as_chunks::<CHANNELS>();
-    let mut made = Vec::with_capacity(pixels.len() / width * windows.len() * CHANNELS);
-    for row in pixels.chunks_exact(width) {
-        for window in windows {
+/// The bytes of the needed columns of one row.
+type Row<'p> = &'p [u8];
+
+/// Resizes each row along `axis`.
+fn along_rows<const CHANNELS: usize>(rows: &[Row<'_>], axis: &Axis) -> Vec<u8> {
+    if axis.from == axis.to {
+        return rows.concat();
+    }
+    let windows: Vec<Window> = axis.windows().collect();
+    let mut made = Vec::with_capacity(rows.len() * windows.len() * CHANNELS);
+    for row in rows {
+        let (row, _) = row.as_chunks::<CHANNELS>();
+        for window in &windows {
             let mut sums = [HALF; CHANNELS];
             let seen = row.get(window.first..).unwrap_or_default();
             for (pixel, weight) in seen.iter().zip(&window.weights) {
@@ -123,89 +202,162 @@ fn along_rows<const CHANNELS: usize>(bytes: &[u8], width: usize, windows: &[Wind
     made
 }
 
+/// Resizes each column along `axis`.
+fn along_columns(rows: &[Row<'_>], axis: &Axis) -> Vec<u8> {
+    if axis.from == axis.to {
+        return rows.concat();
+    }
+    let mut sums = vec![0_i32; rows.first().map_or(0, |row| row.len())];
+    let mut made = Vec::with_capacity(sums.len() * axis.kept.len());
+    for window in axis.windows() {
+        sums.fill(HALF);
+        for (row, weight) in rows.iter().skip(window.first).zip(&window.weights) {
+            add(&mut sums, row, *weight);
+        }
+        made.extend(sums.iter().copied().map(rounded));
+    }
+    made
+}
+
+/// A resize followed by a centre crop. Sizes are width and height.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Resizing {
+    /// The size of the whole resized image, at least 1 × 1.
+    pub size: (usize, usize),
+    /// The size of the result; `None` keeps the whole image.
+    pub crop: Option<(usize, usize)>,
+    pub middle: Middle,
+    pub filter: Filter,
+}
+
+impl Resizing {
+    /// A resize without a crop.
+    #[must_use]
+    pub fn to(width: usize, height: usize, filter: Filter) -> Self {
+        Self {
+            size: (width, height),
+            crop: None,
+            middle: Middle::default(),
+            filter,
+        }
+    }
+
+    /// The size of the result.
+    #[must_use]
+    pub fn result(&self) -> (usize, usize) {
+        self.crop.unwrap_or((self.size.0.max(1), self.size.1.max(1)))
+    }
+
+    /// The pixels of the largest image that [`Self::apply`] creates for an image of this size.
+    #[must_use]
+    pub fn pixels(&self, (width, height): (usize, usize)) -> usize {
+        let (across, down) = self.axes(width, height);
+        let between = match self.filter {
+            Filter::Nearest => 0,
+            _ if starts_with_columns(&across, &down) => across.needed().len().saturating_mul(down.kept.len()),
+            _ => across.kept.len().saturating_mul(down.needed().len()),
+        };
+        let (width, height) = self.result();
+        between.max(width.saturating_mul(height))
+    }
+
+    /// The same bytes as resizing the whole image and cropping it afterwards.
+    #[must_use]
+    pub fn apply(&self, picture: &Picture) -> Picture {
+        let (width, height) = self.result();
+        if picture.is_empty() || width == 0 || height == 0 {
+            return picture.cropped(width, height, self.middle);
+        }
+        let (across, down) = self.axes(picture.width, picture.height);
+        let is_resized = across.from != across.to || down.from != down.to;
+        let kept = Picture {
+            width: across.kept.len(),
+            height: down.kept.len(),
+            channels: picture.channels,
+            bytes: if self.filter == Filter::Nearest && is_resized {
+                nearest(picture, &across, &down)
+            } else {
+                filtered(picture, &across, &down)
+            },
+        };
+        if (kept.width, kept.height) == (width, height) {
+            kept
+        } else {
+            kept.cropped(width, height, self.middle)
+        }
+    }
+
+    fn axes(&self, width: usize, height: usize) -> (Axis, Axis) {
+        let crop = self.result();
+        (
+            Axis::new(width, self.size.0.max(1), crop.0, self.middle, self.filter),
+            Axis::new(height, self.size.1.max(1), crop.1, self.middle, self.filter),
+        )
+    }
+}
+
+/// The order decides about the last bit. Versions of Pillow before 13 always begin along rows.
+fn starts_with_columns(across: &Axis, down: &Axis) -> bool {
+    let lost = down.from.saturating_sub(down.to);
+    lost > 0 && lost + 2 * across.to > 2 * across.from
+}
+
+fn filtered(picture: &Picture, across: &Axis, down: &Axis) -> Vec<u8> {
+    let (channels, columns, needed) = (picture.channels, across.needed(), down.needed());
+    let rows = picture.bytes.chunks_exact((picture.width * channels).max(1));
+    let rows: Vec<Row<'_>> = rows
+        .skip(needed.start)
+        .take(needed.len())
+        .filter_map(|row| row.get(columns.start * channels..columns.end * channels))
+        .collect();
+    let along_rows = if channels == 1 {
+        along_rows::<1>
+    } else {
+        along_rows::<3>
+    };
+    if starts_with_columns(across, down) {
+        let between = along_columns(&rows, down);
+        let rows: Vec<Row<'_>> = between.chunks_exact((columns.len() * channels).max(1)).collect();
+        along_rows(&rows, across)
+    } else {
+        let between = along_rows(&rows, across);
+        if down.from == down.to {
+            return between;
+        }
+        let rows: Vec<Row<'_>> = between
+            .chunks_exact((across.kept.len() * channels).max(1))
+            .collect();
+        along_columns(&rows, down)
+    }
+}
+
+fn nearest(picture: &Picture, across: &Axis, down: &Axis) -> Vec<u8> {
+    let (columns, rows) = (across.nearest(), down.nearest());
+    let mut bytes = Vec::with_capacity(columns.len() * rows.len() * picture.channels);
+    for row in rows {
+        for column in &columns {
+            let from = (row * picture.width + column) * picture.channels;
+            bytes.extend_from_slice(
+                picture
+                    .bytes
+                    .get(from..from + picture.channels)
+                    .unwrap_or_default(),
+            );
+        }
+    }
+    bytes
+}
+
 impl Picture {
     /// The picture in another size, at least 1 × 1.
     #[must_use]
     pub fn resized(&self, width: usize, height: usize, filter: Filter) -> Self {
-        let (width, height) = (width.max(1), height.max(1));
-        if (width, height) == (self.width, self.height) || self.bytes.is_empty() {
+        if self.is_empty() {
             return self.clone();
         }
-        if filter == Filter::Nearest {
-            return self.nearest(width, height);
-        }
-        // The order decides about the last bit. Versions of Pillow before 13 always begin along rows.
-        let lost = self.height.saturating_sub(height);
-        if lost > 0 && lost + 2 * width > 2 * self.width {
-            self.high(height, filter).wide(width, filter)
-        } else {
-            self.wide(width, filter).high(height, filter)
-        }
-    }
-
-    /// In another width.
-    fn wide(&self, width: usize, filter: Filter) -> Self {
-        if width == self.width {
-            return self.clone();
-        }
-        let windows = windows(self.width, width, filter);
-        let bytes = match self.channels {
-            1 => along_rows::<1>(&self.bytes, self.width, &windows),
-            _ => along_rows::<3>(&self.bytes, self.width, &windows),
-        };
-        Self {
-            width,
-            bytes,
-            ..*self
-        }
-    }
-
-    /// In another height.
-    fn high(&self, height: usize, filter: Filter) -> Self {
-        if height == self.height {
-            return self.clone();
-        }
-        let row = self.width * self.channels;
-        let mut bytes = Vec::with_capacity(row * height);
-        let mut sums = vec![0_i32; row];
-        for window in windows(self.height, height, filter) {
-            sums.fill(HALF);
-            let rows = self.bytes.chunks_exact(row).skip(window.first);
-            for (source, weight) in rows.zip(&window.weights) {
-                add(&mut sums, source, *weight);
-            }
-            bytes.extend(sums.iter().copied().map(rounded));
-        }
-        Self {
-            height,
-            bytes,
-            ..*self
-        }
-    }
-
-    fn nearest(&self, width: usize, height: usize) -> Self {
-        let places = |from: usize, to: usize| -> Vec<usize> {
-            let scale = from as f64 / to as f64;
-            // Added up, as Pillow does: a product would round in another way.
-            let centres = std::iter::successors(Some(scale * 0.5), |centre| Some(centre + scale));
-            centres
-                .take(to)
-                .map(|centre| (centre as usize).min(from - 1))
-                .collect()
-        };
-        let (columns, rows) = (places(self.width, width), places(self.height, height));
-        let mut bytes = Vec::with_capacity(width * height * self.channels);
-        for row in rows {
-            for column in &columns {
-                let from = (row * self.width + column) * self.channels;
-                bytes.extend_from_slice(self.bytes.get(from..from + self.channels).unwrap_or_default());
-            }
-        }
-        Self {
-            width,
-            height,
-            bytes,
-            ..*self
-        }
+        Resizing::to(width, height, filter).apply(self)
     }
 }
+
+#[cfg(test)]
+mod tests;
