@@ -93,4 +93,18 @@ pub enum RecordError {
     /// A value that is not there.
     #[error("column '{column}' is missing")]
     Missing { column: String },
+    /// An image without pixels.
+    #[error("the image is empty, because it could not be decoded within the time limit")]
+    EmptyImage,
+    /// An image that preprocessing would make too large. Sizes are width and height.
+    #[error(
+        "the {} × {} image would have {} × {} pixels after preprocessing, which exceeds the limit of {pixels_max}; crop the \
+         image, set --size, or add a crop to the model's manifest",
+        size.0, size.1, resized.0, resized.1
+    )]
+    LargeImage {
+        size: (usize, usize),
+        resized: (usize, usize),
+        pixels_max: usize,
+    },
 }

@@ -1,11 +1,15 @@
 //! From a picture to an input's pixels.
 
-use fieldmark_images::{Filter, Middle, Picture};
+use fieldmark_images::{Filter, Middle, Picture, Resizing};
 use fieldmark_protocol::manifest::{self, Colour, Input, Resize, Rounding};
 use fieldmark_tensors::Datatype;
 
+use crate::RecordError;
 use crate::numbers::push;
 use crate::schema::{PixelRange, Rows};
+
+/// Most pixels that an image is resized to.
+const RESIZED_PIXELS_MAX: usize = 64_000_000;
 
 /// Where channels, height and width lie in a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,17 +117,47 @@ impl Pixels {
         } else {
             picture.colour()
         };
-        let (width, height) = self.resized_to(&picture);
-        let mut picture = picture.resized(width, height, self.filter);
-        if let Some((width, height)) = self.crop {
-            picture = picture.cropped(width, height, self.middle);
+        let [first, second] = self.steps(&picture);
+        second.apply(&first.apply(&picture))
+    }
+
+    /// The manifest's resize and crop, and then the resize to the input's size, where that is another.
+    fn steps(&self, picture: &Picture) -> [Resizing; 2] {
+        let first = Resizing {
+            size: self.resized_to(picture),
+            crop: self.crop,
+            middle: self.middle,
+            filter: self.filter,
+        };
+        let (height, width) = self.size_of(picture);
+        [first, Resizing::to(width, height, self.filter)]
+    }
+
+    /// The pixels of the largest image that [`Self::seen`] creates, starting with the copy in the input's channels.
+    pub(crate) fn pixels(&self, picture: &Picture) -> usize {
+        if picture.is_empty() {
+            return 0;
         }
-        let (height, width) = (
-            self.height.unwrap_or(picture.height),
-            self.width.unwrap_or(picture.width),
-        );
-        // What was resized or cropped to another size than the input's still has to fit it.
-        picture.resized(width, height, self.filter)
+        let (own, [first, second]) = ((picture.width, picture.height), self.steps(picture));
+        let resized = first.pixels(own).max(second.pixels(first.result()));
+        resized.max(picture.width * picture.height)
+    }
+
+    /// Rejects an image that is empty or would become too large.
+    pub(crate) fn check(&self, picture: &Picture) -> Result<(), RecordError> {
+        if picture.is_empty() {
+            return Err(RecordError::EmptyImage);
+        }
+        let sizes = self.steps(picture).map(|step| step.result());
+        let is_large = |(width, height): &(usize, usize)| width.saturating_mul(*height) > RESIZED_PIXELS_MAX;
+        match sizes.into_iter().find(is_large) {
+            None => Ok(()),
+            Some(resized) => Err(RecordError::LargeImage {
+                size: (picture.width, picture.height),
+                resized,
+                pixels_max: RESIZED_PIXELS_MAX,
+            }),
+        }
     }
 
     /// Appends a picture's elements.

@@ -145,6 +145,17 @@ impl Preparation {
         }
     }
 
+    /// The pixels of the largest intermediate or final image that preprocessing creates for `picture`, computed from its size
+    /// alone. It is at least the image's own number of pixels, and 0 for a model without image inputs.
+    #[must_use]
+    pub fn pixels(&self, picture: &Picture) -> usize {
+        let pixels = self.inputs.iter().map(|(_, _, feed)| match feed {
+            Feed::Pixels(pixels) => pixels.pixels(picture),
+            Feed::Columns(_) => 0,
+        });
+        pixels.max().unwrap_or(0)
+    }
+
     /// The same preparation for pictures that come from [`Self::seen`].
     #[must_use]
     pub fn of_seen(&self) -> Self {
@@ -245,7 +256,7 @@ impl Preparation {
     /// last one again; answers beyond the records are to be left out.
     ///
     /// # Errors
-    /// [`RecordError`] naming the column.
+    /// [`RecordError`] naming the column, or for an image that is empty or would exceed 64 megapixels.
     pub fn tensors(&self, records: &[Record<'_>]) -> Result<Vec<Tensor>, RecordError> {
         let mut padded = Vec::new();
         let records = match (self.rows, records.last()) {
@@ -259,7 +270,7 @@ impl Preparation {
         let tensor = |(name, datatype, feed): &(String, Datatype, Feed)| {
             let (sizes, elements) = match feed {
                 Feed::Columns(columns) => (columns.sizes.clone(), columns.elements(records)?),
-                Feed::Pixels(pixels) => pictures(pixels, records),
+                Feed::Pixels(pixels) => pictures(pixels, records)?,
             };
             let count = i64::try_from(records.len()).unwrap_or(i64::MAX);
             let first = (self.rows != Rows::One).then_some(count);
@@ -274,7 +285,9 @@ impl Preparation {
     }
 }
 
-fn pictures(pixels: &Pixels, records: &[Record<'_>]) -> (Vec<i64>, Elements) {
+fn pictures(pixels: &Pixels, records: &[Record<'_>]) -> Result<(Vec<i64>, Elements), RecordError> {
+    let mut images = records.iter().filter_map(|record| record.view.picture());
+    images.try_for_each(|picture| pixels.check(picture))?;
     let (mut out, mut sizes) = (Vec::new(), Vec::new());
     for record in records {
         if let View::Picture(picture) = record.view {
@@ -282,7 +295,7 @@ fn pictures(pixels: &Pixels, records: &[Record<'_>]) -> (Vec<i64>, Elements) {
             pixels.push(&mut out, picture);
         }
     }
-    (sizes, Elements::Dense(out.into()))
+    Ok((sizes, Elements::Dense(out.into())))
 }
 
 fn feed(input: &Input, given: &DatasetSchema, inputs: &[Input]) -> Result<(Datatype, Feed, Rows), Unfit> {
@@ -316,5 +329,7 @@ fn feed(input: &Input, given: &DatasetSchema, inputs: &[Input]) -> Result<(Datat
     Ok((datatype, Feed::Columns(columns), rows))
 }
 
+#[cfg(test)]
+mod image_tests;
 #[cfg(test)]
 mod tests;
