@@ -63,6 +63,7 @@ const SERVING: &str = "fieldmark-serving";
 const TENSORS: &str = "fieldmark-tensors";
 const GPUS: &str = "fieldmark-gpus";
 const IMAGES: &str = "fieldmark-images";
+const DECODER: &str = "fieldmark-decoder";
 const PREDICTION: &str = "fieldmark-prediction";
 const EXPLAIN: &str = "fieldmark-explain";
 const EXPORT: &str = "fieldmark-export";
@@ -132,6 +133,8 @@ const LAYERS: &[Layer] = &[
     layer(HTTP, "node/http", &[]),
     layer(DATA, "node/data", &[BASE, &[IMAGES]]),
     layer(IMAGES, "node/data/images", &[]),
+    // Its tests run it through the dataset reader.
+    layer(DECODER, "node/data/decoder", &[&[IMAGES, DATA]]),
     layer(TABLES, "node/data/tables", &[]),
     layer(TENSORS, "node/runtime/tensors", &[&[PROTO, PROTOCOL]]),
     layer(GPUS, "node/runtime/gpus", &[]),
@@ -281,6 +284,7 @@ const BANS: &[Ban] = &[
         scope: Scope::Only(&[
             SIMULATIONS,
             DATA,
+            DECODER,
             PACKAGE,
             EXPORT,
             SANDBOX,

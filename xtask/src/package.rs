@@ -22,8 +22,9 @@ use crate::portable::Folders;
 use crate::workspace::Workspace;
 use crate::{process, setup};
 
-pub(crate) const PROGRAMS: [&str; 7] = [
+pub(crate) const PROGRAMS: [&str; 8] = [
     "fieldmark",
+    "fieldmark-decoder",
     "fieldmark-launcher",
     "fieldmark-runner",
     "fieldmark-runner-onnx",

@@ -81,6 +81,7 @@ pub(crate) fn doctor(global: &Global, out: &Output) -> anyhow::Result<()> {
     disk(&dir, &mut checks);
     let runners = isolation(&mut checks)?;
     checks.extend(home.as_ref().map(isolation_policy));
+    checks.push(image_decoder());
     checks.push(gpus::llama_server());
     checks.extend(gpus::gpus(runners.as_ref())?);
     let failed = checks.iter().filter(|check| check.required && !check.ok).count();
@@ -384,6 +385,18 @@ fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<Option<SupervisorConfig>
     }
     checks.extend(layers);
     Ok(is_isolated.then_some(config))
+}
+
+/// Whether the binary that decodes the images of private tasks is installed.
+fn image_decoder() -> Check {
+    match fieldmark_node_data::find_decoder() {
+        Ok(path) => Check::good("image decoder", path.display().to_string()),
+        Err(_) => {
+            let detail = "not installed: private tasks on image files cannot run on this machine";
+            let fix = "install fieldmark-decoder in the same directory as fieldmark";
+            Check::bad("image decoder", detail, Some(fix)).optional()
+        }
+    }
 }
 
 /// Whether the data folder's policy lets models run without isolation.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use fieldmark_fl::corrupt::{self, Corruption, Frame, RecordKey};
+use fieldmark_fl::corrupt::{self, CorruptError, Corruption, Frame, Operator, RecordKey};
 use fieldmark_images::{Filter, Picture};
 use fieldmark_protocol::text;
 use litemap::LiteMap;
@@ -301,21 +301,8 @@ impl Derive {
                 Ok(View::Numbers(pixels.into_iter().map(f64::from).collect()))
             }
             (Corruption::Image(operator), View::Picture(picture)) => {
-                let picture = if self.sized {
-                    picture.clone()
-                } else {
-                    smaller(picture)
-                };
-                let mut pixels = planes(&picture, Range { low: 0.0, high: 1.0 });
-                let frame = Frame {
-                    pixels: &mut pixels,
-                    width: picture.width,
-                    height: picture.height,
-                    channels: picture.channels,
-                    max: 1.0,
-                };
-                corrupt::apply(operator, frame, severity, &key).map_err(failed)?;
-                Ok(View::Picture(of_planes(picture, &pixels)))
+                let picture = corrupted_picture(picture, self.sized, operator, severity, &key);
+                picture.map(View::Picture).map_err(failed)
             }
             _ => Err(DataError::Changed {
                 path: self.path.clone(),
@@ -343,6 +330,30 @@ impl Derive {
         }
         Ok(numbers.iter().map(|number| *number as f32).collect())
     }
+}
+
+/// The corrupted view of an image, which is scaled down first unless its size is stated. An empty image stays empty.
+pub(crate) fn corrupted_picture(
+    picture: &Picture,
+    sized: bool,
+    operator: Operator,
+    severity: u8,
+    key: &RecordKey<'_>,
+) -> Result<Picture, CorruptError> {
+    if picture.is_empty() {
+        return Ok(Picture::EMPTY);
+    }
+    let picture = if sized { picture.clone() } else { smaller(picture) };
+    let mut pixels = planes(&picture, Range { low: 0.0, high: 1.0 });
+    let frame = Frame {
+        pixels: &mut pixels,
+        width: picture.width,
+        height: picture.height,
+        channels: picture.channels,
+        max: 1.0,
+    };
+    corrupt::apply(operator, frame, severity, key)?;
+    Ok(of_planes(picture, &pixels))
 }
 
 /// A picture whose longer side is at most [`CORRUPTED_SIDE_MAX`].

@@ -9,9 +9,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use crate::decoder::ImageLimits;
 use crate::derive::Derive;
 use crate::error::{DataError, io_error};
 use crate::format;
+use crate::images::Decoding;
 use crate::options::ReadOptions;
 use crate::row::Row;
 use crate::rows::Rows;
@@ -27,11 +29,19 @@ const START_ROWS: usize = 4096;
 
 /// Reads a dataset, to its end whatever is wrong with its rows, and gives the options with all that was found.
 pub(crate) fn examine(path: &Path, options: &ReadOptions) -> Result<(Scanned, ReadOptions), DataError> {
+    examine_decoding(path, options, Decoding::InProcess)
+}
+
+fn examine_decoding(
+    path: &Path,
+    options: &ReadOptions,
+    decoding: Decoding<&ImageLimits>,
+) -> Result<(Scanned, ReadOptions), DataError> {
     let explained = |error| several::proposed(path, options, truth::headerless(path, options, error));
     let keeps_rows = options.ignores_copies;
-    let outcome = match read(path, options, keeps_rows) {
+    let outcome = match read(path, options, keeps_rows, decoding) {
         // The copy of the rows may have taken the space that sorting needs.
-        Err(DataError::Io { .. }) if keeps_rows => read(path, options, false),
+        Err(DataError::Io { .. }) if keeps_rows => read(path, options, false, decoding),
         outcome => outcome,
     };
     let (scanned, found) = outcome.map_err(explained)?;
@@ -43,11 +53,16 @@ pub(crate) fn examine(path: &Path, options: &ReadOptions) -> Result<(Scanned, Re
 
 /// Surveys and checks a file in one pass, with the layout that its first rows imply. Where all rows imply another, it is
 /// checked again.
-fn read(path: &Path, options: &ReadOptions, keeps_rows: bool) -> Result<(Scanned, ReadOptions), DataError> {
+fn read(
+    path: &Path,
+    options: &ReadOptions,
+    keeps_rows: bool,
+    decoding: Decoding<&ImageLimits>,
+) -> Result<(Scanned, ReadOptions), DataError> {
     let (mut early, mut survey) = (None, None);
     if !options.is_complete()
         && !path.is_dir()
-        && let Ok((mut rows, assumed)) = format::open_early(path, options, START_ROWS)
+        && let Ok((mut rows, assumed)) = format::open_early(path, options, START_ROWS, decoding)
     {
         early = Some((scan(path, &mut *rows, &assumed, keeps_rows), assumed.layout));
         survey = rows.survey();
@@ -58,7 +73,12 @@ fn read(path: &Path, options: &ReadOptions, keeps_rows: bool) -> Result<(Scanned
     };
     let scanned = match early.filter(|(_, assumed)| *assumed == found.layout) {
         Some((scanned, _)) => scanned?,
-        None => scan(path, &mut *format::open(path, &found)?, &found, keeps_rows)?,
+        None => scan(
+            path,
+            &mut *format::open_decoding(path, &found, decoding)?,
+            &found,
+            keeps_rows,
+        )?,
     };
     Ok((scanned, found))
 }
@@ -70,6 +90,7 @@ pub struct DatasetFile {
     options: ReadOptions,
     scanned: Scanned,
     stamp: Option<Stamp>,
+    image_limits: Option<ImageLimits>,
 }
 
 /// By what a file that was changed is known without reading it: its length and when it was written.
@@ -82,8 +103,38 @@ fn stamp(path: &Path) -> Option<Stamp> {
 
 impl DatasetFile {
     pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        Self::checked(path, options, Decoding::InProcess)
+    }
+
+    /// As [`crate::open_with`] followed by [`Self::with_image_limits`], but the check hashes images without decoding them,
+    /// so that no image can delay it by its content. An undecodable image is not an error here, and is read as an empty one.
+    /// [`Summary::image`] holds only a shape that the options state, and the profile says nothing about pixels.
+    ///
+    /// # Errors
+    /// As [`crate::open_with`].
+    pub fn open_with_image_limits(
+        path: &Path,
+        options: &ReadOptions,
+        limits: ImageLimits,
+    ) -> Result<Self, DataError> {
+        Ok(Self::checked(path, options, Decoding::Skipped)?.with_image_limits(limits))
+    }
+
+    /// Makes [`Self::records`] and [`Self::records_with`] decode images in a child process, within these limits. An image
+    /// that exceeds its time, crashes the decoder or cannot be decoded is empty, as are its corrupted views.
+    #[must_use]
+    pub fn with_image_limits(mut self, limits: ImageLimits) -> Self {
+        self.image_limits = Some(limits);
+        self
+    }
+
+    fn checked(
+        path: &Path,
+        options: &ReadOptions,
+        decoding: Decoding<&ImageLimits>,
+    ) -> Result<Self, DataError> {
         let stamp = stamp(path);
-        let (mut scanned, options) = examine(path, options)?;
+        let (mut scanned, options) = examine_decoding(path, options, decoding)?;
         if !scanned.errors.is_empty() {
             return Err(scanned.errors.swap_remove(0));
         }
@@ -92,6 +143,7 @@ impl DatasetFile {
             options,
             scanned,
             stamp,
+            image_limits: None,
         })
     }
 
@@ -105,6 +157,7 @@ impl DatasetFile {
             options: self.options.clone(),
             scanned,
             stamp: self.stamp,
+            image_limits: self.image_limits.clone(),
         })
     }
 
@@ -188,7 +241,11 @@ impl DatasetFile {
     }
 
     fn start(mut self, secret: Option<&[u8; 32]>) -> Result<Records, DataError> {
-        let mut rows = format::open(&self.path, &self.options)?;
+        let decoding = self
+            .image_limits
+            .as_ref()
+            .map_or(Decoding::InProcess, Decoding::Limited);
+        let mut rows = format::open_decoding(&self.path, &self.options, decoding)?;
         if let Some(copy) = self.scanned.copy.take() {
             rows = Box::new(Replay::new(&self.path, rows, copy));
         }

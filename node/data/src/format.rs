@@ -7,9 +7,10 @@ use std::path::Path;
 
 use crate::columns::Columns;
 use crate::csv_file::CsvTable;
+use crate::decoder::ImageLimits;
 use crate::error::{DataError, io_error};
 use crate::folder::Folder;
-use crate::images::ImageRows;
+use crate::images::{Decoding, ImageRows};
 use crate::npz::NpzTable;
 use crate::options::ReadOptions;
 use crate::parquet_file::ParquetTable;
@@ -44,6 +45,7 @@ pub(crate) fn open_early(
     path: &Path,
     options: &ReadOptions,
     rows_max: usize,
+    decoding: Decoding<&ImageLimits>,
 ) -> Result<(Box<dyn Rows>, ReadOptions), DataError> {
     let mut table = table(path, options, Purpose::Dataset)?;
     check_needed(path, &*table, options)?;
@@ -51,17 +53,50 @@ pub(crate) fn open_early(
     let survey = Survey::new(path, &mut *table, options, pictures, rows_max)?;
     drop(table);
     let assumed = survey.completed(path, options)?;
-    Ok((rows(path, &assumed, Some(survey))?, assumed))
+    Ok((rows(path, &assumed, Some(survey), decoding)?, assumed))
 }
 
 /// Opens a dataset with options that [`completed`] gave.
 pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Box<dyn Rows>, DataError> {
-    rows(path, options, None)
+    open_decoding(path, options, Decoding::InProcess)
 }
 
-fn rows(path: &Path, options: &ReadOptions, survey: Option<Survey>) -> Result<Box<dyn Rows>, DataError> {
+/// As [`open`], with a choice of where images are decoded.
+pub(crate) fn open_decoding(
+    path: &Path,
+    options: &ReadOptions,
+    decoding: Decoding<&ImageLimits>,
+) -> Result<Box<dyn Rows>, DataError> {
+    rows(path, options, None, decoding)
+}
+
+/// Whether the images of a dataset are encoded files or cells, as opposed to arrays, whose size the header states. Reads
+/// directory listings and a Parquet file's schema, but no record. `false` for a dataset that cannot be opened.
+#[must_use]
+pub fn has_encoded_images(path: &Path, options: &ReadOptions) -> bool {
+    let has_image_column = |path: &Path| {
+        let extension = path.extension().unwrap_or_default();
+        ["parquet", "pq"]
+            .iter()
+            .any(|known| extension.eq_ignore_ascii_case(known))
+            && file(path, options, Purpose::Dataset, |_| true).is_ok_and(|table| table.has_pictures())
+    };
+    if !path.is_dir() {
+        return has_image_column(path);
+    }
+    Folder::find(path).is_ok_and(|folder| folder.parts.first().is_none_or(|part| has_image_column(part)))
+}
+
+fn rows(
+    path: &Path,
+    options: &ReadOptions,
+    survey: Option<Survey>,
+    decoding: Decoding<&ImageLimits>,
+) -> Result<Box<dyn Rows>, DataError> {
     let table = match open_path(path, options, Purpose::Dataset)? {
-        Opened::Pictures(folder) => return Ok(Box::new(ImageRows::open(folder, options)?)),
+        Opened::Pictures(folder) => {
+            return Ok(Box::new(ImageRows::open(folder, options)?.decoding(decoding)?));
+        }
         Opened::Table(table) => table,
     };
     let pictures = table.has_pictures();
@@ -70,7 +105,9 @@ fn rows(path: &Path, options: &ReadOptions, survey: Option<Survey>) -> Result<Bo
     let mut rows = TableRows::new(table, columns);
     rows.survey = survey;
     if pictures {
-        return Ok(Box::new(ImageRows::saved(path, rows, options)?));
+        return Ok(Box::new(
+            ImageRows::saved(path, rows, options)?.decoding(decoding)?,
+        ));
     }
     Ok(Box::new(rows))
 }

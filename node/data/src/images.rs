@@ -4,14 +4,16 @@
 //! Pictures are decoded by [`fieldmark_images`] and keep their size and channels, unless the options state others:
 //! models say how they want them. Links are refused and no path leaves the folder.
 
+use std::borrow::Cow;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 use std::vec::IntoIter;
 
-use fieldmark_images::{Decoded, Filter, Picture, PictureError, decode};
+use fieldmark_images::{Decoded, Picture, PictureError, Shaping, decode};
 
 use crate::columns::Columns;
 use crate::csv_file::CsvTable;
+use crate::decoder::{Decoder, ImageLimits};
 use crate::error::{DataError, Location, io_error, shortened};
 use crate::folder::{Folder, is_litter};
 use crate::layout::Layout;
@@ -32,6 +34,16 @@ const IMAGES_MAX: usize = 5_000_000;
 /// Tables in a folder of pictures.
 pub(crate) const METADATA: [&str; 2] = ["labels.csv", "metadata.csv"];
 
+/// Where a reader decodes images.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Decoding<L> {
+    InProcess,
+    /// In a child process, within limits.
+    Limited(L),
+    /// Nowhere: files are read and hashed, and every image is empty.
+    Skipped,
+}
+
 /// The rows of a folder.
 pub(crate) struct ImageRows {
     folder: PathBuf,
@@ -39,6 +51,7 @@ pub(crate) struct ImageRows {
     /// What was decided about the folder.
     found: Vec<String>,
     image: ImageShape,
+    decoding: Decoding<Decoder>,
     hasher: blake3::Hasher,
     /// Width, height and channels of the pictures so far; `None` once they differ.
     shape: Option<Option<[usize; 3]>>,
@@ -143,20 +156,13 @@ impl ImageRows {
     }
 
     fn new(folder: &Path, list: List, found: Vec<String>, options: &ReadOptions) -> Result<Self, DataError> {
-        if let Some(channels) = options.image.channels.filter(|c| ![1, 3].contains(c)) {
-            let detail = format!("images must have 1 or 3 channels, found {channels}");
-            return Err(DataError::options(folder, detail));
-        }
-        let mut sides = options.image.width.into_iter().chain(options.image.height);
-        if sides.any(|side| !(1..=SCALED_SIDE_MAX).contains(&side)) {
-            let detail = "--size must be between 1x1 and 4096x4096".to_owned();
-            return Err(DataError::options(folder, detail));
-        }
+        check_shape(folder, options.image)?;
         Ok(Self {
             folder: folder.to_owned(),
             list,
             found,
             image: options.image,
+            decoding: Decoding::InProcess,
             hasher: blake3::Hasher::new(),
             shape: None,
             turned: Count::default(),
@@ -164,6 +170,16 @@ impl ImageRows {
             transparent: Count::default(),
             moving: Count::default(),
         })
+    }
+
+    /// The same rows, decoded elsewhere. Starts the decoder, if there is one.
+    pub(crate) fn decoding(mut self, decoding: Decoding<&ImageLimits>) -> Result<Self, DataError> {
+        self.decoding = match decoding {
+            Decoding::InProcess => Decoding::InProcess,
+            Decoding::Limited(limits) => Decoding::Limited(Decoder::start(limits)?),
+            Decoding::Skipped => Decoding::Skipped,
+        };
+        Ok(self)
     }
 
     /// The next row without its image, and the image's path in the folder.
@@ -201,21 +217,28 @@ impl ImageRows {
             List::Table(rows) => rows.table.picture(),
             List::Labels { .. } => None,
         };
-        let found = if let Some(bytes) = saved {
-            decoded(&self.folder.join(file), bytes)?
+        let (path, bytes) = if let Some(bytes) = saved {
+            (self.folder.join(file), Cow::Borrowed(bytes))
         } else {
             let path = safe(&self.folder, file)?;
             let bytes = read(&path)?;
             self.hasher.update(&(file.len() as u64).to_le_bytes());
             self.hasher.update(file.as_bytes());
             self.hasher.update(blake3::hash(&bytes).as_bytes());
-            decoded(&path, &bytes)?
+            (path, Cow::Owned(bytes))
+        };
+        let found = match &mut self.decoding {
+            Decoding::InProcess => decoded(&path, &bytes)?,
+            Decoding::Limited(decoder) => {
+                return decoder.decode(&bytes, shaping(self.image)).map(View::Picture);
+            }
+            Decoding::Skipped => return Ok(View::Picture(Picture::EMPTY)),
         };
         self.turned.take(found.turned, file);
         self.reduced.take(found.reduced, file);
         self.transparent.take(found.transparent, file);
         self.moving.take(found.moving, file);
-        let picture = shaped(found.picture, self.image);
+        let picture = shaping(self.image).apply(found.picture);
         let shape = [picture.width, picture.height, picture.channels];
         let before = *self.shape.get_or_insert(Some(shape));
         self.shape = Some(before.filter(|before| *before == shape));
@@ -253,18 +276,26 @@ fn decoded(path: &Path, bytes: &[u8]) -> Result<Decoded, DataError> {
     })
 }
 
-/// A picture with the channels and the size that were stated.
-fn shaped(mut picture: Picture, image: ImageShape) -> Picture {
-    match image.channels {
-        Some(1) if picture.channels != 1 => picture = picture.grey(),
-        Some(3) if picture.channels != 3 => picture = picture.colour(),
-        _ => {}
+/// Rejects a stated size or number of channels that images cannot have.
+pub(crate) fn check_shape(folder: &Path, image: ImageShape) -> Result<(), DataError> {
+    if let Some(channels) = image.channels.filter(|c| ![1, 3].contains(c)) {
+        let detail = format!("images must have 1 or 3 channels, found {channels}");
+        return Err(DataError::options(folder, detail));
     }
-    match (image.width, image.height) {
-        (Some(width), Some(height)) if (width, height) != (picture.width, picture.height) => {
-            picture.resized(width, height, Filter::Bilinear)
-        }
-        _ => picture,
+    let mut sides = image.width.into_iter().chain(image.height);
+    if sides.any(|side| !(1..=SCALED_SIDE_MAX).contains(&side)) {
+        let detail = "--size must be between 1x1 and 4096x4096".to_owned();
+        return Err(DataError::options(folder, detail));
+    }
+    Ok(())
+}
+
+/// The conversion to the stated channels and size.
+pub(crate) fn shaping(image: ImageShape) -> Shaping {
+    Shaping {
+        channels: image.channels,
+        size: image.width.zip(image.height),
+        pixels_max: None,
     }
 }
 
@@ -371,7 +402,7 @@ pub fn picture(path: &Path, shape: ImageShape, range: Range) -> Result<Planes, D
             "pass the model numeric input instead of an image",
         ));
     }
-    let picture = shaped(picture_file(path)?.picture, shape);
+    let picture = shaping(shape).apply(picture_file(path)?.picture);
     Ok(Planes {
         channels: picture.channels,
         height: picture.height,
@@ -446,7 +477,15 @@ impl Rows for ImageRows {
     }
 
     fn image(&self) -> Option<[usize; 3]> {
-        self.shape.flatten()
+        let ImageShape {
+            width,
+            height,
+            channels,
+        } = self.image;
+        match self.decoding {
+            Decoding::InProcess => self.shape.flatten(),
+            Decoding::Limited(_) | Decoding::Skipped => Some([width?, height?, channels?]),
+        }
     }
 
     fn notes(&self) -> Vec<String> {

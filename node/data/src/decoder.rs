@@ -1,0 +1,221 @@
+//! Decoding in a child process, `fieldmark-decoder`, which is killed when an image exceeds its time limit.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use fieldmark_images::{Picture, Shaping, frames};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+
+use crate::error::{DataError, io_error};
+
+const PROGRAM: &str = "fieldmark-decoder";
+/// Longest wait for the decoder's greeting.
+const START_TIME: Duration = Duration::from_secs(30);
+/// Shortest interval between two readings of the decoder's CPU time.
+const CHECK_INTERVAL: Duration = Duration::from_millis(1);
+
+/// Limits on each image of a dataset.
+#[derive(Debug, Clone)]
+pub struct ImageLimits {
+    /// The `fieldmark-decoder` binary, see [`find_decoder`].
+    pub decoder: PathBuf,
+    /// An image with more pixels is scaled down, keeping its aspect ratio.
+    pub pixels_max: u64,
+    /// CPU time for decoding and scaling one image. The wall-clock limit is 4 times this plus 2 s.
+    pub time: Duration,
+}
+
+impl ImageLimits {
+    /// `shaping` with the pixel limit.
+    pub(crate) fn limiting(&self, shaping: Shaping) -> Shaping {
+        Shaping {
+            pixels_max: Some(usize::try_from(self.pixels_max).unwrap_or(usize::MAX)),
+            ..shaping
+        }
+    }
+}
+
+/// The `fieldmark-decoder` binary next to the running executable or, for a test in `deps`, in the directory above.
+///
+/// # Errors
+/// [`DataError::Io`] naming the path where it was expected.
+pub fn find_decoder() -> Result<PathBuf, DataError> {
+    let executable = std::env::current_exe().map_err(|error| cannot_run(Path::new(PROGRAM), &error))?;
+    let beside = executable.with_file_name(PROGRAM);
+    let above = executable.parent().filter(|folder| folder.ends_with("deps"));
+    let above = above.map(|folder| folder.with_file_name(PROGRAM));
+    let found = std::iter::once(beside.clone())
+        .chain(above)
+        .find(|path| path.is_file());
+    found.ok_or_else(|| cannot_run(&beside, &ErrorKind::NotFound.into()))
+}
+
+pub(crate) fn cannot_run(decoder: &Path, error: &io::Error) -> DataError {
+    let detail = format!(
+        "{error}; private tasks on images require {PROGRAM}, installed next to fieldmark in the same version"
+    );
+    io_error(decoder, "run", io::Error::new(error.kind(), detail))
+}
+
+/// Decodes one image at a time within limits.
+pub(crate) struct Decoder {
+    limits: ImageLimits,
+    /// `None` after it was killed.
+    process: Option<Process>,
+}
+
+impl Decoder {
+    pub(crate) fn start(limits: &ImageLimits) -> Result<Self, DataError> {
+        Ok(Self {
+            process: Some(Process::start(&limits.decoder)?),
+            limits: limits.clone(),
+        })
+    }
+
+    /// The image in `file`; an empty one if it exceeds the time limit, crashes the decoder or cannot be decoded.
+    pub(crate) fn decode(&mut self, file: &[u8], shaping: Shaping) -> Result<Picture, DataError> {
+        self.process
+            .take_if(|process| !matches!(process.child.try_wait(), Ok(None)));
+        let process = match &mut self.process {
+            Some(process) => process,
+            none => none.insert(Process::start(&self.limits.decoder)?),
+        };
+        let (time, shaping) = (self.limits.time, self.limits.limiting(shaping));
+        let wall_time = time.saturating_mul(4).saturating_add(Duration::from_secs(2));
+        let stream = process.limited(time, wall_time);
+        let response = stream.and_then(|mut stream| frames::request(&mut stream, file, shaping));
+        if response.is_err() {
+            self.process = None;
+        }
+        Ok(response.unwrap_or(Picture::EMPTY))
+    }
+}
+
+/// A running decoder, which is killed when dropped.
+struct Process {
+    child: Child,
+    /// Connected to its standard input and output; non-blocking.
+    socket: UnixStream,
+}
+
+impl Process {
+    /// Returns once the decoder is ready, so that its start does not count towards an image's time.
+    fn start(decoder: &Path) -> Result<Self, DataError> {
+        let start = || {
+            let (socket, theirs) = UnixStream::pair()?;
+            socket.set_nonblocking(true)?;
+            let child = Command::new(decoder)
+                // glibc otherwise adapts this to earlier allocations, so that one image would change the time of the next.
+                .env("MALLOC_MMAP_THRESHOLD_", "131072")
+                .stdin(OwnedFd::from(theirs.try_clone()?))
+                .stdout(OwnedFd::from(theirs))
+                .stderr(Stdio::null())
+                .spawn()?;
+            let process = Self { child, socket };
+            frames::greeted(&mut process.limited(START_TIME, START_TIME)?)?;
+            Ok(process)
+        };
+        start().map_err(|error| cannot_run(decoder, &error))
+    }
+
+    /// The socket, with limits that start now.
+    fn limited(&self, cpu_time: Duration, wall_time: Duration) -> io::Result<Limited<'_>> {
+        Ok(Limited {
+            process: self,
+            cpu_end: self.cpu_time()?.saturating_add(cpu_time),
+            started: Instant::now(),
+            wall_time,
+        })
+    }
+
+    /// The CPU time that the process has used. The kernel updates it at every scheduler tick.
+    #[expect(
+        unsafe_code,
+        reason = "neither std nor rustix reads the CPU clock of another process"
+    )]
+    fn cpu_time(&self) -> io::Result<Duration> {
+        let id = libc::pid_t::try_from(self.child.id()).map_err(io::Error::other)?;
+        let (mut clock, mut time) = (
+            0,
+            libc::timespec {
+                tv_sec: 0,
+                tv_nsec: 0,
+            },
+        );
+        // SAFETY: the pointer is to a local variable of the expected type.
+        let code = unsafe { libc::clock_getcpuclockid(id, &raw mut clock) };
+        if code != 0 {
+            return Err(io::Error::from_raw_os_error(code));
+        }
+        // SAFETY: the pointer is to a local variable of the expected type.
+        if unsafe { libc::clock_gettime(clock, &raw mut time) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(Duration::from_secs(time.tv_sec.unsigned_abs())
+            + Duration::from_nanos(time.tv_nsec.unsigned_abs()))
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Both fail only if the process has already been reaped.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// A decoder's socket that fails with [`ErrorKind::TimedOut`] once either limit is reached.
+struct Limited<'p> {
+    process: &'p Process,
+    cpu_end: Duration,
+    started: Instant,
+    wall_time: Duration,
+}
+
+impl Limited<'_> {
+    fn retry<T>(
+        &self,
+        ready: PollFlags,
+        mut step: impl FnMut(&UnixStream) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let socket = &self.process.socket;
+        loop {
+            // The decoder has one thread, so its CPU time passes no faster than the wall clock.
+            let cpu_left = self.cpu_end.saturating_sub(self.process.cpu_time()?);
+            let left = cpu_left.min(self.wall_time.saturating_sub(self.started.elapsed()));
+            if left.is_zero() {
+                return Err(ErrorKind::TimedOut.into());
+            }
+            match step(socket) {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                result => return result,
+            }
+            let timeout = Timespec::try_from(left.clamp(CHECK_INTERVAL, Duration::from_secs(1)));
+            // `read_exact` and `write_all` try again after an interruption.
+            poll(
+                &mut [PollFd::new(socket, ready)],
+                Some(&timeout.map_err(io::Error::other)?),
+            )?;
+        }
+    }
+}
+
+impl Read for Limited<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.retry(PollFlags::IN, |mut socket| socket.read(buffer))
+    }
+}
+
+impl Write for Limited<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.retry(PollFlags::OUT, |mut socket| socket.write(bytes))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,176 @@
+//! How long the largest image of a private task takes on this machine, measured on generated images.
+
+use std::collections::BTreeMap;
+use std::hint::black_box;
+use std::io;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use fieldmark_fl::corrupt::{Corruption, RecordKey};
+use fieldmark_images::sample::{self, Format, photo};
+use fieldmark_images::{Picture, Shaping};
+
+use crate::decoder::{Decoder, ImageLimits, cannot_run};
+use crate::derive::{corrupted_picture, corruptions};
+use crate::error::DataError;
+use crate::images::{check_shape, shaping};
+use crate::options::ReadOptions;
+
+/// No image with more pixels is decoded.
+const DECODED_PIXELS_MAX: usize = 64 << 20;
+/// CPU time limit for one generated image.
+const SAMPLE_TIME: Duration = Duration::from_secs(60);
+/// A measurement is not repeated after it has taken this long in total.
+const REPEAT_TIME: Duration = Duration::from_millis(300);
+
+/// Earlier measurements of decoding and deriving, by their arguments.
+static MEASURED: Mutex<BTreeMap<String, Duration>> = Mutex::new(BTreeMap::new());
+
+/// The wall-clock times of one image with the most pixels allowed.
+#[derive(Debug, Clone)]
+pub struct ImageTimes {
+    /// Decoding in the slowest format and aspect ratio, including `--size`, `--channels` and the transfer.
+    pub decoding: Duration,
+    /// Creating all derived views, in the aspect ratio that is slowest to corrupt.
+    pub deriving: Duration,
+    /// An ordinary, a very tall and a very wide image, as the reader would return them.
+    pub largest: Vec<Picture>,
+}
+
+/// Times generated images of `pixels_max` pixels on this machine, without touching any dataset. Times are the quickest of
+/// up to three runs, and are cached for the life of the process.
+///
+/// # Errors
+/// When the decoder cannot be run, or the options are invalid for images.
+pub fn image_times(decoder: &Path, pixels_max: u64, options: &ReadOptions) -> Result<ImageTimes, DataError> {
+    let origin = Path::new("generated image");
+    check_shape(origin, options.image)?;
+    let limits = ImageLimits {
+        decoder: decoder.to_owned(),
+        pixels_max,
+        time: SAMPLE_TIME,
+    };
+    let shaping = limits.limiting(shaping(options.image));
+    let pixels = usize::try_from(pixels_max)
+        .unwrap_or(usize::MAX)
+        .clamp(1, DECODED_PIXELS_MAX);
+    let (wide, long) = ((pixels * 16 / 9).isqrt(), pixels.min(sample::SIDE_MAX));
+    let sizes = [
+        (wide, pixels / wide),
+        (pixels / long, long),
+        (long, pixels / long),
+    ];
+    let [ordinary, tall, wide] = sizes.map(|(width, height)| photo(width, height));
+    let decoding = cached(format!("{decoder:?} {shaping:?}"), || {
+        decoding(&limits, shaping, &ordinary, &tall)
+    })?;
+    let rules = options
+        .corruptions
+        .iter()
+        .map(|rule| (&rule.operator, rule.severity));
+    let key = format!(
+        "{shaping:?} {:?} {}",
+        rules.collect::<Vec<_>>(),
+        options.slices.len()
+    );
+    let deriving = cached(key, || deriving(origin, pixels, shaping, options))?;
+    Ok(ImageTimes {
+        decoding,
+        deriving,
+        largest: [ordinary, tall, wide]
+            .map(|picture| shaping.apply(picture))
+            .into(),
+    })
+}
+
+/// The lock is held while measuring, so that measurements do not slow each other down.
+fn cached(key: String, measure: impl FnOnce() -> Result<Duration, DataError>) -> Result<Duration, DataError> {
+    let mut measured = MEASURED.lock().unwrap_or_else(PoisonError::into_inner);
+    Ok(match measured.get(&key) {
+        Some(time) => *time,
+        None => *measured.entry(key).or_insert(measure()?),
+    })
+}
+
+fn quickest(runs: usize, mut run: impl FnMut() -> Result<(), DataError>) -> Result<Duration, DataError> {
+    let (first, mut quickest) = (Instant::now(), Duration::MAX);
+    for _ in 0..runs {
+        let started = Instant::now();
+        run()?;
+        quickest = quickest.min(started.elapsed());
+        if first.elapsed() > REPEAT_TIME {
+            break;
+        }
+    }
+    Ok(quickest)
+}
+
+/// Times the ordinary image in every format, and the tall one in the slowest of them.
+fn decoding(
+    limits: &ImageLimits,
+    shaping: Shaping,
+    ordinary: &Picture,
+    tall: &Picture,
+) -> Result<Duration, DataError> {
+    let failed = |detail: String| cannot_run(&limits.decoder, &io::Error::other(detail));
+    let encoded =
+        |picture, format| sample::encode(picture, format).map_err(|error| failed(error.to_string()));
+    let mut decoder = Decoder::start(limits)?;
+    let mut time = |file: &[u8], shaping: Shaping, runs: usize| {
+        quickest(runs, || {
+            if decoder.decode(file, shaping)?.is_empty() {
+                return Err(failed("it failed to decode a generated image".to_owned()));
+            }
+            Ok(())
+        })
+    };
+    let (mut slowest, mut fastest) = ((Duration::ZERO, Format::Bmp), Duration::MAX);
+    for format in Format::ALL {
+        let took = time(&encoded(ordinary, format)?, shaping, 2)?;
+        fastest = fastest.min(took);
+        if took > slowest.0 {
+            slowest = (took, format);
+        }
+    }
+    let extreme = time(&encoded(tall, slowest.1)?, shaping, 2)?;
+    // Lossy WebP exists in one size only. Its time is extrapolated, and the fastest format stands in for the resizing.
+    let pixels = u32::try_from(ordinary.width * ordinary.height).unwrap_or(u32::MAX);
+    let tile = u32::try_from(sample::LOSSY_WEBP_PIXELS).unwrap_or(u32::MAX);
+    let lossy = time(sample::LOSSY_WEBP, Shaping::default(), 3)?.saturating_mul(pixels) / tile + fastest;
+    Ok(slowest.0.max(extreme).max(lossy))
+}
+
+/// A square image is the slowest: it keeps the most pixels when it is scaled down, and has the widest blur kernel.
+fn deriving(
+    origin: &Path,
+    pixels: usize,
+    shaping: Shaping,
+    options: &ReadOptions,
+) -> Result<Duration, DataError> {
+    let corruptions = corruptions(origin, options, false)?;
+    if corruptions.is_empty() && options.slices.is_empty() {
+        return Ok(Duration::ZERO);
+    }
+    let square = shaping.apply(photo(pixels.isqrt(), pixels.isqrt()));
+    let key = RecordKey {
+        secret: &[0; 32],
+        record_id: b"generated",
+    };
+    // A slice by condition holds a copy of the image.
+    let mut total = quickest(2, || {
+        black_box(options.slices.iter().map(|_| square.clone()).collect::<Vec<_>>());
+        Ok(())
+    })?;
+    for (_, corruption, severity) in corruptions {
+        let Corruption::Image(operator) = corruption else {
+            continue;
+        };
+        total += quickest(2, || {
+            let view = corrupted_picture(&square, shaping.size.is_some(), operator, severity, &key);
+            let failed = |error| DataError::options(origin, format!("cannot apply a corruption: {error}"));
+            black_box(view).map(drop).map_err(failed)
+        })?;
+    }
+    Ok(total)
+}
