@@ -114,7 +114,7 @@ pub(crate) enum Command {
     /// Print an invite to this network or to one of its challenges
     #[command(after_help = "Examples:\n  fieldmark invite\n  fieldmark invite digits-in-the-field")]
     Invite(network::Invite),
-    /// Manage trusted aggregators and trusted authors of Python models
+    /// Manage trusted aggregators and trusted authors of models
     Trust(Trust),
     /// Back up or restore your identity, or revoke a lost node's key
     Identity(network::Identity),
@@ -276,6 +276,11 @@ pub(crate) struct TrustAdd {
     /// prediction for a record depends on that record alone.
     #[arg(long)]
     pub(crate) author: bool,
+    /// Run these authors' releases in trusted mode, as `challenge join --trust-models` does
+    ///
+    /// It applies to challenges in which every release, and the prompt if there is one, is by an author that you trust in this way.
+    #[arg(long, conflicts_with = "author")]
+    pub(crate) models_by: bool,
 }
 
 #[derive(Debug, Args)]
@@ -285,6 +290,9 @@ pub(crate) struct TrustRemove {
     /// Remove the identities from the trusted authors of Python models
     #[arg(long)]
     pub(crate) author: bool,
+    /// Remove the identities from the authors whose releases run in trusted mode
+    #[arg(long, conflicts_with = "author")]
+    pub(crate) models_by: bool,
 }
 
 #[derive(Debug, Args)]

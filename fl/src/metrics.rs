@@ -90,6 +90,8 @@ pub enum Metric {
     CorruptionError,
     /// Clean score less the mean score of the corrupted slices.
     CorruptionDrop,
+    /// Fraction of views for which the model timed out or failed.
+    FailureRate,
 }
 
 /// A metric's value with its intervals, or why there is none.
@@ -232,6 +234,10 @@ fn of_statistic(
         Statistic::GroupConfusion => fairness::metrics(release, model),
         Statistic::Drift => drift::of_answers(release, model, slice, context),
         Statistic::InputDrift => drift::of_inputs(release, model, slice, context),
+        Statistic::Failures => {
+            let rate = calibration::mean(release, ExtraTable::Failed, model, slice, |part| part);
+            vec![(Metric::FailureRate, None, rate)]
+        }
         Statistic::Wins => Vec::new(),
     }
 }

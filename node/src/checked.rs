@@ -24,8 +24,7 @@ impl Checked {
     /// # Errors
     /// As [`fieldmark_node_data::open_with`].
     pub(crate) fn open(&self, path: &str, reading: &ReadOptions) -> Result<DatasetFile, DataError> {
-        let key = key(path.as_ref(), reading);
-        if let Some(file) = self.again(&key) {
+        if let Some(file) = self.known(path, reading) {
             return Ok(file);
         }
         let file = fieldmark_node_data::open_with(path, reading)?;
@@ -33,9 +32,10 @@ impl Checked {
         Ok(file)
     }
 
-    fn again(&self, key: &str) -> Option<DatasetFile> {
-        let files = self.lock();
-        let (_, file) = files.iter().find(|(known, _)| known == key)?;
+    /// The dataset, if it was checked and has not been written since.
+    pub(crate) fn known(&self, path: &str, reading: &ReadOptions) -> Option<DatasetFile> {
+        let (files, key) = (self.lock(), key(path.as_ref(), reading));
+        let (_, file) = files.iter().find(|(known, _)| *known == key)?;
         file.again()
     }
 

@@ -139,7 +139,7 @@ async fn work_on(job: Job, handle: &NodeHandle, endpoint: &BlobEndpoint, slots: 
         } => {
             let result = match lesson {
                 Some(lesson) => evaluate::prepare(handle, &dataset, &statistics, &lesson).await,
-                None => evaluate::trial(handle, batch, &dataset, &statistics).await,
+                None => evaluate::trial(handle, batch, &dataset).await,
             };
             JobResult::Tried(result.map_err(|e| e.message))
         }
@@ -172,19 +172,12 @@ async fn measure(job: &Job, batch: BatchId, handle: &NodeHandle, slots: &Slots) 
                 statistics,
                 lesson,
                 ..
-            } => evaluate::learn(handle, dataset, statistics, lesson).await,
-            Job::Evaluate {
-                dataset,
-                releases,
-                slices,
-                schema,
-                extra,
-                is_held_out,
-                ..
-            } => {
-                let (of, asked) = ((releases.as_slice(), dataset), (schema, extra));
-                evaluate::measure(handle, batch, of, slices, asked, *is_held_out).await
-            }
+            } => evaluate::learn(handle, dataset, statistics, lesson)
+                .await
+                .map(|values| JobResult::Evaluated(Ok(values))),
+            Job::Evaluate { dataset, .. } => Box::pin(evaluate::measure(handle, batch, dataset))
+                .await
+                .map(|(values, counts)| JobResult::Counted(values, counts)),
             _ => return None,
         };
         drop(slot);
@@ -193,7 +186,7 @@ async fn measure(job: &Job, batch: BatchId, handle: &NodeHandle, slots: &Slots) 
                 tracing::warn!(%error, "cannot prepare the report yet");
                 tokio::time::sleep(AGAIN).await;
             }
-            result => return Some(JobResult::Evaluated(result.map_err(|error| error.message))),
+            result => return Some(result.unwrap_or_else(|error| JobResult::Evaluated(Err(error.message)))),
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Runs models on private datasets for tasks, whose reports leave this node ([`private`]), and for their rehearsal ([`answers`]).
+//! Runs models on private datasets for tasks, whose reports leave this node: in isolated mode ([`trial`], then [`private`]) or in
+//! trusted mode ([`trusted`]). Rehearsals use [`answers`].
 //!
 //! Every prediction is made by an isolated runner. What the model returns is hostile until its shape
 //! and its numbers are checked.
@@ -8,12 +9,12 @@ use std::sync::Arc;
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::datasets::{self, Pinned};
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{DatasetFile, ReadOptions};
-use fieldmark_pipeline::{Fit, Reading, Registered};
+use fieldmark_node_data::{DatasetFile, ImageLimits, ReadOptions};
+use fieldmark_pipeline::{Fit, Registered};
 use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::task::Statistic;
+use fieldmark_protocol::task::{Statistic, Task};
 
 use crate::core_thread::now_ms;
 use crate::handle::NodeHandle;
@@ -21,19 +22,31 @@ use crate::handle::NodeHandle;
 mod answers;
 #[cfg(test)]
 mod audit;
+mod declared;
+#[cfg(test)]
+mod independence;
 mod judge;
 pub(crate) mod pace;
 mod private;
 mod progress;
 mod rounds;
+mod runnable;
 mod served;
+mod sums;
+mod supplied;
+mod trial;
+mod trusted;
 
 pub use answers::{Answers, answers};
 use judge::Question;
-pub(crate) use private::{Tried, measure, trial};
+pub use pace::Largest;
+pub(crate) use private::measure;
 pub(crate) use progress::Evaluations;
 pub(crate) use rounds::{Learners, learn, never_trains, prepare};
+pub(crate) use runnable::runnable;
 pub(crate) use served::input as kept_input;
+pub(crate) use trial::{Tried, run_time, trial};
+pub use trusted::Trusted;
 
 /// Whether another try may get further: where no process could be had, or the store did not answer.
 pub(crate) fn may_pass(error: &CommandError) -> bool {
@@ -50,12 +63,26 @@ fn storage(error: impl std::fmt::Display) -> CommandError {
     CommandError::new("storage", error.to_string())
 }
 
-/// Starts to read a dataset, but nothing while models work.
-async fn read_in_turn(node: &NodeHandle, data: &Dataset) -> Result<Reading, CommandError> {
-    Ok(Reading::in_turn(
-        file(node, data).await?,
-        &node.home.dataset_secret,
-    ))
+fn invalid(error: impl std::fmt::Display) -> CommandError {
+    CommandError::new("invalid", error.to_string())
+}
+
+fn task_of(node: &NodeHandle, batch: BatchId) -> Result<Task, CommandError> {
+    let view = tasks::task(&node.store, &batch.task).map_err(storage)?;
+    Ok(view.ok_or_else(|| storage("the task is not in the store"))?.task)
+}
+
+/// What the owner of a dataset should know before an isolated task is evaluated on it. This never changes the report.
+pub(crate) fn warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> Vec<String> {
+    let statistics = &task.statistics;
+    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
+    let signatures = statistics
+        .releases
+        .iter()
+        .filter_map(|id| node.runners.signature(*id).ok());
+    let run = signatures.filter(|_| question.needs_models() && statistics.extra.supplied.is_none());
+    run.filter_map(|signature| declared::unknown_labels(&question, &signature, data))
+        .collect()
 }
 
 fn interrupted() -> CommandError {
@@ -66,15 +93,15 @@ fn interrupted() -> CommandError {
 fn fit(
     node: &NodeHandle,
     id: RecordId,
-    data: &Dataset,
-    (given, question): (&DatasetSchema, &Question<'_>),
+    dataset: (&str, &DatasetSchema),
+    question: &Question<'_>,
 ) -> Result<Fit, CommandError> {
     let bins = match question.extra.collected.contains(&Statistic::InputDrift) {
         true => node.runners.input_bins(&node.runners.release(id)?),
         false => None,
     };
     let signature = node.runners.signature(id)?;
-    question.fit(&signature, bins, (&data.name, &data.labels), given)
+    question.fit(&signature, bins, dataset)
 }
 
 /// A dataset as the pipeline opens it.
@@ -97,8 +124,24 @@ pub fn registered(data: &Dataset) -> Result<Registered, CommandError> {
 }
 
 pub(crate) async fn file(node: &NodeHandle, data: &Dataset) -> Result<DatasetFile, CommandError> {
+    file_within(node, data, None).await
+}
+
+/// The same, with images that are decoded only within these limits.
+async fn file_within(
+    node: &NodeHandle,
+    data: &Dataset,
+    limits: Option<ImageLimits>,
+) -> Result<DatasetFile, CommandError> {
     let (registered, path, checked) = (registered(data)?, data.path.clone(), Arc::clone(&node.checked));
-    let opened = tokio::task::spawn_blocking(move || registered.open(|reading| checked.open(&path, reading)));
+    let open = move |reading: &ReadOptions| match limits {
+        None => checked.open(&path, reading),
+        Some(limits) => match checked.known(&path, reading) {
+            Some(file) => Ok(file.with_image_limits(limits)),
+            None => DatasetFile::open_with_image_limits(path.as_ref(), reading, limits),
+        },
+    };
+    let opened = tokio::task::spawn_blocking(move || registered.open(open));
     opened.await.unwrap_or_else(|_| Err(interrupted()))
 }
 

@@ -218,7 +218,11 @@ pub(crate) fn token_of(dir: &Path) -> Result<String, HomeError> {
 }
 
 fn check_trust(trust: &TrustPolicy, path: &Path) -> Result<(), HomeError> {
-    let found = trust.aggregators.len().max(trust.authors.len());
+    let found = trust
+        .aggregators
+        .len()
+        .max(trust.authors.len())
+        .max(trust.models_by.len());
     if found > TRUSTED_MAX {
         let detail = format!("too many identities: found {found}, the limit is {TRUSTED_MAX}");
         return Err(HomeError::Invalid {
@@ -242,6 +246,12 @@ fn trust_text(trust: &TrustPolicy) -> String {
         text.push_str(&format!(
             "# Authors whose Python models may run on private records.\nauthors = [\n{}]\n",
             list(&trust.authors)
+        ));
+    }
+    if !trust.models_by.is_empty() {
+        text.push_str(&format!(
+            "# Authors whose releases run in trusted mode.\nmodels_by = [\n{}]\n",
+            list(&trust.models_by)
         ));
     }
     text

@@ -29,6 +29,7 @@ mod endorsements;
 mod explanations;
 mod extract;
 mod health;
+mod joining;
 mod live;
 mod next;
 mod node;
@@ -37,6 +38,8 @@ mod preview;
 mod receipts;
 mod runs;
 mod served;
+#[cfg(test)]
+pub(crate) mod testing;
 mod trends;
 mod windows;
 
@@ -131,7 +134,9 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(challenges::list, challenges::create))
         .routes(routes!(challenges::check))
         .routes(routes!(challenges::show))
-        .routes(routes!(challenges::join))
+        .routes(routes!(joining::join))
+        .routes(routes!(joining::run_time))
+        .routes(routes!(joining::planned_run_time))
         .routes(routes!(challenges::abort))
         .routes(routes!(challenges::speed))
         .routes(routes!(preview::preview))

@@ -242,7 +242,7 @@ async fn leave(network: &mpsc::Sender<Command>) {
 }
 
 /// Opens what stands beside the ledger, and puts the handle together.
-fn handle(
+pub(crate) fn handle(
     home: &Arc<Home>,
     options: &RunOptions,
     store: &RocksStore,
@@ -452,7 +452,7 @@ async fn listening(
     }
 }
 
-fn core(home: &Home) -> Result<NodeCore, NodeError> {
+pub(crate) fn core(home: &Home) -> Result<NodeCore, NodeError> {
     let (hpke, hpke_public) = seal::keypair(&home.hpke_seed);
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(|e| NodeError::System {

@@ -28,7 +28,7 @@ use fieldmark_tensors::{Tensor, values, zeros};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 
 use crate::drift::{DriftWatch, Features, InputBins};
-use crate::evaluate::pace;
+use crate::evaluate::{Largest, pace};
 
 /// Largest manifest, reference or sample that is read, as in packages.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
@@ -200,23 +200,49 @@ impl Runners {
         load(self.builder.answered_by(spec, &self.release(id)?)).await
     }
 
-    /// The same for private records with so many views, each of which is answered by a process of its own. Answers with how long
-    /// one of them takes at most, whatever it holds, and with what the release returns on its own sample. Where there is `room`
-    /// for more than that sample makes likely, a record may take it.
+    /// The same for private records, each of which is answered by a process of its own. Answers with how long the `largest` of them
+    /// takes at most, and with what the release returns on its sample. Where there is `room` for more, a record may take it.
     ///
     /// # Errors
     /// As [`Self::model`], and if the release fails on its own sample.
     pub async fn private(
         &self,
         id: RecordId,
-        (views, room): (usize, Duration),
+        largest: &Largest,
+        room: Duration,
     ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
         let (release, mut spec) = (self.release(id)?, Box::pin(self.spec(id)).await?);
-        let is_by_record = self.builder.answered_by(spec.clone(), &release).is_by_record();
-        let (sample, calls) = pace::longest(&spec, is_by_record, self.sample(&release)?, views);
+        let sample = self.sample(&release)?;
+        let Some(generated) = largest.generated(&spec, &*self.signature(id)?, &sample) else {
+            return self.timed(&release, spec, (sample, largest.views), room).await;
+        };
+        let takes_any_text = spec.tokenizer.is_some() || spec.language.is_some();
+        spec.is_sample_longest = true;
+        match self
+            .timed(&release, spec.clone(), (generated, largest.views), room)
+            .await
+        {
+            // Its strings may be categories or encoded values, which it does not declare.
+            Err(_) if !takes_any_text && largest.image.is_none() => {
+                self.timed(&release, spec, (sample, largest.views), room).await
+            }
+            timed => timed,
+        }
+    }
+
+    /// Loads a release for private records, and times it on a sample with so many views.
+    async fn timed(
+        &self,
+        release: &Release,
+        mut spec: RunnerSpec,
+        (sample, views): (Vec<Tensor>, usize),
+        room: Duration,
+    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+        let is_by_record = self.builder.answered_by(spec.clone(), release).is_by_record();
+        let (sample, calls) = pace::with_views(is_by_record, sample, views);
         spec.record_room = room / calls.max(1);
         let spec = spec.private(sample.clone());
-        let model = load(self.builder.answered_by(spec, &release)).await?;
+        let model = load(self.builder.answered_by(spec, release)).await?;
         let times = model.status().into_iter().filter_map(|runner| runner.record_time);
         let record = times.max().unwrap_or_default() * calls;
         // On a busy machine one answer may take too long.

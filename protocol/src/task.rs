@@ -15,12 +15,17 @@ mod convert;
 mod example;
 mod kinds;
 mod recurrence;
+mod scoring;
 mod statistics;
 mod training;
 
 pub use kinds::{ScoreKind, Statistic};
 pub use recurrence::{EXCHANGE_VERSION, PERIOD_MS, Recurrence, WINDOWS_MAX};
-pub use statistics::{BINS_MAX, CLASSES_MAX, Extra, GROUPS_MAX, Statistics, TARGET_MICRO_MAX, TargetRange};
+pub use scoring::{ENGINES, ExternalModel, PROMPT_BYTES_MAX, PromptTask, SCORING_BYTES_MAX, SuppliedScore};
+pub use statistics::{
+    BINS_MAX, CLASSES_MAX, Extra, GROUPS_MAX, PIXELS_DEFAULT, PIXELS_RANGE, Statistics, TARGET_MICRO_MAX,
+    TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE, TargetRange,
+};
 pub use training::{ROUNDS_MAX, Round, Step, TRAINING_VERSION, Training};
 
 /// Version of the reports, proofs and seals that this package describes.
@@ -30,7 +35,8 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// [`TRAINING_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
 pub const TASK_VERSION_MAX: u32 = 6;
 /// Version from which a task scores every prediction as local evaluation does: free text by normalised exact match, and a tie
-/// between classes in favour of the model's first. Only tasks for which this can make a difference carry it.
+/// between classes in favour of the model's first. It also brings external models, prompts, supplied scores, limits on a record's
+/// size and the failure rate. Only tasks for which any of this can make a difference carry it.
 pub const SCORER_VERSION: u32 = 6;
 /// Fewest aggregators: with one there is no privacy.
 pub const COMMITTEE_MIN: usize = 2;
@@ -335,7 +341,7 @@ impl Task {
     pub fn check(&self) -> Result<(), TaskError> {
         range(
             "the protocol version",
-            1,
+            self.statistics.extra.least_version().into(),
             TASK_VERSION_MAX.into(),
             self.version.into(),
         )?;

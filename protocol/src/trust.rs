@@ -27,6 +27,9 @@ pub struct TrustPolicy {
     /// part of what boards are made of.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub authors: BTreeSet<PublicKey>,
+    /// Authors whose releases run in trusted mode without `--trust-models`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub models_by: BTreeSet<PublicKey>,
 }
 
 impl TrustPolicy {
@@ -44,6 +47,20 @@ impl TrustPolicy {
     #[must_use]
     pub fn protects(&self, task: &Task) -> bool {
         !self.trusted(task).is_empty()
+    }
+
+    /// Whether this policy selects trusted mode for a task of this operator, whose releases have these authors. A prompt runs with
+    /// the models, so its operator must be trusted too. External models and supplied scores always need an explicit choice.
+    #[must_use]
+    pub fn trusts_models(&self, task: &Task, operator: &PublicKey, authors: &[Option<PublicKey>]) -> bool {
+        let extra = &task.statistics.extra;
+        let is_trusted = |author: &Option<PublicKey>| author.is_some_and(|key| self.models_by.contains(&key));
+        let is_challenge = task.recurrence.is_none() && task.training.is_none();
+        is_challenge
+            && extra.external.is_empty()
+            && extra.supplied.is_none()
+            && authors.iter().all(is_trusted)
+            && (extra.prompt.is_none() || self.models_by.contains(operator))
     }
 
     /// Whether a reader with this policy accepts the task's result.

@@ -255,12 +255,24 @@ class Node:
         """
         return str(self._ask("invite", *([] if challenge is None else ["--", challenge]))["invite"])
 
-    def join(self, what: str, data: StrPath | None = None, *, epsilon: float | None = None, delta: float | None = None) -> None:
+    def join(
+        self,
+        what: str,
+        data: StrPath | None = None,
+        *,
+        epsilon: float | None = None,
+        delta: float | None = None,
+        trust_models: bool = False,
+        scores: StrPath | None = None,
+    ) -> None:
         """Joins a network with an invite from `fieldmark invite`, or joins a challenge with a dataset.
 
         `data` is a file or the name of a registered dataset. A file is registered as a dataset under its own name, with a
         lifetime privacy budget of `epsilon` (default 4) and `delta` (default 1e-6). Records that the node already knows keep
         their existing budget; omit both arguments in that case.
+
+        With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a file
+        of per-record scores from another tool. Both assume that a model scores each record from that record alone.
 
         >>> fieldmark.join("digits-by-night", "till-9.csv", epsilon=8)
         """
@@ -272,11 +284,15 @@ class Node:
         if not isinstance(data, str | os.PathLike):
             raise FieldmarkError("data must be a file because the node rereads it later; save it with to_csv first", "usage")
         dataset = os.fspath(data)
-        if Path(dataset).exists():
+        mode = (["--trust-models"] if trust_models else []) + ([] if scores is None else ["--scores", os.fspath(scores)])
+        if mode and delta is None:
+            # The command knows which columns the challenge's prompt needs.
+            mode += _option("budget", epsilon)
+        elif Path(dataset).exists():
             dataset, path = Path(dataset).stem, dataset
             budget = _option("epsilon", epsilon) + _option("delta", delta)
             self._ask("data", "add", path, "--name", dataset, *budget)
-        self._ask("challenge", "join", what, "--dataset", dataset)
+        self._ask("challenge", "join", what, "--dataset", dataset, *mode)
 
     def leaderboard(self, challenge: str, *, wait: int | None = None) -> Table:
         """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.

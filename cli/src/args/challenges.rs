@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 
+use super::models::RunnerArgs;
+
 #[derive(Debug, Args)]
 pub(crate) struct Challenge {
     #[command(subcommand)]
@@ -31,9 +33,11 @@ pub(crate) enum ChallengeAction {
     /// Contribute a dataset to a challenge, within its privacy budget
     #[command(
         after_help = "Examples:\n  fieldmark challenge join digits-in-the-field --dataset ward-7 --dry-run\n  \
-                      fieldmark challenge join digits-in-the-field --dataset ward-7"
+                      fieldmark challenge join digits-in-the-field --dataset ward-7\n  \
+                      fieldmark challenge join support-tickets --dataset tickets.csv --trust-models\n  \
+                      fieldmark challenge join support-calls --dataset calls.csv --scores scores.csv"
     )]
-    Join(Join),
+    Join(Box<Join>),
     /// Show proof that this node's report was received and counted
     #[command(after_help = "Example:\n  fieldmark challenge receipt digits-in-the-field")]
     Receipt(ChallengeReference),
@@ -116,14 +120,57 @@ pub(crate) struct ChallengeReference {
 pub(crate) struct Join {
     #[command(flatten)]
     pub(crate) challenge: ChallengeReference,
-    /// Registered dataset to contribute
-    #[arg(long, value_name = "NAME")]
+    /// Registered dataset to contribute, or a file to register
+    #[arg(long, value_name = "NAME|PATH")]
     pub(crate) dataset: String,
+    /// Privacy budget (ε) of a file that is not registered yet [default: 4]
+    #[arg(long, value_name = "EPSILON")]
+    pub(crate) budget: Option<f64>,
     /// Preview without joining or spending privacy budget
     ///
-    /// Shows what would be sent and to whom, the most it could reveal, and its privacy cost.
+    /// Shows what would be sent and to whom, the most it could reveal, its privacy cost, and how long it takes on this machine.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Score the records as `evaluate` does, with a GPU, batches and your own servers
+    ///
+    /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
+    /// its timing or failures. By default, every record gets its own process and a fixed time, which holds against hostile models.
+    #[arg(long)]
+    pub(crate) trust_models: bool,
+    /// Report scores that another tool computed, matched with the dataset by record id
+    ///
+    /// Accepts the files that `evaluate --scores` does. Scores are clamped to the challenge's range, and a missing one counts as
+    /// incorrect. This makes the same assumption as --trust-models.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    pub(crate) scores: Vec<PathBuf>,
+    /// Metric to read from the --scores files
+    #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true)]
+    pub(crate) metric: Option<String>,
+    /// Column or field of the --scores files that holds the record ids [default: id or record_id]
+    #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true)]
+    pub(crate) id: Option<String>,
+    #[command(flatten)]
+    pub(crate) servers: Servers,
+    #[command(flatten)]
+    pub(crate) runner: RunnerArgs,
+}
+
+/// The contributor's own servers.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Trusted mode")]
+pub(crate) struct Servers {
+    /// OpenAI-compatible server with the challenge's external models (repeatable) [default: local servers]
+    #[arg(long, value_name = "URL")]
+    pub(crate) endpoint: Vec<String>,
+    /// Allow sending records to this host: another machine, or another user's server on this one
+    #[arg(long, value_name = "HOST", hide_short_help = true)]
+    pub(crate) send_data_to: Vec<String>,
+    /// Environment variable that holds the API key for --endpoint [default: FIELDMARK_ENDPOINT_KEY]
+    #[arg(long, value_name = "VARIABLE", hide_short_help = true)]
+    pub(crate) api_key_env: Option<String>,
+    /// Concurrent requests per server [default: enough to saturate it]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000), hide_short_help = true)]
+    pub(crate) concurrency: Option<u32>,
 }
 
 #[derive(Debug, Args)]

@@ -1,14 +1,16 @@
-//! `challenge`: list, show, join, next, abort; `create` and `plan` are in `challenges/pose.rs`,
-//! `join --dry-run` in `challenges/preview.rs`.
+//! `challenge`: list, show, next, abort. `create`, `plan` and `join` have their own files.
 
+mod dataset;
+mod join;
 mod plan;
-mod pose;
+pub(super) mod pose;
 mod preview;
+mod run_time;
 pub(crate) mod sites;
 
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeRow, ChallengeSeat, Challenges,
-    JoinChallenge, JoinedChallenge, NextWindow, RegisteredWindow, ShownReceipt,
+    ModelFailures, NextWindow, OwnContribution, RegisteredWindow, ShownReceipt,
 };
 use fieldmark_protocol::PublicKey;
 
@@ -26,10 +28,7 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::Plan(args) => plan::plan(global, args, out),
         ChallengeAction::List => list(global, out),
         ChallengeAction::Show(args) => show(global, &args.reference, out),
-        ChallengeAction::Join(args) if args.dry_run => {
-            preview::preview(global, &args.challenge.reference, &args.dataset, out)
-        }
-        ChallengeAction::Join(args) => join(global, &args.challenge.reference, &args.dataset, out),
+        ChallengeAction::Join(args) => join::join(global, args, out),
         ChallengeAction::Receipt(args) => receipt(global, &args.reference, out),
         ChallengeAction::Next(args) => next(global, args, out),
         ChallengeAction::Abort(args) => abort(global, &args.challenge.reference, &args.reason, out),
@@ -99,8 +98,16 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
         "faults",
     ];
     format!(
-        "{}\n\n{}\n\n{}{}",
+        "{}{}{}\n\n{}\n\n{}{}",
         summary(challenge),
+        challenge
+            .contribution
+            .as_ref()
+            .map(own_counts)
+            .unwrap_or_default(),
+        preview::prompt(challenge)
+            .map(|prompt| format!("\n\n{prompt}"))
+            .unwrap_or_default(),
         text::table(&["slice", "description"], &slices),
         text::table(&header, &seats),
         trusting(challenge, data)
@@ -140,11 +147,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ),
         None => row.window.to_string(),
     };
-    let own = challenge.contribution.as_ref();
-    let own = own.map_or_else(String::new, |own| match own.detail.as_str() {
-        "" => own.state.clone(),
-        detail => format!("{}: {detail}", own.state),
-    });
+    let own = challenge.contribution.as_ref().map(own_text).unwrap_or_default();
     let operator = row.operator_name.as_deref().unwrap_or_default();
     let (epsilon, delta) = (text::decimal(row.epsilon), text::decimal(row.delta));
     text::fields(&[
@@ -164,6 +167,8 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("closes", text::when(row.closes_at_ms)),
         ("committee deadline", text::when(challenge.due_at_ms)),
         ("models", entries.join(", ")),
+        ("metric", challenge.metric.clone()),
+        ("scoring", challenge.scoring.clone().unwrap_or_default()),
         ("clean slice", challenge.clean_slice.clone()),
         (
             "privacy",
@@ -174,6 +179,44 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("eligible", eligible(challenge)),
         ("your report", own),
     ])
+}
+
+/// How far this node's report is.
+fn own_text(own: &OwnContribution) -> String {
+    let state = match own.detail.as_str() {
+        "" => own.state.clone(),
+        detail => format!("{}: {detail}", own.state),
+    };
+    let parts = [
+        Some(state),
+        Some(format!("{} mode", own.mode.name())),
+        own.is_fetching.then(|| "downloading the models".to_owned()),
+        own.starts_at_ms
+            .map(|at| format!("starts after the current task, {}", text::when(at))),
+        own.progress
+            .map(|progress| format!("{} of {} records evaluated", progress.done, progress.records)),
+        own.sends_at_ms.map(|at| format!("send time {}", text::when(at))),
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+}
+
+/// What only the owner of the data sees: the exact failures of each model, and warnings.
+fn own_counts(own: &OwnContribution) -> String {
+    let counts = own.counts.iter().map(|counts| {
+        let row =
+            |one: &ModelFailures| vec![one.model.clone(), format!("{} of {}", one.failed, counts.records)];
+        let rows: Vec<Vec<String>> = counts.models.iter().map(row).collect();
+        let table = text::table(
+            &["model", "records that timed out or failed (exact, not sent)"],
+            &rows,
+        );
+        match counts.truncated {
+            0 => table,
+            count => format!("{table}\n{count} records were truncated to the challenge's text_bytes_max"),
+        }
+    });
+    let warnings = own.warnings.iter().map(|warning| text::plain(warning));
+    counts.chain(warnings).map(|part| format!("\n\n{part}")).collect()
 }
 
 fn eligible(challenge: &ChallengeDetail) -> String {
@@ -197,29 +240,6 @@ fn seat(seat: &ChallengeSeat) -> Vec<String> {
         text::yes(seat.share).to_owned(),
         seat.faults.join("; "),
     ]
-}
-
-fn join(global: &Global, reference: &str, dataset: &str, out: &Output) -> anyhow::Result<()> {
-    let path = format!("challenges/{}/join", encoded(reference));
-    let body = JoinChallenge {
-        dataset: dataset.to_owned(),
-    };
-    let client = Client::connect(global)?;
-    // Before it costs anything.
-    let challenge = client.get::<ChallengeDetail>(&format!("challenges/{}?to_join=true", encoded(reference)));
-    for entry in challenge.iter().flat_map(|found| &found.entries) {
-        super::releases::tell_withdrawn(global, &entry.release.to_string(), out);
-    }
-    let joined = client.post::<JoinedChallenge>(&path, &body)?;
-    out.result(&joined, || match &joined.told {
-        Some(told) => text::plain(told),
-        None => format!(
-            "joined {}with dataset '{dataset}'; the node computes and sends the report. Track progress with `fieldmark events`",
-            challenge.as_ref().map_or_else(|_| String::new(), |found| format!("'{}' ", text::plain(&found.row.name)))
-        ),
-    })?;
-    tell(&joined.notes, out);
-    Ok(())
 }
 
 /// What the node has to say about a challenge, beside the result.

@@ -68,11 +68,11 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
     match &args.action {
         TrustAction::Add(args) => {
             let identities = named(global, args)?;
-            chosen(&mut policy, args.author).extend(identities);
+            chosen(&mut policy, args.author, args.models_by).extend(identities);
         }
         TrustAction::Remove(args) => {
             for key in keys(&args.identities.identities)? {
-                if !chosen(&mut policy, args.author).remove(&key) {
+                if !chosen(&mut policy, args.author, args.models_by).remove(&key) {
                     return Err(Failure::not_found(format!(
                         "{key} is not trusted; see `fieldmark trust list`"
                     ))
@@ -87,12 +87,12 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
     Ok(())
 }
 
-/// Authors or aggregators.
-fn chosen(policy: &mut TrustPolicy, authors: bool) -> &mut BTreeSet<PublicKey> {
-    if authors {
-        &mut policy.authors
-    } else {
-        &mut policy.aggregators
+/// Authors of Python models, authors for trusted mode, or aggregators.
+fn chosen(policy: &mut TrustPolicy, authors: bool, models_by: bool) -> &mut BTreeSet<PublicKey> {
+    match (authors, models_by) {
+        (true, _) => &mut policy.authors,
+        (_, true) => &mut policy.models_by,
+        _ => &mut policy.aggregators,
     }
 }
 
@@ -111,6 +111,10 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
             text.push_str("\n\nauthors of Python models:\n");
             text.push_str(&lines(&policy.authors));
         }
+        if !policy.models_by.is_empty() {
+            text.push_str("\n\nauthors whose releases run in trusted mode:\n");
+            text.push_str(&lines(&policy.models_by));
+        }
         text
     })
 }
@@ -121,7 +125,7 @@ fn named(global: &Global, args: &TrustAdd) -> anyhow::Result<Vec<PublicKey>> {
     let Some(name) = args.identities.iter().find(|text| in_full(text).is_none()) else {
         return Ok(args.identities.iter().filter_map(in_full).collect());
     };
-    if args.author {
+    if args.author || args.models_by {
         let message = format!(
             "'{name}' is not an identity (64 hex digits). Names are not unique: run `fieldmark show MODEL` to see the \
              identity of a model's author"

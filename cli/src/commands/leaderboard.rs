@@ -341,6 +341,7 @@ fn facts_text(board: &Board) -> String {
     let (epsilon, delta) = (text::decimal(board.epsilon), text::decimal(board.delta));
     let unlabelled = board.in_use.as_ref().map(|in_use| estimate(in_use.unlabelled));
     text::fields(&[
+        ("metric", board.metric.clone()),
         ("aggregation phase", board.phase.clone()),
         ("abort", board.abort.clone().unwrap_or_default()),
         (
@@ -390,6 +391,11 @@ fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
         _ => "–".to_owned(),
     };
     let withdrawn = if model.withdrawn { " (withdrawn)" } else { "" };
+    let origin = model
+        .origin
+        .as_ref()
+        .map(|origin| format!(" ({origin})"))
+        .unwrap_or_default();
     let by_slice = |slice: &String| match model.slices.get(slice) {
         Some(Cell {
             hidden: Some(reason), ..
@@ -398,7 +404,7 @@ fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
     };
     let mut cells = vec![
         ranks(model.rank),
-        format!("{}{withdrawn}", model.name),
+        format!("{}{origin}{withdrawn}", model.name),
         number(model.field.score),
         interval,
         worst(model),

@@ -11,7 +11,7 @@ use fieldmark_fl::privacy::Epsilon;
 use fieldmark_node::drift::Features;
 use fieldmark_node_data::{DataError, DataKind, Source, Target, View};
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
-use fieldmark_prediction::{Classifier, DatasetSchema, Preparation, Record, Signature};
+use fieldmark_prediction::{Classifier, DatasetSchema, Independent, Preparation, Record, Signature};
 use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Release;
 use fieldmark_serving::Model;
@@ -205,7 +205,7 @@ async fn run(
     let place = |name: &str| names.iter().position(|known| known == name);
     let classifier = Classifier::new(signature, &[])
         .ok()
-        .filter(|found| !found.assumed);
+        .filter(|found| !found.assumed && Independent::new(signature).is_none());
     let mut collector = features.collector();
     let mut calibration = Calibration::default();
     let mut answers = vec![0; release.labels.len()];

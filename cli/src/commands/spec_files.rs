@@ -33,6 +33,10 @@ impl<'p, S: Spec + Serialize> Written<'p, S> {
         &self.file.spec
     }
 
+    pub(super) fn spec_mut(&mut self) -> &mut S {
+        &mut self.file.spec
+    }
+
     /// Has the node sign what the file says.
     pub(super) fn sign<T: DeserializeOwned>(
         &self,

@@ -37,7 +37,7 @@ pub struct Description {
 
 impl Metric {
     /// Every metric, in the order of the guide.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::Accuracy,
         Self::NoInformationRate,
         Self::Precision,
@@ -62,6 +62,7 @@ impl Metric {
         Self::OddsGap,
         Self::CorruptionError,
         Self::CorruptionDrop,
+        Self::FailureRate,
     ];
 
     /// The metric in words.
@@ -109,6 +110,7 @@ impl Metric {
             Self::OddsGap => ("odds-gap", "Equalised-odds gap", Some(S::GroupConfusion)),
             Self::CorruptionError => ("corruption-error", "Corruption error", None),
             Self::CorruptionDrop => ("corruption-drop", "Corruption drop", None),
+            Self::FailureRate => ("failure-rate", "Timed out or failed", Some(S::Failures)),
         }
     }
 
@@ -153,6 +155,7 @@ impl Metric {
                 "0 to R",
                 Lower,
             ),
+            Self::FailureRate => ("fraction of views without a usable prediction", "0 to 1", Lower),
             Self::Mae => ("R·Σ|e|/n", "0 to R", Lower),
             Self::Bias => ("R·Σe/n", "−R to R", NearZero),
             Self::R2 => ("1 − (Σe²/n) / (Σy²/n − (Σy/n)²)", "up to 1", Higher),
@@ -201,6 +204,11 @@ fn words(statistic: Statistic) -> (&'static str, &'static str, &'static str) {
             "classes, or a target range and bins",
         ),
         Statistic::InputDrift => ("10·M", "M·(w·S)²", "running the models"),
+        Statistic::Failures => (
+            "M",
+            "M·(4096w)²",
+            "task version 6; added automatically where a task has it anyway",
+        ),
     }
 }
 
@@ -355,6 +363,8 @@ score is the mean over slices. The challenge's `metric` selects the score:
 | `closeness` | 1 − min(∣e∣/R, 1), where R is the target's declared range |
 | `win-rate` | fraction of the other models that gave the true label a lower probability, or had a larger error; a tie counts half |
 | `preference` | 1 for the model a person preferred, ½ each for a tie, ½ if the model was not compared |
+| the scorer of a `task` file | as in `evaluate`; fractional scores are rounded to three decimals |
+| `supplied` | the contributor's own score, as a fraction of `score_range` and rounded to three decimals |
 
 If the task sets `missing_views`, records may lack views in some slices. Each slice then has its own record \
 count, which is the denominator of its score. Paired squares and mean confidences need every view, so they are \

@@ -19,6 +19,8 @@ use super::{CONFIDENCE_MAX, SchemaParams, pairs};
 /// Steps of a score that is not just right or wrong, and of a bin's confidence: even, so that a view
 /// that is missing can stand exactly in the middle.
 pub const STEPS: u32 = 64;
+/// Steps of a graded or supplied score, so that three decimals are exact.
+const FINE_STEPS: u32 = 1000;
 /// Steps of a quantised sum: so fine that small squared errors and losses do not all round to zero.
 pub const SUM_STEPS: u32 = 4096;
 /// Steps of a record's mean score before it is squared, where scores are not just right or wrong.
@@ -70,11 +72,13 @@ pub enum ExtraTable {
     Drift,
     /// Views by outlyingness of their inputs, in the bins of the release's reference.
     InputDrift,
+    /// The fraction of a record's views for which the model timed out or failed, in steps.
+    Failed,
 }
 
 impl ExtraTable {
     /// Every table, in the order of the vector.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Confusion,
         Self::BinViews,
         Self::BinConfidence,
@@ -90,6 +94,7 @@ impl ExtraTable {
         Self::GroupConfusion,
         Self::Drift,
         Self::InputDrift,
+        Self::Failed,
     ];
 
     /// The statistic it belongs to.
@@ -106,6 +111,7 @@ impl ExtraTable {
             Self::GroupConfusion => Statistic::GroupConfusion,
             Self::Drift => Statistic::Drift,
             Self::InputDrift => Statistic::InputDrift,
+            Self::Failed => Statistic::Failures,
         }
     }
 
@@ -120,6 +126,7 @@ impl ExtraTable {
                 | Self::AbsoluteError
                 | Self::Target
                 | Self::SquaredTarget
+                | Self::Failed
         )
     }
 
@@ -134,7 +141,7 @@ impl ExtraTable {
             Self::Confusion => 60,
             Self::BinViews | Self::BinConfidence => 10,
             Self::BinCorrect => 20,
-            Self::Brier | Self::LogLoss | Self::AbsoluteError => 8,
+            Self::Brier | Self::LogLoss | Self::AbsoluteError | Self::Failed => 8,
             Self::Error | Self::Target | Self::SquaredTarget => 5,
             Self::SquaredError => 10,
             Self::Histogram | Self::GroupConfusion => 40,
@@ -324,6 +331,7 @@ pub(super) fn score_steps(params: &SchemaParams) -> u32 {
         ScoreKind::Correct if extra.missing_views => 2,
         ScoreKind::Correct => 1,
         ScoreKind::BrierScore | ScoreKind::Closeness => STEPS,
+        ScoreKind::Graded | ScoreKind::Supplied => FINE_STEPS,
         ScoreKind::WinRate => 2 * (u32::from(params.models) - 1).max(1),
         ScoreKind::Preference => 2,
     }

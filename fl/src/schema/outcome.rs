@@ -84,11 +84,13 @@ pub struct ViewOutcome {
     pub error: f64,
     /// The prediction's place in the range, 0 to 1.
     pub place: f64,
-    /// What models are compared by on a view: higher is better.
+    /// What models are compared by on a view: higher is better. It is the score itself where that is graded or supplied.
     pub quality: f64,
     /// The bin of the release's reference that the outlyingness of its input falls into; nothing where the release
     /// came without one.
     pub outlying: Option<u16>,
+    /// Whether the model timed out or failed.
+    pub failed: bool,
 }
 
 impl ViewOutcome {
@@ -162,6 +164,20 @@ impl ViewOutcome {
             brier: 2.0,
             log_loss: LOG_LOSS_MAX,
             quality: -1.0,
+            failed: true,
+            ..Self::default()
+        }
+    }
+
+    /// Of a prediction of which only the score is known, from 0 to 1. It is correct from ½ on, and counts as calibrated.
+    #[must_use]
+    pub fn of_score(score: f64) -> Self {
+        // `max` also turns NaN into 0.
+        let score = libm::fmin(libm::fmax(score, 0.0), 1.0);
+        Self {
+            correct: score >= 0.5,
+            confidence: score,
+            quality: score,
             ..Self::default()
         }
     }
@@ -216,6 +232,7 @@ impl Details {
             ScoreKind::Correct => f64::from(u8::from(view.correct)),
             ScoreKind::BrierScore => 1.0 - view.brier / 2.0,
             ScoreKind::Closeness => 1.0 - fabs(view.error),
+            ScoreKind::Graded | ScoreKind::Supplied => view.quality.clamp(0.0, 1.0),
             ScoreKind::WinRate | ScoreKind::Preference => self.beaten(model, slice, view),
         })
     }

@@ -119,8 +119,11 @@ pub struct Board {
     pub slices: Vec<String>,
     /// The baseline slice, which represents laboratory conditions.
     pub clean_slice: String,
-    /// Scoring metric: `accuracy`, `brier-score`, `closeness`, `win-rate` or `preference`.
+    /// Scoring metric: `accuracy`, `brier-score`, `closeness`, `win-rate`, `preference`, `supplied`, or the scorer of `prompt`.
     pub metric: String,
+    /// The signed `task.toml` with which language models were prompted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prompt: Option<String>,
     /// The reader's slice weights, normalised to sum to 1, if they are unequal. They apply to field scores, their confidence
     /// intervals and the ranks.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -187,12 +190,15 @@ pub struct Cell {
 /// A model's row on the leaderboard.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct ModelRow {
-    /// ID of the Release record.
+    /// ID of the Release record, or of an external model's column.
     pub release: RecordId,
-    /// The release, as `name@version`.
+    /// The release, as `name@version`, or an external model, such as `ollama:qwen3:8b`.
     pub name: String,
     /// Identity of the model's author.
     pub author: Option<PublicKey>,
+    /// Says who ran the model or computed its scores, if that was not Fieldmark with a signed release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
     /// Best and worst possible rank.
     pub rank: [u16; 2],
     /// Field score: the mean score over the slices, with its confidence interval.

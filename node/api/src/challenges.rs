@@ -4,12 +4,16 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::runs::Progress;
+
+mod modes;
 mod plan;
 mod preview;
 mod receipt;
 mod spec;
 mod speed;
 
+pub use modes::{Allowance, LocalCounts, Mode, ModelFailures, RunTime, RunTimeWith, ScoredSums};
 pub use plan::{
     EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, SiteSpec, StatisticRow, Verdict,
 };
@@ -17,7 +21,7 @@ pub use preview::{
     JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
 };
 pub use receipt::{Included, Proof, ShownReceipt};
-pub use spec::{ChallengeMistakes, ChallengeSpec, FeedbackSpec, Mistake, SliceSpec};
+pub use spec::{ChallengeMistakes, ChallengeSpec, FeedbackSpec, Mistake, PinSpec, SliceSpec};
 pub use speed::{ModelSpeed, ModelSpeeds, Speed};
 
 /// The challenges known to a node.
@@ -135,6 +139,21 @@ pub struct ChallengeDetail {
     pub due_at_ms: u64,
     /// Maximum number of source records per report.
     pub records_max: u32,
+    /// What is measured, such as `accuracy`, `f1` or `supplied`.
+    #[serde(default)]
+    pub metric: String,
+    /// The signed `task.toml` for language models, if the challenge has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub prompt: Option<String>,
+    /// How to score a record, if contributors supply the scores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scoring: Option<String>,
+    /// The payload of the Task record, in hex.
+    #[serde(default)]
+    pub task_payload: String,
+    /// The mode in which this node joins unless told otherwise, according to its trust policy.
+    #[serde(default)]
+    pub mode: Mode,
     /// Whether squared sums for paired intervals are collected.
     pub paired: bool,
     /// Whether confidence sums for calibration are collected.
@@ -157,6 +176,27 @@ pub struct OwnContribution {
     pub state: String,
     /// Human-readable details, such as the cause of a failure or what the report is waiting for.
     pub detail: String,
+    /// How the records are scored.
+    #[serde(default)]
+    pub mode: Mode,
+    /// Whether models are still being downloaded.
+    #[serde(default)]
+    pub is_fetching: bool,
+    /// When the previous task's planned time ends and this one starts, in Unix milliseconds; absent unless it is waiting for that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts_at_ms: Option<u64>,
+    /// When the report is sent, in Unix milliseconds; absent until the budget is reserved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sends_at_ms: Option<u64>,
+    /// Progress of the evaluation, while it runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<Progress>,
+    /// Exact counts of failures, once the records are scored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counts: Option<LocalCounts>,
+    /// Warnings about the dataset, for its owner only.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Name and description of a challenge's slice.
@@ -171,9 +211,9 @@ pub struct SliceText {
 /// A model in a challenge.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChallengeEntry {
-    /// ID of the Release record.
+    /// ID of the Release record, or of an external model's column.
     pub release: RecordId,
-    /// `name@version`; absent until this node has the Release record.
+    /// `name@version`, or an external model's name; absent until this node has the Release record.
     pub name: Option<String>,
 }
 
@@ -247,6 +287,9 @@ pub struct ShowWindow {
 pub struct JoinChallenge {
     /// Name of the dataset.
     pub dataset: String,
+    /// For trusted mode: the sums that `fieldmark challenge join` computed. Without them, the node evaluates in isolated mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scored: Option<ScoredSums>,
 }
 
 /// A challenge that this node has joined.

@@ -9,7 +9,7 @@ use fieldmark_ledger::batch::Phase;
 use fieldmark_ledger::board as ledger_board;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Eligibility, Task};
+use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use crate::io::phase_name;
@@ -20,6 +20,7 @@ mod calibration;
 mod groups;
 mod in_use;
 mod metrics;
+mod origin;
 mod provenance;
 mod seats;
 mod strengths;
@@ -32,6 +33,7 @@ pub use fieldmark_api::boards::{
     Strengths, Trend, TrendWindow, Without, WithoutGroups,
 };
 pub(crate) use metrics::context;
+pub use origin::scoring;
 pub use provenance::provenance;
 pub(crate) use trend::contributor_change;
 pub use trend::{TrendCache, trend};
@@ -132,7 +134,8 @@ pub fn weighted(
         trust_policy: policy.hash(),
         slices: task.statistics.slices.clone(),
         clean_slice: challenge.clean_slice.clone(),
-        metric: task.statistics.extra.score.name().to_owned(),
+        metric: task.statistics.extra.metric().to_owned(),
+        prompt: task.statistics.extra.prompt.clone().map(|prompt| prompt.toml),
         weights: shares(&weights, &task.statistics.slices),
         separable: table.as_ref().is_some_and(|t| t.separable),
         strengths: strengths.as_ref().map(|(all, _)| all.clone()),
@@ -162,7 +165,7 @@ fn scored(
     let input = BoardInput {
         models: task
             .statistics
-            .releases
+            .models()
             .iter()
             .map(|id| model_name(inputs, id))
             .collect(),
@@ -189,8 +192,9 @@ fn shares(weights: &Weights, slices: &[String]) -> Option<std::collections::BTre
 
 fn model_name(inputs: &ledger_board::BoardInputs, id: &RecordId) -> String {
     let view = inputs.releases.iter().find(|r| r.id == *id);
+    let external = inputs.task.task.statistics.external(id);
     view.map_or_else(
-        || id.short(),
+        || external.map_or_else(|| id.short(), ExternalModel::title),
         |r| format!("{}@{}", r.release.name, r.release.version),
     )
 }
@@ -241,9 +245,10 @@ fn rows(
     strengths: Vec<Strength>,
 ) -> Vec<ModelRow> {
     let task = &inputs.task.task;
-    let models = u16::try_from(task.statistics.releases.len()).unwrap_or(u16::MAX);
+    let ids = task.statistics.models();
+    let models = u16::try_from(ids.len()).unwrap_or(u16::MAX);
     let mut rows = Vec::new();
-    for (at, id) in task.statistics.releases.iter().enumerate() {
+    for (at, id) in ids.iter().enumerate() {
         let scored: Option<&Row> = table.and_then(|t| t.rows.get(at));
         let view = inputs.releases.iter().find(|r| r.id == *id);
         let slices = scored.map(|row| row.slices.iter().map(|s| (s.slice.clone(), cell(&s.score))));
@@ -252,6 +257,7 @@ fn rows(
             release: *id,
             name: model_name(inputs, id),
             author: view.map(|v| v.author),
+            origin: origin::of(&task.statistics, id).map(str::to_owned),
             rank: scored.map_or([1, models], |row| [row.rank.best, row.rank.worst]),
             field: scored.map_or(NO_CELL, |row| cell(&row.field)),
             slices: slices.map(Iterator::collect).unwrap_or_default(),
@@ -384,6 +390,7 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
             "The challenge declares the metric '{said}', but its task measures '{measured}', which is the metric shown."
         ));
     }
+    notices.extend(origin::notices(&task.statistics));
     notices.extend(seats::notices(seats, &inputs.batch));
     if inputs.batch.phase == Phase::Void {
         notices.push("Two conflicting aggregates were published, so the result is void.".to_owned());

@@ -34,12 +34,14 @@ pub(crate) mod golden;
 mod measures;
 mod next;
 mod plan;
+mod scoring;
 mod window;
 
 pub(crate) use measures::target_range;
 pub use next::{Next, NextError, next};
 pub use plan::PlanOptions;
 pub use plan::statistics;
+pub use scoring::collect_failures;
 pub use window::to_join;
 
 /// A challenge that is planned and not signed.
@@ -76,7 +78,9 @@ pub enum SpecError {
         found: Vec<String>,
     },
     /// A feedback window about more than one model in use.
-    #[error("a feedback window must have exactly one model and one slice, named 'field'")]
+    #[error(
+        "a feedback window must have exactly one model and one slice, named 'field', and no `task` or supplied scores"
+    )]
     Feedback,
     /// The identity has no node that aggregates.
     #[error(
@@ -106,6 +110,14 @@ pub enum SpecError {
         metric: &'static str,
         /// What it disagrees with.
         with: String,
+    },
+    /// The value of a key cannot be used.
+    #[error("{message}")]
+    Invalid {
+        /// The key of the specification.
+        key: &'static str,
+        /// Why, and what to write instead.
+        message: String,
     },
     /// The positive class is none of the classes.
     #[error("'{0}' is not one of the classes")]
@@ -141,9 +153,14 @@ impl SpecError {
                     .find(|key| what.ends_with(key))
                     .unwrap_or("statistics")
             }
+            Self::Measures(TaskError::Needs { what, .. } | TaskError::Missing(what))
+                if what.contains("external") =>
+            {
+                "models"
+            }
             Self::Measures(TaskError::Needs { what, .. }) if ScoreKind::parse(what).is_some() => "metric",
             Self::Schema(_) | Self::Measures(_) | Self::Store(_) => "statistics",
-            Self::Unknown { field, .. } => field,
+            Self::Unknown { field: key, .. } | Self::Invalid { key, .. } => key,
             Self::Disagree { .. } => "metric",
             Self::Positive(_) => "positive",
             Self::TargetRange => "target_range",
@@ -186,13 +203,17 @@ impl Draft<'_> {
     /// # Errors
     /// [`SpecError`] naming what is not known here. Bounds are checked where the task is signed.
     pub fn resolve(&self, store: &dyn Read, now_ms: u64) -> Result<(Task, Challenge), SpecError> {
-        let releases = self.models.iter().map(|text| catalogue::resolve(store, text));
+        let releases = self.releases().map(|text| catalogue::resolve(store, text));
         let releases = releases.collect::<Result<_, _>>()?;
         let committee = self.committee.iter().map(|text| aggregator(store, text));
         let committee = committee.collect::<Result<_, _>>()?;
         let who = (self.eligible.as_deref(), self.endorsed_by.as_deref());
-        let (mut task, challenge) =
-            self.task_and_challenge(releases, committee, eligibility(store, who)?, now_ms)?;
+        let (mut task, challenge) = Draft(&self.completed(store)?).task_and_challenge(
+            releases,
+            committee,
+            eligibility(store, who)?,
+            now_ms,
+        )?;
         task.version = task.version.max(version(store, &task.statistics)?);
         Ok((task, challenge))
     }
@@ -216,7 +237,9 @@ impl Draft<'_> {
         let metric = statistics.extra.score.name().to_owned();
         let opens_at_ms = now_ms.saturating_add(self.opens_in_seconds.saturating_mul(1_000));
         let task = Task {
-            version: self.feedback.as_ref().map_or(1, |_| EXCHANGE_VERSION),
+            version: (self.feedback.as_ref())
+                .map_or(1, |_| EXCHANGE_VERSION)
+                .max(statistics.extra.least_version()),
             name: self.name.clone(),
             committee,
             statistics,
@@ -264,7 +287,8 @@ fn version(store: &dyn Read, statistics: &Statistics) -> Result<u32, StoreError>
     Ok(version)
 }
 
-/// Versions before [`SCORER_VERSION`] compare free text exactly, and break ties in the order of the task's `classes`.
+/// Versions before [`SCORER_VERSION`] compare free text exactly, take open classes from the data, and break ties in the order of the
+/// task's `classes`.
 fn release_version(release: &Release, classes: &[String]) -> u32 {
     let is_in_order = match release.labels.as_slice() {
         [] => classes
@@ -277,7 +301,7 @@ fn release_version(release: &Release, classes: &[String]) -> u32 {
         .outputs
         .iter()
         .any(|output| output.datatype.contains("FP") || output.datatype == "BF16");
-    if crate::served::text::is_free(release) || has_scores && !is_in_order {
+    if scoring::has_open_classes(release) || has_scores && !is_in_order {
         return SCORER_VERSION;
     }
     release.task_version()

@@ -1,6 +1,7 @@
 //! Heavy work that leaves the machines and comes back as an input. Pure jobs are one function that
 //! node and simulator both call; those marked as ports the shell provides.
 
+use fieldmark_api::challenges::LocalCounts;
 use fieldmark_fl::gradient;
 use fieldmark_fl::jobs::{self, InitInput, Recipient, ShardJob, Verifier};
 use fieldmark_fl::privacy::NoiseScale;
@@ -127,7 +128,7 @@ pub enum Job {
         /// The statistics to return.
         schema: SchemaParams,
         /// The task's classes, groups and ranges behind them.
-        extra: Extra,
+        extra: Box<Extra>,
         /// Whether only records count that never train.
         is_held_out: bool,
     },
@@ -262,6 +263,8 @@ pub enum JobResult {
     Tried(Result<u64, String>),
     /// The measurement's values, or why they are missing. Those of gradients are signed numbers with the same bits.
     Evaluated(Result<Vec<u64>, String>),
+    /// The values of statistics, with the failures behind them.
+    Counted(Vec<u64>, LocalCounts),
     /// The release that a campaign ended in, or why there is none.
     Improved(Result<Box<Release>, String>),
     /// The blob is here, or why not.

@@ -3,7 +3,8 @@
 //! Order: the models pass their public samples, the budget is reserved, then the first record is read. The
 //! report is durable before it is uploaded, and leaves at a time that was fixed with the charge
 //! ([`Schedule`]). A charge is given back only for the aborts that [`refund`] asks for, or if the report never left.
-//! A crash at any point repeats work, never a charge.
+//! A crash at any point repeats work, never a charge. In trusted mode the records are scored before the node is asked, and their
+//! sums are stored in the same write as the charge.
 
 mod admission;
 mod inclusion;
@@ -16,6 +17,7 @@ mod upload;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
 use fieldmark_ledger::batch as ledger_batch;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::aggregation::BatchId;
@@ -35,11 +37,11 @@ use crate::io::{CommandError, Event, Reply};
 use crate::{campaigns, own_log, params};
 
 pub(crate) use admission::{affordable, suited, takes_unlabelled};
-pub use admission::{counts, measurable, target};
+pub use admission::{counts, measurable, supports, target};
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use preview::preview;
 pub use preview::{Preview, Price};
-pub use schedule::Schedule;
+pub use schedule::{Schedule, available_ms, free_at};
 
 use inclusion::Asking;
 
@@ -121,6 +123,12 @@ pub struct Contribution {
     /// Aggregators of the committee that this node trusted when it took part; none in notes of old.
     #[serde(default)]
     pub trusted: BTreeSet<PublicKey>,
+    /// How its records are scored.
+    #[serde(default)]
+    pub mode: Mode,
+    /// Exact counts of failures, once the records are scored. Private, like the measurement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counts: Option<LocalCounts>,
 }
 
 impl Contribution {
@@ -250,6 +258,8 @@ pub(crate) fn give_up(writes: &mut Batch, batch: BatchId, damaged: &[u8]) {
                 .to_owned(),
         obstacle: String::new(),
         trusted: BTreeSet::new(),
+        mode: Mode::default(),
+        counts: None,
     };
     lost.put(writes);
 }
@@ -326,7 +336,7 @@ impl Contributor {
         self.active.keys().copied().collect()
     }
 
-    /// Takes part in a task, after every check that needs no data.
+    /// Takes part in a task in isolated mode, after every check that needs no data.
     pub(crate) fn join(
         &mut self,
         ctx: &mut Context<'_>,
@@ -334,6 +344,18 @@ impl Contributor {
         task: RecordId,
         dataset: &str,
     ) -> CommandResult {
+        self.join_with(ctx, blobs, (task, dataset), None)
+    }
+
+    /// The same, but in trusted mode if the records are already `scored`.
+    pub(crate) fn join_with(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        (task, dataset): (RecordId, &str),
+        scored: Option<ScoredSums>,
+    ) -> CommandResult {
+        let mode = scored.as_ref().map_or(Mode::Isolated, |_| Mode::Trusted);
         let Some(view) = tasks::task(&ctx.view, &task)? else {
             let message = format!("task {} not found on this node", task.short());
             return Ok(Err(CommandError::new("not-found", message)));
@@ -352,10 +374,11 @@ impl Contributor {
         if let Some(why) = own_log::silence(ctx)? {
             return Ok(Err(CommandError::new("refused", why)));
         }
-        let data = match admission::admissible(ctx, &view, dataset)? {
+        let data = match admission::admissible(ctx, &view, dataset, mode)? {
             Ok(data) => data,
             Err(error) => return Ok(Err(error)),
         };
+        let trusted = ctx.shared.policy.trust.trusted(&view.task);
         let contribution = Contribution {
             task,
             window: view.task.window,
@@ -367,16 +390,18 @@ impl Contributor {
             schedule: Schedule::default(),
             detail: String::new(),
             obstacle: String::new(),
-            trusted: ctx
-                .shared
-                .policy
-                .trust
-                .trusted(&view.task)
-                .into_iter()
-                .copied()
-                .collect(),
+            trusted: trusted.into_iter().copied().collect(),
+            mode,
+            counts: None,
         };
-        self.save(ctx, contribution, Batch::new());
+        match scored {
+            None => self.save(ctx, contribution, Batch::new()),
+            Some(scored) => {
+                if let Err(error) = self.charge_scored(ctx, &view, contribution, scored)? {
+                    return Ok(Err(error));
+                }
+            }
+        }
         // The way to it may take a while to find, and a report can leave at the last moment.
         if let Some(leader) = view.task.leader() {
             ctx.reach(&leader.node_key)?;
@@ -401,6 +426,8 @@ impl Contributor {
             self.upload_at.remove(&batch);
             self.unreached.remove(&batch);
             self.asking.forget(&batch);
+            // Its planned time is free for the next task.
+            ctx.cancel(|work| matches!(work, Work::Trial(of) | Work::Evaluate(of) if *of == batch));
         } else {
             self.active.insert(batch, contribution);
         }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use fieldmark_api::challenges::{Mode, ScoredSums};
 pub use fieldmark_api::datasets::Dataset;
 pub use fieldmark_api::node::Event;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
@@ -214,6 +215,7 @@ pub enum Verdict {
 /// What the local user can ask of a node.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "commands travel in a box")]
 pub enum Command {
     /// Sign and announce a release whose artifacts are in this node's blob store.
     Publish(Release),
@@ -254,11 +256,18 @@ pub enum Command {
         /// Name of the dataset.
         dataset: String,
     },
+    /// Take part in a task in trusted mode, with the sums of records that are already scored.
+    JoinScored {
+        /// Name of the dataset.
+        dataset: String,
+        scored: ScoredSums,
+    },
     /// Tell what taking part in a task with a dataset would come to, and do nothing.
     Preview {
         task: RecordId,
         /// Name of the dataset.
         dataset: String,
+        mode: Mode,
     },
     /// Sign and announce an issue on a release.
     OpenIssue(Issue),

@@ -306,7 +306,12 @@ impl Machines {
                 self.contributor.tried(ctx, &mut self.blobs, batch, result)
             }
             (Work::Evaluate(batch), JobResult::Evaluated(result)) => {
-                self.contributor.evaluated(ctx, &mut self.blobs, batch, result)
+                self.contributor
+                    .evaluated(ctx, &mut self.blobs, batch, (result, None))
+            }
+            (Work::Evaluate(batch), JobResult::Counted(values, counts)) => {
+                self.contributor
+                    .evaluated(ctx, &mut self.blobs, batch, (Ok(values), Some(counts)))
             }
             (Work::Shard(metadata), JobResult::Sharded(result)) => {
                 self.contributor.sharded(ctx, &mut self.blobs, metadata, result)
@@ -384,7 +389,12 @@ impl Machines {
                 one_that_aborted_is_honest,
             } => self.contributor.refund(ctx, task, one_that_aborted_is_honest)?,
             Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, task, &dataset)?,
-            Command::Preview { task, dataset } => crate::contributor::preview(ctx, task, &dataset)?,
+            Command::JoinScored { dataset, scored } => {
+                (self.contributor).join_with(ctx, &mut self.blobs, (scored.task, &dataset), Some(scored))?
+            }
+            Command::Preview { task, dataset, mode } => {
+                crate::contributor::preview(ctx, task, &dataset, mode)?
+            }
             Command::OpenIssue(issue) => issues::open(ctx, &issue)?,
             Command::Comment { issue, body, opens } => issues::comment(ctx, issue, &body, opens)?,
             Command::Endorse(endorsement) => author::endorse(ctx, &endorsement)?,

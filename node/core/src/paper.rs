@@ -99,12 +99,11 @@ pub fn boards(spec: &ChallengeSpec, windows: &[PaperWindow]) -> Result<(Board, T
     let mut board = board::board(&paper.store, &newest, &policy)?;
     let mut trend = board::trend(&paper.store, &newest, &policy, &mut TrendCache::default())?;
     board.name.clone_from(&spec.name);
-    let entered = paper.task.statistics.releases.iter().zip(labels(&spec.models));
-    for (release, label) in entered {
+    for (release, label) in paper.task.statistics.models().iter().zip(labels(&spec.models)) {
         for row in board.models.iter_mut().filter(|row| row.release == *release) {
             row.name.clone_from(&label);
             // A stand-in signed it.
-            row.author = None;
+            (row.author, row.origin) = (None, None);
         }
         let models = trend.models.iter_mut().filter(|model| model.release == *release);
         models.for_each(|model| model.name.clone_from(&label));
@@ -132,7 +131,7 @@ impl Paper {
             .map(|(seed, _)| Signer::aggregator(seed, &mut store))
             .collect();
         let mut release = |_| operator.say(&mut store, Kind::Release, Release::example().encode());
-        let releases = draft.models.iter().map(&mut release).collect();
+        let releases = draft.releases().map(&mut release).collect();
         let seats = committee.iter().map(Signer::seat).collect();
         let (task, challenge) = draft.task_and_challenge(releases, seats, draft.stand_ins(), 0)?;
         Ok(Self {

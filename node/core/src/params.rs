@@ -70,7 +70,7 @@ pub fn schema_params(task: &Task) -> SchemaParams {
 #[must_use]
 pub fn statistics_params(statistics: &task::Statistics) -> SchemaParams {
     SchemaParams {
-        models: narrow(statistics.releases.len()),
+        models: narrow(statistics.models().len()),
         slices: narrow(statistics.slices.len()),
         cap: statistics.records_max,
         statistics: Statistics {

@@ -103,6 +103,12 @@ impl Fields {
         })
     }
 
+    /// The names of the columns.
+    #[must_use]
+    pub fn columns(&self) -> &[String] {
+        &self.names
+    }
+
     /// The cells of the `index`-th source record (in the order of [`DatasetFile::records_with`]) as seen in `slice`, without
     /// nulls. `None` if it has no view there, or `source` is not that record.
     ///

@@ -117,6 +117,12 @@ impl Layout {
         self.pair.as_ref()
     }
 
+    /// The class names that the file declares, in the order of their indices.
+    #[must_use]
+    pub fn classes(&self) -> &[String] {
+        &self.classes
+    }
+
     /// The column with the ids of records, if there is one.
     #[must_use]
     pub fn id(&self) -> Option<&str> {

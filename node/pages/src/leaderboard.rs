@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use fieldmark_node_core::board::{Board, Cell, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Slice;
+use fieldmark_protocol::task::ExternalModel;
 use maud::{Markup, html};
 
 use crate::layout::PageHost;
@@ -42,11 +43,16 @@ pub(crate) struct Setting<'a> {
 }
 
 impl Setting<'_> {
+    /// Whether the model of this name has a page to link to. External models have none.
+    fn has_page(&self, name: &str) -> bool {
+        self.host != PageHost::File && ExternalModel::parse(name).is_none()
+    }
+
     /// A model's name, as a link where there is a page behind it.
     fn model(&self, row: &ModelRow) -> Markup {
         let name = text::reference(&row.name);
         html! {
-            @if self.host == PageHost::File { (name) } @else { a href={ "/models/" (row.release) } { (name) } }
+            @if self.has_page(&row.name) { a href={ "/models/" (row.release) } { (name) } } @else { (name) }
         }
     }
 }
@@ -155,6 +161,12 @@ fn notices(board: &Board) -> Markup {
                 ul { @for notice in &board.notices { li { (notice) } } }
             }
         }
+        @if let Some(prompt) = &board.prompt {
+            details {
+                summary { "Prompt and scorer, the same for every contributor" }
+                pre tabindex="0" { (prompt) }
+            }
+        }
     }
 }
 
@@ -203,6 +215,12 @@ fn score_words(metric: &str) -> &str {
         "closeness" => "1 − absolute error / range",
         "win-rate" => "win rate",
         "preference" => "preference rate",
+        "supplied" => "computed by the contributors",
+        "exact_match" => "exact match",
+        "f1" => "token F1",
+        "rouge_l" => "ROUGE-L",
+        "chrf" => "chrF",
+        "json" => "correct JSON fields",
         other => other,
     }
 }

@@ -4,12 +4,12 @@
 //! A contributor counts a failed answer as a wrong one. Here the failure is told with its record, so that it is known before others
 //! meet it.
 
-use fieldmark_fl::schema::RecordOutcome;
+use fieldmark_fl::schema::{RecordOutcome, ViewOutcome};
 use fieldmark_node_core::contributor;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DatasetFile, Source, View, alike};
-use fieldmark_pipeline::{Candidate, Entrant, Predicted, Reading, Selection};
-use fieldmark_prediction::DatasetSchema;
+use fieldmark_pipeline::{Candidate, Entrant, Fit, Output, Predicted, Reading, Selection};
+use fieldmark_prediction::{DatasetSchema, Decoder, class_of};
 use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
 
 use super::judge::Question;
@@ -46,28 +46,40 @@ pub async fn answers(
     let place = column
         .map(|column| Place::find(name, &file, column))
         .transpose()?;
-    let (question, labels) = (
-        Question {
-            slices,
-            extra,
-            version: TASK_VERSION_MAX,
-        },
-        file.summary().labels.clone(),
-    );
+    if extra.prompt.is_some() || extra.supplied.is_some() {
+        return Err(super::invalid(
+            "a challenge with a prompt or supplied scores cannot be rehearsed on your own data; use `fieldmark evaluate`, and \
+             pass its scores to `fieldmark challenge plan` with --score and --gap",
+        ));
+    }
+    let (order, labels) = (file.classes().to_vec(), file.summary().labels.clone());
+    let question = Question {
+        order: &order,
+        ..Question::new(slices, extra, TASK_VERSION_MAX)
+    };
     let titles: Vec<String> = entrants
         .iter()
         .map(|model| model.signature.title.clone())
         .collect();
     let reading = Reading::ahead(file, secret, Selection::All);
-    let candidate = |entrant: &Entrant| candidate(entrant, (name, &labels), &reading.given, &question);
+    let candidate = |entrant: &Entrant| {
+        let fit = fit(entrant, (name, &reading.given), &question)?;
+        let is_unknown = |label: &&String| class_of(label, fit.decoder.classes(), &order).is_none();
+        if let (Decoder::Class(_), Some(label)) = (&fit.decoder, labels.iter().find(is_unknown)) {
+            let (model, classes) = (&fit.name, fit.decoder.classes());
+            return Err(super::invalid(format!(
+                "dataset '{name}' and {model}: the data has the label '{label}', but the model's labels are {classes:?}"
+            )));
+        }
+        Ok(Candidate::new(fit, entrant.model.clone()))
+    };
     let asked = entrants.iter().filter(|_| question.needs_models());
     let candidates: Vec<Candidate> = asked.map(candidate).collect::<Result<_, _>>()?;
     let (mut outcomes, mut values) = (Vec::new(), Vec::new());
     let take = |predicted: &Predicted| {
         for (source, outputs) in predicted.records() {
-            if let Some(outcome) =
-                question.outcome(source, &question.views(&titles, source, outputs)?, &titles)
-            {
+            let views = views(&question, &candidates, source, outputs)?;
+            if let Some(outcome) = question.outcome(source, &views, &titles) {
                 outcomes.push(outcome);
                 values.extend(place.as_ref().map(|place| place.value(source)));
             }
@@ -100,19 +112,41 @@ fn note(name: &str, file: &DatasetFile) -> Dataset {
     }
 }
 
-fn candidate(
+/// How a loaded model is asked about a dataset for a task.
+pub(super) fn fit(
     entrant: &Entrant,
-    data: (&str, &[String]),
-    given: &DatasetSchema,
+    dataset: (&str, &DatasetSchema),
     question: &Question<'_>,
-) -> Result<Candidate, CommandError> {
+) -> Result<Fit, CommandError> {
     let signature = &entrant.signature;
     let reference = entrant.reference.as_ref();
     let bins = reference.and_then(|reference| InputBins::new(reference, &Features::of(signature)));
-    Ok(Candidate::new(
-        question.fit(signature, bins, data, given)?,
-        entrant.model.clone(),
-    ))
+    question.fit(signature, bins, dataset)
+}
+
+/// The outcomes of a record's views from the outputs of the models in turn, by slice. An unusable prediction is an error.
+pub(super) fn views(
+    question: &Question<'_>,
+    candidates: &[Candidate],
+    source: &Source,
+    outputs: &[Option<Output>],
+) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
+    let fits = candidates
+        .iter()
+        .flat_map(|candidate| std::iter::repeat_n(&candidate.fit, question.slices.len()));
+    let view = |(fit, output): (&Fit, &Option<Output>)| {
+        let Some(Output { prediction, bin, .. }) = output else {
+            return Ok(None);
+        };
+        let view = question
+            .read(&fit.decoder, &source.target, prediction)
+            .map_err(|error| CommandError::new("runner", format!("{}: {error}", fit.name)))?;
+        Ok(Some(ViewOutcome {
+            outlying: *bin,
+            ..view
+        }))
+    };
+    fits.zip(outputs).map(view).collect()
 }
 
 /// Where records have the value of a column.

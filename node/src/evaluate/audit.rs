@@ -19,6 +19,7 @@ use fieldmark_tensors::Tensor;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
+use super::answers;
 use super::judge::Question;
 use super::private::Alone;
 
@@ -103,7 +104,7 @@ fn mixes_rows() -> Vec<u8> {
 }
 
 /// Fails if the record is in the call: it looks for a row that is not there.
-fn fails_on_it() -> Vec<u8> {
+pub(super) fn fails_on_it() -> Vec<u8> {
     onnx(&[
         node("Equal", &["x", "trigger"], "found", None),
         node("Cast", &["found"], "each", Some(("to", 7))),
@@ -235,11 +236,7 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
         Extra::default(),
         ["field".to_owned()],
     );
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let sample = || {
         vec![Tensor::fp32(
             "x",
@@ -258,20 +255,29 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
         image: None,
         range: None,
     };
-    let fit = question.fit(&signature, None, ("field", &[]), &given).unwrap();
+    let fit = question.fit(&signature, None, ("field", &given)).unwrap();
     let sources = curious.records(world);
     let model = Model::load(servable).await.unwrap();
     let views = if way == Way::Together {
-        let predicted = Predicted::new(&[Candidate::new(fit, model)], &slices, sources.clone(), &|_| {})
+        let candidates = [Candidate::new(fit, model)];
+        let predicted = Predicted::new(&candidates, &slices, sources.clone(), &|_| {})
             .await
             .ok()?;
         let views = predicted
             .records()
-            .map(|(source, outputs)| question.views(&[String::new()], source, outputs));
+            .map(|(source, outputs)| answers::views(&question, &candidates, source, outputs));
         views.collect::<Result<Vec<_>, _>>().ok()?.concat()
     } else {
-        let sources = Arc::new(sources.clone());
-        Alone { fit, model }.judge(&sources, &question).await.unwrap()
+        let (pixels_max, mut views) = (usize::MAX, Vec::new());
+        let alone = Alone {
+            fit,
+            model,
+            pixels_max,
+        };
+        for source in &sources {
+            views.extend(alone.judge(&Arc::new(source.clone()), &question).await.unwrap());
+        }
+        views
     };
     let (schema, mut sums) = (schema(), vec![0; schema().len()]);
     for (at, (source, views)) in sources.iter().zip(views.chunks(1)).enumerate() {

@@ -2,7 +2,7 @@
 //! with a dataset's and a release's by name.
 //!
 //! What a model returns is hostile until its shape and its numbers are checked here. Formulas are those
-//! of `fieldmark_fl::schema`.
+//! of `fieldmark_fl::schema`. No function here gets anything that is computed from a whole dataset, such as its labels.
 
 use std::borrow::Cow;
 
@@ -11,8 +11,10 @@ use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Preference, Source, Target};
 use fieldmark_pipeline::{Bins, Fit, Output};
-use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Regressor, Signature, Unfit};
-use fieldmark_protocol::task::{Extra, SCORER_VERSION, ScoreKind};
+use fieldmark_prediction::{
+    Classification, DatasetSchema, Decoder, Named, Prediction, Regressor, Signature, Unfit, class_of,
+};
+use fieldmark_protocol::task::{ExternalModel, Extra, SCORER_VERSION, ScoreKind};
 use fieldmark_scorers::{ACCURACY, EXACT_MATCH, EXACT_MATCH_V1, Scorer};
 
 use crate::drift::InputBins;
@@ -26,50 +28,53 @@ pub(super) struct Question<'a> {
     pub(super) extra: &'a Extra,
     /// The version of the task, which decides the versions of its scorers.
     pub(super) version: u32,
+    /// The class names that the dataset's file declares, in the order of their indices.
+    pub(super) order: &'a [String],
 }
 
-impl Question<'_> {
+impl<'a> Question<'a> {
+    /// What a task of this version asks, of a file that declares no class names.
+    pub(super) fn new(slices: &'a [String], extra: &'a Extra, version: u32) -> Self {
+        Self {
+            slices,
+            extra,
+            version,
+            order: &[],
+        }
+    }
+
     /// Whether right answers and confidences on records with every view are all that is asked.
     fn plain(&self) -> bool {
         let extra = self.extra;
         extra.score == ScoreKind::Correct && extra.collected.is_empty() && !extra.missing_views
     }
 
-    /// How the outputs of a release are read, on a dataset with these labels.
-    pub(super) fn decoder(&self, signature: &Signature, labels: &[String]) -> Result<Decoder, Unfit> {
+    /// How the outputs of a release are read.
+    pub(super) fn decoder(&self, signature: &Signature) -> Result<Decoder, Unfit> {
         if signature.writes() {
             let measurable = text::measurable(self.extra).map(|()| Decoder::Text);
             return measurable.map_err(|why| Unfit::Answer(why.to_string()));
         }
-        match self.extra.target_range {
-            Some(_) => Regressor::new(signature).map(Decoder::Value),
-            None => Decoder::classes_for(signature, labels),
+        if self.extra.target_range.is_some() {
+            return Regressor::new(signature).map(Decoder::Value);
         }
+        let decoder = match Decoder::of(signature) {
+            open @ (Decoder::Labels(_) | Decoder::Word(_)) => return Ok(open),
+            _ => Decoder::classes_for(signature, &[])?,
+        };
+        self.fits(decoder.classes()).map_err(Unfit::Answer)?;
+        Ok(decoder)
     }
 
-    /// Checks a release against the task and against what a dataset has.
+    /// Checks a release against the task and against the columns that a dataset declares.
     pub(super) fn fit(
         &self,
         signature: &Signature,
         bins: Option<InputBins>,
-        (dataset, labels): (&str, &[String]),
-        given: &DatasetSchema,
+        dataset: (&str, &DatasetSchema),
     ) -> Result<Fit, CommandError> {
-        let decoder = self
-            .decoder(signature, labels)
-            .and_then(|decoder| match &decoder {
-                Decoder::Class(classifier) => self
-                    .fits(&classifier.classes)
-                    .map(|()| decoder)
-                    .map_err(Unfit::Answer),
-                _ => Ok(decoder),
-            });
-        Fit::new(
-            signature,
-            decoder,
-            bins.map(|bins| Box::new(bins) as Box<dyn Bins>),
-            (dataset, given),
-        )
+        let bins = bins.map(|bins| Box::new(bins) as Box<dyn Bins>);
+        Fit::new(signature, self.decoder(signature), bins, dataset)
     }
 
     /// Whether models have to be run at all.
@@ -99,29 +104,75 @@ impl Question<'_> {
         ))
     }
 
-    /// The outcomes of a record's views from the outputs of `models` in turn, by slice. An unusable prediction is an error.
-    pub(super) fn views(
+    /// The outcome of a model in a slice of a record, from its output or its failure; `None` for a view that may be missing, and is.
+    pub(super) fn judged(
         &self,
-        models: &[String],
-        source: &Source,
-        outputs: &[Option<Output>],
-    ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
-        let names = models
-            .iter()
-            .flat_map(|name| std::iter::repeat_n(name, self.slices.len()));
-        let view = |(name, output): (&String, &Option<Output>)| {
-            let Some(Output { prediction, bin, .. }) = output else {
-                return Ok(None);
-            };
-            let view = self
-                .view(&source.target, prediction)
-                .map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
-            Ok(Some(ViewOutcome {
-                outlying: *bin,
-                ..view
-            }))
+        decoder: &Decoder,
+        (source, slice): (&Source, &str),
+        output: Option<&Output>,
+    ) -> Option<ViewOutcome> {
+        if self.extra.missing_views && !source.views.contains_key(slice) {
+            return None;
+        }
+        let view = output.and_then(|output| self.read(decoder, &source.target, &output.prediction).ok());
+        Some(ViewOutcome {
+            outlying: output.and_then(|output| output.bin),
+            ..view.unwrap_or_else(|| self.unanswered(source))
+        })
+    }
+
+    /// The outcome of a prediction, with the record's label in the model's spelling. A label that the model does not know makes
+    /// the prediction incorrect.
+    pub(super) fn read(
+        &self,
+        decoder: &Decoder,
+        target: &Target,
+        said: &Prediction,
+    ) -> Result<ViewOutcome, String> {
+        let (Some(label), Decoder::Class(_) | Decoder::Labels(_) | Decoder::Word(_)) =
+            (target.class(), decoder)
+        else {
+            return self.view(target, said);
         };
-        names.zip(outputs).map(view).collect()
+        if said.is_invalid() {
+            return Err("the model returned NaN".to_owned());
+        }
+        let text = said.text().unwrap_or_default();
+        let (label, predicted) = match decoder {
+            Decoder::Labels(independent) => {
+                // The task may write the same set of labels differently.
+                let spelled = |set: String| {
+                    let is_same =
+                        |class: &&String| independent.canonical(class).is_ok_and(|other| other == set);
+                    self.extra.classes.iter().find(is_same).cloned().unwrap_or(set)
+                };
+                let set = independent.canonical(label).unwrap_or_else(|_| label.to_owned());
+                (spelled(set), Some(spelled(text.into_owned())))
+            }
+            Decoder::Word(_) => {
+                let is_same_number = label
+                    .parse::<f64>()
+                    .is_ok_and(|number| text.parse() == Ok(number));
+                let label = if is_same_number { &text } else { label };
+                (label.to_owned(), Some(text.to_string()))
+            }
+            _ => {
+                let class = class_of(label, decoder.classes(), self.order);
+                (class.map_or(label, String::as_str).to_owned(), None)
+            }
+        };
+        let view = self.view(
+            &Target::Class(label),
+            predicted.map(certain).as_ref().unwrap_or(said),
+        )?;
+        Ok(match said {
+            // The labels are independent, and each is predicted or not, whichever is likelier.
+            Prediction::Labels(_, probabilities) => ViewOutcome {
+                confidence: probabilities.iter().map(|p| p.max(1.0 - p).min(1.0)).product(),
+                ..view
+            },
+            _ => view,
+        })
     }
 
     /// The outcome of one prediction.
@@ -152,12 +203,12 @@ impl Question<'_> {
         };
         let label = target.class().ok_or("the dataset's labels are not classes")?;
         let (truth, positive) = (place(label), self.extra.positive);
-        // A class without a score cannot be: `fits` was asked before.
+        // Only a word or a set of labels lacks scores for the task's other classes.
         let score = |class: &String| {
             let at = own.iter().position(|own| own == class);
             at.and_then(|at| answer.logits.get(at))
                 .copied()
-                .unwrap_or(f32::NAN)
+                .unwrap_or(f32::NEG_INFINITY)
         };
         let ordered = match self.extra.classes.as_slice() {
             [] => Cow::Borrowed(answer.logits.as_slice()),
@@ -171,7 +222,6 @@ impl Question<'_> {
         Ok(ViewOutcome {
             // Before version 6, a label outside the task's classes was never correct.
             correct: is_correct(&ACCURACY, label) && (is_current || truth.is_some()),
-            confidence: answer.confidence.unwrap_or(view.confidence),
             ..view.answering(said.text().and_then(|class| place(&class)), truth, positive)
         })
     }
@@ -200,11 +250,12 @@ impl Question<'_> {
         }
         let extra = self.extra;
         let truth = source.target.class();
+        let truth = truth.and_then(|label| class_of(label, &extra.classes, self.order));
         let of = |names: &[String], name: Option<&str>| {
             let at = names.iter().position(|n| Some(n.as_str()) == name);
             at.and_then(|at| u16::try_from(at).ok())
         };
-        let class = of(&extra.classes, truth);
+        let class = of(&extra.classes, truth.map(String::as_str));
         let target = extra.target_range.and_then(|range| {
             let (low, high) = range.ends();
             Some(((source.target.value()? - low) / (high - low)).clamp(0.0, 1.0))
@@ -243,6 +294,15 @@ impl Question<'_> {
     }
 }
 
+/// A word or a set of labels, as the only class of a model that is certain of it.
+fn certain(class: String) -> Prediction {
+    let scores = Classification {
+        logits: vec![0.0],
+        named: Some(Named::Class(0)),
+    };
+    Prediction::Class([class].into(), scores)
+}
+
 /// An answer in free text, which is as certain as that of a model that names a class and no more.
 fn of_text(correct: bool) -> ViewOutcome {
     ViewOutcome {
@@ -253,9 +313,13 @@ fn of_text(correct: bool) -> ViewOutcome {
     }
 }
 
-/// Whether `name` means the model of a title, with its version or without.
-fn is_called(title: &str, name: &str) -> bool {
-    name == title || title.split_once('@').is_some_and(|(plain, _)| name == plain)
+/// Whether `name` means the model of a title, with or without its version or the prefix of an external model.
+pub(super) fn is_called(title: &str, name: &str) -> bool {
+    let plain = match ExternalModel::parse(title) {
+        Some(model) => model.name,
+        None => title.split('@').next().unwrap_or(title).to_owned(),
+    };
+    name == title || name == plain
 }
 
 /// The tables of right answers and confidences alone.

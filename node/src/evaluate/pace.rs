@@ -1,20 +1,34 @@
-//! How long the work on private records takes at most, whatever they hold. It is told from public samples before the first
+//! How long the work on private records takes at most, whatever they hold. It is measured on generated records before the first
 //! record is read, and a report leaves when it is over.
 
 use std::time::Duration;
 
-use fieldmark_ledger::tasks;
-use fieldmark_node_data::DataKind;
-use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::task::Statistics;
-use fieldmark_supervisor::RunnerSpec;
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_data::{DataKind, ImageLimits, Picture, ReadOptions, find_decoder, image_times};
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::task::{PIXELS_DEFAULT, Statistics, TEXT_BYTES_DEFAULT, Task};
+use fieldmark_supervisor::{Answers, RunnerSpec};
 use fieldmark_tensors::{Elements, Tensor, concatenate};
 
+use super::{interrupted, storage};
 use crate::core_thread::now_ms;
-use crate::handle::NodeHandle;
 
+/// What generated texts are made of.
+const PROSE: &str = "The delivery of order 48213 arrived late on Tuesday, and although customer support apologised, nobody could \
+    explain why two of the replacement parts were missing. ";
+/// Bytes of ordinary text for each token of a language model. The margin of an allowance covers denser text.
+const BYTES_PER_TOKEN: u32 = 4;
 /// Tokens of a text where its release says nothing.
 const TOKENS: u32 = 512;
+/// Reading and preprocessing one view of an array of images, which all have the size in its header.
+pub(super) const ARRAY_IMAGE: Duration = Duration::from_millis(30);
+/// The time for decoding an image, in multiples of a generated one of the largest size. It lets a photo of 12 megapixels be scaled
+/// down to the default size.
+const DECODING_MARGIN: u32 = 6;
+/// What ending the decoder takes after an image has used its time.
+const DECODER_END: Duration = Duration::from_millis(30);
+/// The largest image where a task states none and its window is too short for the default.
+const SMALLER_DEFAULTS: [u32; 2] = [512 * 512, 128 * 128];
 /// Opening a dataset, and whatever else does not grow with it.
 const START: Duration = Duration::from_millis(250);
 
@@ -22,38 +36,157 @@ const START: Duration = Duration::from_millis(250);
 /// likely: some work longer on some records.
 const PATIENCE: u32 = 50;
 
-/// How long each of so many models may take for one record within that part.
-pub(super) fn room(node: &NodeHandle, batch: BatchId, models: usize) -> Duration {
-    let Ok(Some(view)) = tasks::task(&node.store, &batch.task) else {
-        return Duration::ZERO;
-    };
-    let left = Duration::from_millis(view.task.closes_at_ms.saturating_sub(now_ms()));
-    let models = u32::try_from(models).unwrap_or(u32::MAX);
-    let answers = view.task.statistics.records_max.saturating_mul(models);
-    left / PATIENCE / answers.max(1)
+/// How long each of so many steps may take for one record within that part.
+pub(super) fn room(task: &Task, steps: usize) -> Duration {
+    let steps = u32::try_from(steps).unwrap_or(u32::MAX);
+    left(task) / PATIENCE / task.statistics.records_max.saturating_mul(steps).max(1)
 }
 
-/// A sample as large as what one record can make of it, and how many calls it takes: all views together where the model
-/// takes several, and texts as long as its tokenizer lets them be.
-pub(crate) fn longest(
-    spec: &RunnerSpec,
-    is_by_record: bool,
-    mut sample: Vec<Tensor>,
-    views: usize,
-) -> (Vec<Tensor>, u32) {
-    if let Some(tokenizer) = &spec.tokenizer {
-        let tokens = if tokenizer.tokens_max > 0 {
-            tokenizer.tokens_max
-        } else {
-            TOKENS
+fn left(task: &Task) -> Duration {
+    Duration::from_millis(task.closes_at_ms.saturating_sub(now_ms().max(task.opens_at_ms)))
+}
+
+/// What is planned for work that took this long on a generated record.
+pub(super) fn with_margin(time: Duration) -> Duration {
+    time.mul_f64(2.5) + Duration::from_millis(1)
+}
+
+/// How encoded images are decoded within a record's time.
+#[derive(Debug)]
+pub(super) struct Images {
+    pub(super) limits: ImageLimits,
+    /// Generated images of the largest size, an ordinary one first.
+    pub(super) largest: Vec<Picture>,
+    /// The number of corrupted views of a record, and the time for all of them.
+    corrupted: u32,
+    corrupting: Duration,
+}
+
+impl Images {
+    /// Times generated images of the task's size. With `room`, larger images have more time to be scaled down. A task that states no
+    /// size gets the default, or a smaller one if its window leaves no time for that.
+    pub(super) async fn timed(
+        options: ReadOptions,
+        task: Option<&Task>,
+        room: Duration,
+    ) -> Result<Self, CommandError> {
+        let stated = task.map_or(0, |task| task.statistics.extra.pixels_max);
+        let share = task.map_or(Duration::MAX, |task| {
+            left(task) / 2 / task.statistics.records_max.max(1)
+        });
+        let of = move |pixels_max: u32| {
+            let (decoder, pixels_max) = (find_decoder().map_err(storage)?, u64::from(pixels_max));
+            let times = image_times(&decoder, pixels_max, &options).map_err(storage)?;
+            let least = times.decoding * DECODING_MARGIN + Duration::from_millis(3);
+            let time = room.clamp(least, least * 8);
+            Ok(Self {
+                corrupted: u32::try_from(options.corruptions.len()).unwrap_or(0),
+                corrupting: with_margin(times.deriving),
+                limits: ImageLimits {
+                    decoder,
+                    pixels_max,
+                    time,
+                },
+                largest: times.largest,
+            })
         };
-        let text = "a ".repeat(usize::try_from(tokens).unwrap_or_default());
-        for input in &mut sample {
-            if let Elements::Texts(texts) = &mut input.elements {
-                texts.fill(text.clone().into());
+        let timed = tokio::task::spawn_blocking(move || {
+            if stated != 0 {
+                return of(stated);
+            }
+            let mut images: Self = of(PIXELS_DEFAULT)?;
+            for pixels_max in SMALLER_DEFAULTS {
+                if images.limits.time + images.corrupting > share {
+                    images = of(pixels_max)?;
+                }
+            }
+            Ok(images)
+        });
+        timed.await.unwrap_or_else(|_| Err(interrupted()))
+    }
+}
+
+/// The largest record of a task.
+#[derive(Debug, Clone, Default)]
+pub struct Largest {
+    /// The number of its views.
+    pub views: usize,
+    /// The task's limit on texts; 0 if it states none.
+    pub text_bytes: u32,
+    /// The model's inputs for the largest image.
+    pub image: Option<Vec<Tensor>>,
+}
+
+impl Largest {
+    /// The author's sample with generated inputs of the largest size; `None` if it is already that large.
+    pub(crate) fn generated(
+        &self,
+        spec: &RunnerSpec,
+        signature: &Signature,
+        sample: &[Tensor],
+    ) -> Option<Vec<Tensor>> {
+        if let Some(image) = &self.image {
+            let per_row = |inputs: &[Tensor]| {
+                let rows = inputs
+                    .first()
+                    .and_then(|input| input.shape.first())
+                    .filter(|_| signature.is_by_record());
+                let bytes: usize = inputs.iter().map(|input| input.elements.bytes()).sum();
+                bytes
+                    / rows
+                        .and_then(|rows| usize::try_from(*rows).ok())
+                        .unwrap_or(1)
+                        .max(1)
+            };
+            return (per_row(image) > per_row(sample)).then(|| image.clone());
+        }
+        let text = self.text(spec)?;
+        let mut generated = sample.to_vec();
+        for input in &mut generated {
+            let declared = signature
+                .inputs
+                .iter()
+                .find(|declared| declared.name == input.name);
+            let is_free = declared.is_none_or(|declared| declared.categories.is_empty());
+            // The length of a text in bytes says little about its tokens.
+            let counts_tokens = spec.tokenizer.is_some() || spec.language.is_some();
+            if let (Elements::Texts(texts), true) = (&mut input.elements, is_free) {
+                let shorter = texts
+                    .iter_mut()
+                    .filter(|own| counts_tokens || own.len() < text.len());
+                shorter.for_each(|own| *own = text.clone().into());
             }
         }
+        (generated != sample).then_some(generated)
     }
+
+    /// A text that takes the model as long as the longest of the task.
+    fn text(&self, spec: &RunnerSpec) -> Option<String> {
+        let stated = Some(self.text_bytes).filter(|bytes| *bytes > 0);
+        let tokens = match (&spec.tokenizer, &spec.language) {
+            (Some(tokenizer), _) if tokenizer.tokens_max > 0 => {
+                tokenizer.tokens_max.min(stated.unwrap_or(u32::MAX))
+            }
+            (Some(_), _) => TOKENS,
+            (None, Some(language)) => {
+                let response = match language.answers {
+                    Answers::Text { tokens_max, .. } => tokens_max,
+                    Answers::Vector => 0,
+                };
+                // Half of the context leaves room for the instruction, and the margin covers the rest.
+                (stated? / BYTES_PER_TOKEN).min(language.context.saturating_sub(response) / 2)
+            }
+            (None, None) => {
+                let bytes = stated.unwrap_or(TEXT_BYTES_DEFAULT) as usize;
+                return Some(PROSE.chars().cycle().take(bytes).collect());
+            }
+        };
+        Some("a ".repeat(tokens.max(1) as usize))
+    }
+}
+
+/// A sample with all the views of a record where the model takes several at once, and how many calls a record takes.
+pub(crate) fn with_views(is_by_record: bool, sample: Vec<Tensor>, views: usize) -> (Vec<Tensor>, u32) {
     let calls = u32::try_from(views).unwrap_or(u32::MAX);
     if !is_by_record {
         return (sample, calls);
@@ -73,17 +206,26 @@ pub(crate) fn longest(
     }
 }
 
-/// Milliseconds that a report takes at most, where each model may take so long for one record. `kind` is that of records that
-/// have to be read.
-pub(super) fn report(kind: Option<DataKind>, statistics: &Statistics, models: &[Duration]) -> u64 {
-    let reading = match kind {
-        None => Duration::ZERO,
-        Some(DataKind::Table | DataKind::Texts) => Duration::from_micros(200),
-        Some(DataKind::Pictures) => Duration::from_millis(30),
-    };
+/// Milliseconds that a report takes at most, where each model may take so long for one record. `read` describes the records, if
+/// they have to be read.
+pub(super) fn report(
+    read: Option<(DataKind, Option<&Images>)>,
+    statistics: &Statistics,
+    models: &[Duration],
+) -> u64 {
     let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
-    let record = reading * views + models.iter().sum::<Duration>();
-    let start = if kind.is_some() { START } else { Duration::ZERO };
+    let reading = match read {
+        None => Duration::ZERO,
+        // Any view that is not a corruption may be a file of its own.
+        Some((_, Some(images))) => {
+            (images.limits.time + DECODER_END) * views.saturating_sub(images.corrupted).max(1)
+                + images.corrupting
+        }
+        Some((DataKind::Table | DataKind::Texts, None)) => Duration::from_micros(200) * views,
+        Some((DataKind::Pictures, None)) => ARRAY_IMAGE * views,
+    };
+    let record = reading + models.iter().sum::<Duration>();
+    let start = if read.is_some() { START } else { Duration::ZERO };
     let whole = start + record.saturating_mul(statistics.records_max);
     u64::try_from(whole.as_millis()).unwrap_or(u64::MAX)
 }

@@ -16,14 +16,16 @@ use fieldmark_node_core::datasets::Pinned;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataKind, Source, View};
 use fieldmark_package::Weights;
+use fieldmark_pipeline::Reading;
+use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::Statistics;
 use fieldmark_tensors::Tensor;
 use tokio::sync::Mutex as AsyncMutex;
 
-use super::pace;
-use super::private::declared;
-use super::{file, joined, read_in_turn};
+use super::declared::{self, Declared};
+use super::pace::{self, Images, Largest};
+use super::{file, file_within, joined};
 use crate::handle::NodeHandle;
 use crate::learner::{Exercise, Learner, Trained, weights};
 
@@ -48,6 +50,8 @@ pub(crate) fn never_trains(source: &Source) -> bool {
                 hasher.update(&(*number as f32).to_le_bytes());
             }
         }
+        // An image that was not decoded in time has no gradient, so it may count in neither part.
+        Some(View::Picture(picture)) if picture.is_empty() => return false,
         Some(View::Picture(picture)) => {
             hasher.update(&picture.bytes);
         }
@@ -73,6 +77,8 @@ struct Kept {
     base: Vec<f32>,
     /// How long one record takes at most.
     record: Duration,
+    /// How encoded images are decoded.
+    images: Option<Images>,
     /// The dataset's version.
     version: String,
     /// Whether its records are kept once they were read. That follows from what is public: how long a round takes is planned
@@ -129,10 +135,17 @@ pub(crate) async fn prepare(
     let kept = kept(node, &data, statistics, lesson).await?;
     let is_read = kept.exercises.lock().await.is_some();
     let kind = DataKind::named(&data.kind).unwrap_or(DataKind::Table);
+    let read = (!is_read).then_some((kind, kept.images.as_ref()));
+    let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
+    let resizing = kept
+        .images
+        .as_ref()
+        .filter(|_| !is_read)
+        .map(|_| pace::ARRAY_IMAGE * views);
     Ok(pace::report(
-        (!is_read).then_some(kind),
+        read,
         statistics,
-        &[kept.record],
+        &[kept.record, resizing.unwrap_or_default()],
     ))
 }
 
@@ -181,7 +194,13 @@ async fn gradients(
             add(&kept.learner, (&weights, exercise), clip, &mut sum).await?;
         }
     } else {
-        let (mut reading, mut read) = (read_in_turn(node, &data).await?, Vec::new());
+        let file = file_within(
+            node,
+            &data,
+            kept.images.as_ref().map(|images| images.limits.clone()),
+        )
+        .await?;
+        let (mut reading, mut read) = (Reading::in_turn(file, &node.home.dataset_secret), Vec::new());
         let mut records = 0;
         while let Some(chunk) = reading.next().await {
             for source in chunk.iter().filter(|source| !never_trains(source)) {
@@ -228,21 +247,28 @@ async fn kept(
         return Ok(kept);
     }
     let release = node.runners.release(lesson.base)?;
-    let given = match declared(data) {
+    let Declared { schema, images, .. } = Declared::of(data);
+    let given = match schema {
         Some(given) => given,
-        None => fieldmark_prediction::DatasetSchema::of(&file(node, data).await?),
+        None => declared::without_sizes(DatasetSchema::of(&file(node, data).await?), data),
+    };
+    let images = match images {
+        Some(options) => Some(Images::timed(options, None, Duration::ZERO).await?),
+        None => None,
     };
     let base = base(node, lesson)?;
     let spec = Box::pin(node.runners.spec(lesson.base)).await?;
     let signature = node.runners.signature(lesson.base)?;
     let (sample, views) = (node.runners.sample(&release)?, statistics.slices.len());
-    let (sample, calls) = pace::longest(&spec, signature.is_by_record(), sample, views);
+    let generated = Largest::default().generated(&spec, &signature, &sample);
+    let (sample, calls) = pace::with_views(signature.is_by_record(), generated.unwrap_or(sample), views);
     let bytes: usize = sample.iter().map(|input| input.elements.bytes()).sum();
     let trained = Trained {
         parameters: &lesson.parameters,
         loss: lesson.loss,
     };
-    let of = (&given, &data.labels[..]);
+    // A label that the model does not know gives its record no gradient.
+    let of = (&given, &[][..]);
     let learner = Learner::private(
         node.runners.config(),
         spec,
@@ -257,6 +283,7 @@ async fn kept(
     let kept = Kept {
         learner,
         base,
+        images,
         record: record * calls,
         keeps: bytes.saturating_mul(most) <= KEPT_BYTES,
         version: data.version.clone(),

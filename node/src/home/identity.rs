@@ -127,6 +127,8 @@ struct Inside {
     aggregators: Vec<PublicKey>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     authors: Vec<PublicKey>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    models_by: Vec<PublicKey>,
     #[serde(default)]
     join: Vec<String>,
     #[serde(default)]
@@ -214,6 +216,7 @@ impl Backup {
             roles: self.roles.clone(),
             aggregators: self.trust.aggregators.iter().copied().collect(),
             authors: self.trust.authors.iter().copied().collect(),
+            models_by: self.trust.models_by.iter().copied().collect(),
             join: self.join.clone(),
             records: self.records,
             spent: self.spent.clone(),
@@ -237,6 +240,7 @@ impl Backup {
             trust: TrustPolicy {
                 aggregators: inside.aggregators.into_iter().collect(),
                 authors: inside.authors.into_iter().collect(),
+                models_by: inside.models_by.into_iter().collect(),
             },
             join: inside.join,
             records: inside.records,

@@ -1,30 +1,30 @@
-//! Challenges: list, details, posing, joining, aborting.
+//! Challenges: list, details, posing, aborting.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use axum::extract::State;
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeAbort, ChallengeDetail, ChallengeEntry, ChallengeMistakes,
-    ChallengeRow, ChallengeSeat, ChallengeSpec, Challenges, CreatedChallenge, JoinChallenge, JoinedChallenge,
-    ModelSpeed, ModelSpeeds, OwnContribution, Recurring, ShowWindow, SliceText,
+    ChallengeRow, ChallengeSeat, ChallengeSpec, Challenges, CreatedChallenge, Mode, ModelSpeed, ModelSpeeds,
+    Recurring, ShowWindow, SliceText,
 };
 use fieldmark_ledger::batch::{self, BatchView};
 use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::board;
 use fieldmark_node_core::challenges::{Draft, PlanOptions, to_join};
-use fieldmark_node_core::contributor;
-use fieldmark_node_core::io::{Command, Reply, phase_name};
+use fieldmark_node_core::io::{Command, phase_name};
 use fieldmark_node_core::lifecycle;
 use fieldmark_node_core::spec_file::Refused;
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::Eligibility;
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::task::{Eligibility, ExternalModel};
 use fieldmark_protocol::trust::TrustPolicy;
 
 use super::committee;
 use super::extract::{Json, Path, Query};
 use super::failure::Failure;
+use crate::evaluate;
 use crate::handle::NodeHandle;
 
 /// Both records of a challenge and the state of its batch.
@@ -54,9 +54,14 @@ pub(super) async fn show(
     Query(ShowWindow { to_join }): Query<ShowWindow>,
 ) -> Result<Json<ChallengeDetail>, Failure> {
     let trust = handle.home.trust_now()?;
+    let node = handle.clone();
     super::read(&handle, move |store| {
         let find = if to_join { find_to_join } else { find };
-        Ok(Json(detail(store, &find(store, &reference)?, &trust)?))
+        let found = find(store, &reference)?;
+        Ok(Json(ChallengeDetail {
+            contribution: super::joining::own(&node, &found.task)?,
+            ..detail(store, &found, &trust)?
+        }))
     })
     .await
 }
@@ -68,10 +73,12 @@ pub(super) async fn check(
     Json(spec): Json<ChallengeSpec>,
 ) -> Result<Json<ChallengeMistakes>, Failure> {
     let operator = handle.home.identity.public();
+    let node = handle.clone();
     super::read(&handle, move |store| {
-        Ok(Json(ChallengeMistakes {
-            mistakes: Draft(&spec).mistakes_here(store, &operator, now_ms())?,
-        }))
+        let (spec, unrunnable) = evaluate::runnable(&node, &spec)?;
+        let mut mistakes = Draft(&spec).mistakes_here(store, &operator, now_ms())?;
+        mistakes.extend(unrunnable);
+        Ok(Json(ChallengeMistakes { mistakes }))
     })
     .await
 }
@@ -83,9 +90,14 @@ pub(super) async fn create(
     Json(spec): Json<ChallengeSpec>,
 ) -> Result<Json<CreatedChallenge>, Failure> {
     let (now_ms, operator) = (now_ms(), handle.home.identity.public());
+    let node = handle.clone();
     let (task, challenge, plan) = super::read(&handle, move |store| {
+        let (spec, unrunnable) = evaluate::runnable(&node, &spec)?;
         let draft = Draft(&spec);
         let (task, challenge) = draft.signable(store, &operator, now_ms)?;
+        if !unrunnable.is_empty() {
+            return Err(Refused::Mistakes(unrunnable).into());
+        }
         let plan = draft.plan(&PlanOptions::default()).map_err(Refused::from)?;
         Ok((task, challenge, plan))
     })
@@ -101,58 +113,6 @@ pub(super) async fn create(
         challenge,
         task: view.challenge.task,
         plan,
-        notes,
-    }))
-}
-
-/// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
-/// window, or to the next one to open.
-#[utoipa::path(
-    post, path = "/challenges/{reference}/join", responses((status = OK, body = JoinedChallenge), Failure)
-)]
-pub(super) async fn join(
-    State(handle): State<NodeHandle>,
-    Path(reference): Path<String>,
-    Json(join): Json<JoinChallenge>,
-) -> Result<Json<JoinedChallenge>, Failure> {
-    let (found, named) = super::read(&handle, move |store| {
-        let found = find_to_join(store, &reference)?;
-        let is_exact = tasks::resolve_challenge(store, &reference)? == found.challenge.id;
-        let named = if is_exact {
-            reference
-        } else {
-            found.challenge.challenge.name.clone()
-        };
-        Ok((found, named))
-    })
-    .await?;
-    let (task, dataset) = (found.task.id, join.dataset);
-    // The owner may have changed whom it trusts since the node started.
-    handle.refresh_trust().await?;
-    let reply = handle
-        .command(Command::Join {
-            task,
-            dataset: dataset.clone(),
-        })
-        .await?;
-    let before = match reply {
-        Reply::JoinedBefore(before) => Some(before),
-        _ => None,
-    };
-    let notes = match &before {
-        Some(before) if !before.waits() => Vec::new(),
-        // It takes part, whatever is known of the leader.
-        _ => committee::for_contributor(&handle, &found.task.task)
-            .await
-            .unwrap_or_default(),
-    };
-    Ok(Json(JoinedChallenge {
-        challenge: found.challenge.id,
-        task,
-        dataset,
-        joined: true,
-        before: before.as_ref().map(|before| before.name().to_owned()),
-        told: before.map(|before| before.describe(&named)),
         notes,
     }))
 }
@@ -263,7 +223,7 @@ pub(super) fn row(found: &Found) -> ChallengeRow {
         phase: phase_name(&found.batch.phase).to_owned(),
         window: task.window,
         previous: challenge.challenge.previous,
-        models: task.statistics.releases.len(),
+        models: task.statistics.models().len(),
         slices: task.statistics.slices.len(),
         reports: found.batch.transcript().map_or(0, |t| t.count),
         min_batch: task.min_batch,
@@ -276,16 +236,39 @@ pub(super) fn row(found: &Found) -> ChallengeRow {
     }
 }
 
-fn detail(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<ChallengeDetail, Failure> {
-    let task = &found.task.task;
-    let mut entries = Vec::new();
-    for id in &task.statistics.releases {
-        let view = catalogue::release(store, id)?;
+/// The models of a task, and the mode in which the trust policy has them run.
+fn entries(
+    store: &dyn Read,
+    view: &TaskView,
+    trust: &TrustPolicy,
+) -> Result<(Vec<ChallengeEntry>, Mode), Failure> {
+    let (statistics, mut entries, mut authors) = (&view.task.statistics, Vec::new(), Vec::new());
+    for id in statistics.models() {
+        let release = catalogue::release(store, &id)?;
+        authors.push(release.as_ref().map(|release| release.author));
+        let external = || statistics.external(&id).map(ExternalModel::title);
         entries.push(ChallengeEntry {
-            release: *id,
-            name: view.map(|v| v.label()),
+            release: id,
+            name: release.map(|release| release.label()).or_else(external),
         });
     }
+    let is_trusted = trust.trusts_models(&view.task, &view.author, &authors);
+    Ok((entries, if is_trusted { Mode::Trusted } else { Mode::Isolated }))
+}
+
+fn aborts(batch: &BatchView) -> Vec<ChallengeAbort> {
+    let aborts = batch.aborts.iter().map(|abort| ChallengeAbort {
+        by: abort.author,
+        reason: abort.value.reason.name().to_owned(),
+        detail: abort.value.detail.clone(),
+    });
+    aborts.collect()
+}
+
+fn detail(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<ChallengeDetail, Failure> {
+    let task = &found.task.task;
+    let (entries, mode) = entries(store, &found.task, trust)?;
+    let extra = &task.statistics.extra;
     let mut committee = Vec::new();
     let mut faults = board::board(store, &found.challenge.id, trust)?
         .committee
@@ -325,6 +308,11 @@ fn detail(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<Challe
         },
         due_at_ms: task.due_at_ms(),
         records_max: task.statistics.records_max,
+        metric: extra.metric().to_owned(),
+        prompt: extra.prompt.clone().map(|prompt| prompt.toml),
+        scoring: extra.supplied.as_ref().map(board::scoring),
+        task_payload: hex::encode(task.encode()),
+        mode,
         paired: task.statistics.paired,
         calibration: task.statistics.calibration,
         recurrence: task.recurrence.map(|recurrence| Recurring {
@@ -333,28 +321,9 @@ fn detail(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<Challe
             rate: f64::from(recurrence.rate_ppm) / 1e6,
         }),
         protected: trust.protects(task),
-        aborts: found
-            .batch
-            .aborts
-            .iter()
-            .map(|a| ChallengeAbort {
-                by: a.author,
-                reason: a.value.reason.name().to_owned(),
-                detail: a.value.detail.clone(),
-            })
-            .collect(),
-        contribution: contribution(store, &found.task.id)?,
+        aborts: aborts(&found.batch),
+        contribution: None,
     })
-}
-
-/// How far this node's own contribution to a task is.
-fn contribution(store: &dyn Read, task: &RecordId) -> Result<Option<OwnContribution>, StoreError> {
-    let own = contributor::contributions(store)?;
-    let own = own.into_iter().find(|contribution| contribution.task == *task);
-    Ok(own.map(|own| OwnContribution {
-        state: own.name().to_owned(),
-        detail: own.explained(),
-    }))
 }
 
 pub(super) fn now_ms() -> u64 {

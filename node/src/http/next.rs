@@ -45,7 +45,7 @@ pub(super) async fn next(
         window: task.window,
         opens_at_ms: task.opens_at_ms,
         closes_at_ms: task.closes_at_ms,
-        models: task.statistics.releases,
+        models: task.statistics.models(),
         left,
     }))
 }

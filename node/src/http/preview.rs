@@ -3,7 +3,8 @@
 
 use axum::extract::State;
 use fieldmark_api::challenges::{
-    JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed, StatisticRow,
+    JoinPreview, Mode, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
+    StatisticRow,
 };
 use fieldmark_api::failure::Refusal;
 use fieldmark_fl::privacy::Delta;
@@ -14,7 +15,7 @@ use fieldmark_node_core::contributor::Preview;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
 use fieldmark_node_core::params;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::task::{Eligibility, Statistic, Task};
+use fieldmark_protocol::task::{Eligibility, ExternalModel, Statistic, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -30,7 +31,7 @@ use crate::handle::NodeHandle;
 pub(super) async fn preview(
     State(handle): State<NodeHandle>,
     Path(reference): Path<String>,
-    Query(PreviewWith { dataset }): Query<PreviewWith>,
+    Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
 ) -> Result<Json<JoinPreview>, Failure> {
     let found = super::read(&handle, move |store| find_to_join(store, &reference)).await?;
     // The owner may have changed whom it trusts since the node started.
@@ -39,12 +40,20 @@ pub(super) async fn preview(
     let command = Command::Preview {
         task: found.task.id,
         dataset: dataset.clone(),
+        mode,
     };
     let Reply::Previewed(preview) = handle.command(command).await? else {
         return Err(super::models::unexpected());
     };
+    let node = handle.clone();
     super::read(&handle, move |store| {
-        Ok(Json(shown(store, &found, dataset, &trust, *preview)?))
+        let task = &found.task.task;
+        let data = super::joining::file_of(&node, task, &dataset)?;
+        Ok(Json(JoinPreview {
+            mode,
+            warnings: data.map_or_else(Vec::new, |data| crate::evaluate::warnings(&node, task, &data)),
+            ..shown(store, &found, dataset, &trust, *preview)?
+        }))
     })
     .await
 }
@@ -62,11 +71,14 @@ fn shown(
         message,
     };
     let models = task.statistics.releases.iter().map(|id| model(store, id));
+    let models = models.chain(task.statistics.extra.external.iter().map(external).map(Ok));
     Ok(JoinPreview {
         challenge: found.challenge.id,
         task: found.task.id,
         name: found.challenge.challenge.name.clone(),
         dataset,
+        mode: Mode::default(),
+        warnings: Vec::new(),
         refused: preview.refusal.map(refusal),
         leaves: leaves(task)?,
         committee: committee(store, task, trust)?,
@@ -116,6 +128,7 @@ fn words(name: &str) -> &'static str {
         (_, Some(Statistic::GroupConfusion)) => "correct and incorrect predictions by group",
         (_, Some(Statistic::Drift)) => "distribution of predictions",
         (_, Some(Statistic::InputDrift)) => "how unusual the inputs are",
+        (_, Some(Statistic::Failures)) => "how many records timed out or failed, for each model",
         _ => "",
     }
 }
@@ -162,6 +175,18 @@ fn shows(task: &Task) -> Vec<String> {
         "Nodes that supply the models see that you fetched them.",
     ];
     all.map(str::to_owned).into()
+}
+
+fn external(model: &ExternalModel) -> PreviewedModel {
+    let pins = Some(model.pins()).filter(|pins| !pins.is_empty());
+    PreviewedModel {
+        release: model.id(),
+        name: Some(model.title()),
+        author: None,
+        author_name: None,
+        runtime: Some(pins.map_or_else(|| "your own".to_owned(), |pins| format!("your own ({pins})"))),
+        withdrawn_reason: None,
+    }
 }
 
 fn model(store: &dyn Read, release: &RecordId) -> Result<PreviewedModel, Failure> {

@@ -24,16 +24,22 @@ pub enum ScoreKind {
     /// People's preference between the answers of two models: 1 for the preferred, ½ each for a
     /// tie, and ½, which moves nothing, for models that were not compared on the record.
     Preference,
+    /// A fractional score from the scorer of the task's prompt, such as F1.
+    Graded,
+    /// A score that contributors compute themselves, as a fraction of its declared range.
+    Supplied,
 }
 
 impl ScoreKind {
     /// Every kind, in the order of their numbers.
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 7] = [
         Self::Correct,
         Self::BrierScore,
         Self::Closeness,
         Self::WinRate,
         Self::Preference,
+        Self::Graded,
+        Self::Supplied,
     ];
 
     /// The metric's name in a challenge.
@@ -45,6 +51,8 @@ impl ScoreKind {
             Self::Closeness => "closeness",
             Self::WinRate => "win-rate",
             Self::Preference => "preference",
+            Self::Graded => "graded",
+            Self::Supplied => "supplied",
         }
     }
 
@@ -62,6 +70,8 @@ impl ScoreKind {
             Ok(Wire::ScoreCloseness) => Self::Closeness,
             Ok(Wire::ScoreWinRate) => Self::WinRate,
             Ok(Wire::ScorePreference) => Self::Preference,
+            Ok(Wire::ScoreGraded) => Self::Graded,
+            Ok(Wire::ScoreSupplied) => Self::Supplied,
             Err(_) => {
                 return Err(TaskError::Unknown {
                     what: "score",
@@ -78,6 +88,8 @@ impl ScoreKind {
             Self::Closeness => wire::ScoreKind::ScoreCloseness,
             Self::WinRate => wire::ScoreKind::ScoreWinRate,
             Self::Preference => wire::ScoreKind::ScorePreference,
+            Self::Graded => wire::ScoreKind::ScoreGraded,
+            Self::Supplied => wire::ScoreKind::ScoreSupplied,
         }
     }
 }
@@ -106,11 +118,13 @@ pub enum Statistic {
     Drift,
     /// Views by outlyingness of their inputs, to be held against the release's reference file.
     InputDrift,
+    /// The fraction of views for which a model timed out or failed.
+    Failures,
 }
 
 impl Statistic {
     /// Every statistic, in the order of their numbers, which start at 1.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Confusion,
         Self::CalibrationBins,
         Self::Brier,
@@ -121,6 +135,7 @@ impl Statistic {
         Self::GroupConfusion,
         Self::Drift,
         Self::InputDrift,
+        Self::Failures,
     ];
 
     /// Its name in a challenge specification.
@@ -137,6 +152,7 @@ impl Statistic {
             Self::GroupConfusion => "group-confusion",
             Self::Drift => "drift",
             Self::InputDrift => "input-drift",
+            Self::Failures => "failures",
         }
     }
 

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use super::kinds::{ScoreKind, Statistic};
-use super::{RECORDS_MAX, RELEASES_MAX, SLICES_MAX, TaskError, range};
+use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
+use super::{RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX, TaskError, range};
 use crate::text;
 use crate::{RecordId, wire};
 
@@ -18,6 +19,14 @@ pub const GROUPS_MAX: u16 = 16;
 pub const BINS_MAX: u16 = 50;
 /// Largest end of a target range, in millionths of its unit.
 pub const TARGET_MICRO_MAX: i64 = 1_000_000_000_000_000;
+/// The largest text that isolated models are timed on, in bytes, unless the task states another.
+pub const TEXT_BYTES_DEFAULT: u32 = 4096;
+/// What a task may state instead.
+pub const TEXT_BYTES_RANGE: (u32, u32) = (16, 1 << 20);
+/// The largest image that isolated models get, in pixels, unless the task states another: 1920 × 1080.
+pub const PIXELS_DEFAULT: u32 = 1920 * 1080;
+/// What a task may state instead.
+pub const PIXELS_RANGE: (u32, u32) = (64, 64_000_000);
 /// Most bytes of a class or group, as of a label.
 const CLASS_BYTES_MAX: usize = 128;
 
@@ -60,6 +69,16 @@ pub struct Extra {
     pub by_slice: bool,
     /// Whether records may lack views in some slices.
     pub missing_views: bool,
+    /// Models that are not releases. Their columns follow those of the releases.
+    pub external: Vec<ExternalModel>,
+    /// How language models are prompted and scored.
+    pub prompt: Option<PromptTask>,
+    /// The score, if contributors compute it themselves.
+    pub supplied: Option<SuppliedScore>,
+    /// Texts for isolated models are truncated to this many bytes; 0: they are not.
+    pub text_bytes_max: u32,
+    /// Images for isolated models are scaled down to this many pixels; 0: [`PIXELS_DEFAULT`].
+    pub pixels_max: u32,
 }
 
 /// What is measured.
@@ -80,9 +99,27 @@ pub struct Statistics {
 }
 
 impl Statistics {
+    /// The ids of all models, in column order: the releases, then the external models.
+    #[must_use]
+    pub fn models(&self) -> Vec<RecordId> {
+        let external = self.extra.external.iter().map(ExternalModel::id);
+        self.releases.iter().copied().chain(external).collect()
+    }
+
+    /// The external model with this id.
+    #[must_use]
+    pub fn external(&self, id: &RecordId) -> Option<&ExternalModel> {
+        self.extra.external.iter().find(|model| model.id() == *id)
+    }
+
     pub(super) fn check(&self) -> Result<(), TaskError> {
-        let (releases, slices) = (self.releases.len() as u64, self.slices.len() as u64);
-        range("the number of models", 1, RELEASES_MAX as u64, releases)?;
+        let (models, slices) = (self.models(), self.slices.len() as u64);
+        range(
+            "the number of models",
+            1,
+            RELEASES_MAX as u64,
+            models.len() as u64,
+        )?;
         range("the number of slices", 1, SLICES_MAX as u64, slices)?;
         range(
             "the maximum number of records per report",
@@ -93,7 +130,9 @@ impl Statistics {
         for slice in &self.slices {
             text::name("a slice's name", slice)?;
         }
-        distinct("the models", &self.releases)?;
+        distinct("the models", &models)?;
+        let titles: Vec<String> = self.extra.external.iter().map(ExternalModel::title).collect();
+        distinct("the models", &titles)?;
         distinct("the slices", &self.slices)?;
         self.extra.check()
     }
@@ -137,11 +176,97 @@ impl Statistics {
             }),
             by_slice: extra.by_slice,
             missing_views: extra.missing_views,
+            external: extra.external.iter().map(ExternalModel::to_wire).collect(),
+            prompt: extra.prompt.clone().map(|prompt| wire::PromptTask {
+                toml: prompt.toml,
+                scorer: prompt.scorer,
+            }),
+            supplied: extra.supplied.clone().map(|score| wire::SuppliedScore {
+                worst_micro: score.worst_micro,
+                best_micro: score.best_micro,
+                description: score.description,
+            }),
+            text_bytes_max: extra.text_bytes_max,
+            pixels_max: extra.pixels_max,
         }
     }
 }
 
 impl Extra {
+    /// The name of what is measured: the scorer of the prompt, or else the kind of score.
+    #[must_use]
+    pub fn metric(&self) -> &str {
+        let scorer = self.prompt.as_ref().map(|prompt| prompt.scorer.as_str());
+        scorer.unwrap_or(self.score.name())
+    }
+
+    /// The lowest task version that can express these choices.
+    #[must_use]
+    pub fn least_version(&self) -> u32 {
+        let is_newer = !self.external.is_empty()
+            || self.prompt.is_some()
+            || self.supplied.is_some()
+            || self.text_bytes_max != 0
+            || self.pixels_max != 0
+            || self.collected.contains(&Statistic::Failures);
+        if is_newer { SCORER_VERSION } else { 1 }
+    }
+
+    /// Whether a score for each view is all that is collected, so that no class, probability or number is needed.
+    #[must_use]
+    pub fn needs_only_scores(&self) -> bool {
+        let of_scores = |statistic| matches!(statistic, &Statistic::Wins | &Statistic::Failures);
+        let is_plain = matches!(
+            self.score,
+            ScoreKind::Correct | ScoreKind::Graded | ScoreKind::Supplied
+        );
+        is_plain && self.collected.iter().all(of_scores)
+    }
+
+    /// Checks external models, the prompt, the supplied score and the limits.
+    fn check_scoring(&self) -> Result<(), TaskError> {
+        self.external.iter().try_for_each(ExternalModel::check)?;
+        self.prompt.iter().try_for_each(PromptTask::check)?;
+        self.supplied.iter().try_for_each(SuppliedScore::check)?;
+        for (what, (least, most), found) in [
+            ("text_bytes_max", TEXT_BYTES_RANGE, self.text_bytes_max),
+            ("pixels_max", PIXELS_RANGE, self.pixels_max),
+        ] {
+            if found != 0 {
+                range(what, least.into(), most.into(), found.into())?;
+            }
+        }
+        let (is_prompted, is_supplied) = (self.prompt.is_some(), self.supplied.is_some());
+        let (what, needs) =
+            if is_supplied != (self.score == ScoreKind::Supplied) || is_supplied && is_prompted {
+                (
+                    "supplied",
+                    "`metric = \"supplied\"`, `score_range` and `scoring` together, and no `task`",
+                )
+            } else if self.score == ScoreKind::Graded && !is_prompted {
+                ("graded", "a `task` file, whose scorer sets the metric")
+            } else if (is_prompted || is_supplied)
+                && !(self.needs_only_scores() && self.classes.is_empty() && self.target_range.is_none())
+            {
+                (
+                    "scores without classes or probabilities",
+                    "no `classes`, no `target_range` and no statistics other than wins and failures",
+                )
+            } else if !(self.external.is_empty()
+                || is_prompted
+                || is_supplied
+                || self.score == ScoreKind::Preference)
+            {
+                (
+                    "an external model",
+                    "a `task` file with its prompt, or `metric = \"supplied\"`",
+                )
+            } else {
+                return Ok(());
+            };
+        Err(TaskError::Needs { what, needs })
+    }
+
     /// Checks every bound, and that score and statistics have what they need.
     ///
     /// # Errors
@@ -180,6 +305,7 @@ impl Extra {
                 });
             }
         }
+        self.check_scoring()?;
         self.needs()
     }
 
@@ -240,7 +366,7 @@ impl Extra {
                     "input drift",
                     "models to be run: preferences contain no information about the inputs",
                 )?,
-                Statistic::Wins => {}
+                Statistic::Wins | Statistic::Failures => {}
             }
         }
         Ok(())
@@ -271,6 +397,18 @@ impl Extra {
             }),
             by_slice: wire.by_slice,
             missing_views: wire.missing_views,
+            external: wire.external.iter().map(ExternalModel::from_wire).collect(),
+            prompt: wire.prompt.clone().map(|prompt| PromptTask {
+                toml: prompt.toml,
+                scorer: prompt.scorer,
+            }),
+            supplied: wire.supplied.clone().map(|score| SuppliedScore {
+                worst_micro: score.worst_micro,
+                best_micro: score.best_micro,
+                description: score.description,
+            }),
+            text_bytes_max: wire.text_bytes_max,
+            pixels_max: wire.pixels_max,
         })
     }
 }

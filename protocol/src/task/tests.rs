@@ -135,7 +135,12 @@ fn rich() -> Task {
         score: ScoreKind::BrierScore,
         collected: Statistic::ALL
             .into_iter()
-            .filter(|s| !matches!(s, Statistic::Regression | Statistic::InputDrift))
+            .filter(|s| {
+                !matches!(
+                    s,
+                    Statistic::Regression | Statistic::InputDrift | Statistic::Failures
+                )
+            })
             .collect(),
         classes: vec!["denied".into(), "granted".into()],
         positive: Some(1),
@@ -144,6 +149,7 @@ fn rich() -> Task {
         target_range: None,
         by_slice: true,
         missing_views: true,
+        ..Extra::default()
     };
     task
 }

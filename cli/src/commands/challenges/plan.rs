@@ -8,12 +8,11 @@ use fieldmark_fl::rehearsal::Assumed;
 use fieldmark_node_core::challenges::{Draft, PlanOptions};
 use serde_json::json;
 
-use super::pose::{refusals, tell_withdrawn};
-use super::sites;
+use super::pose::{read, refusals, tell_withdrawn};
+use super::{run_time, sites};
 use crate::args::Global;
 use crate::args::challenges::{Assumptions, ChallengePlan};
 use crate::client::Client;
-use crate::commands::spec_files::Written;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -54,7 +53,7 @@ impl Assumptions {
 /// `challenge plan`
 pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyhow::Result<()> {
     let path = &args.spec.spec;
-    let file = Written::<ChallengeSpec>::read(path)?;
+    let file = read(path)?;
     let spec = file.spec();
     let sites = args
         .sites
@@ -82,14 +81,21 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     let plan = Draft(spec)
         .plan(&options)
         .with_context(|| format!("{}: cannot plan the challenge", path.display()))?;
+    let is_timed = is_asked && mistakes.is_empty() && spec.task.is_none() && spec.scoring.is_none();
+    let run_time = client
+        .filter(|_| is_timed)
+        .and_then(|client| run_time::of_spec(&client, spec, out));
     let mut value = serde_json::to_value(&plan).context("cannot serialise the plan")?;
     if let Some(fields) = value.as_object_mut() {
         fields.insert("stage".to_owned(), json!(Stage::Draft));
         fields.insert("mistakes".to_owned(), json!(mistakes));
+        fields.insert("run_time".to_owned(), json!(run_time));
     }
     out.result(&value, || {
         let plan = plan_text(spec, &plan);
-        if is_asked {
+        if let Some(run_time) = &run_time {
+            format!("{plan}\n\n{}", run_time::text(run_time))
+        } else if is_asked {
             plan
         } else {
             format!("{plan}\nNo node is running, so the models and identities in the file were not checked.")

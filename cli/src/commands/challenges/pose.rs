@@ -2,7 +2,11 @@
 
 use std::path::Path;
 
-use fieldmark_api::challenges::{ChallengeMistakes, ChallengeSpec, CreatedChallenge, Mistake};
+use anyhow::Context as _;
+use fieldmark_api::challenges::{ChallengeMistakes, ChallengeSpec, CreatedChallenge, Mistake, PinSpec};
+use fieldmark_node_core::challenges::Draft;
+use fieldmark_pipeline::SignedPrompt;
+use fieldmark_protocol::task::ExternalModel;
 
 use crate::args::Global;
 use crate::client::Client;
@@ -19,13 +23,47 @@ pub(super) fn refusals(client: &Client, spec: &ChallengeSpec) -> anyhow::Result<
 
 /// Tells which models are withdrawn.
 pub(super) fn tell_withdrawn(global: &Global, spec: &ChallengeSpec, out: &Output) {
-    let models = spec.models.iter();
-    models.for_each(|model| releases::tell_withdrawn(global, model, out));
+    for model in Draft(spec).releases() {
+        releases::tell_withdrawn(global, model, out);
+    }
+}
+
+/// Reads a challenge file, with the text of the task file that it names.
+pub(in crate::commands) fn read(path: &Path) -> anyhow::Result<Written<'_, ChallengeSpec>> {
+    let mut file = Written::<ChallengeSpec>::read(path)?;
+    if let Some(task) = &mut file.spec_mut().task {
+        *task = SignedPrompt::text_of(&path.with_file_name(&*task))
+            .with_context(|| format!("{}: cannot read its task '{task}'", path.display()))?;
+    }
+    Ok(file)
+}
+
+/// Pins the external models that the file does not pin to what a server on this machine reports, and says so.
+fn pin(spec: &mut ChallengeSpec, out: &Output) {
+    for name in spec.models.iter().filter(|_| spec.task.is_some()) {
+        let model = ExternalModel::parse(name).filter(|_| spec.pin.iter().all(|pin| pin.model != *name));
+        let Some(model) = model else { continue };
+        let Some(found) = fieldmark_pipeline::pinned(&model) else {
+            out.note(&format!(
+                "warning: no server on this machine tells the weights of {name}, so contributors may run different ones; to pin \
+                 them, add a [[pin]] section with `model` and `digest`, or `engine` and `quantization`"
+            ));
+            continue;
+        };
+        out.note(&format!("pinned {name} to {}, as on this machine", found.pins()));
+        spec.pin.push(PinSpec {
+            model: name.clone(),
+            digest: found.digest,
+            engine: found.engine,
+            quantization: found.quantization,
+        });
+    }
 }
 
 /// `challenge create`
 pub(super) fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Result<()> {
-    let file = Written::<ChallengeSpec>::read(path)?;
+    let mut file = read(path)?;
+    pin(file.spec_mut(), out);
     tell_withdrawn(global, file.spec(), out);
     let created = file.sign::<CreatedChallenge>(global, "challenges")?;
     let spec = file.spec();

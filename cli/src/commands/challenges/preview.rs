@@ -1,31 +1,152 @@
 //! `challenge join --dry-run`: what leaves, to whom, what it can reveal at most, and what it costs.
 
-use fieldmark_api::budgets::Price;
-use fieldmark_api::challenges::{JoinPreview, PreviewedModel, PreviewedSeat, ReportPart};
+use std::time::Instant;
 
-use crate::args::Global;
-use crate::client::{Client, encoded};
+use fieldmark_api::budgets::Price;
+use fieldmark_api::challenges::{
+    ChallengeDetail, JoinPreview, Mode, PreviewedModel, PreviewedSeat, ReportPart,
+};
+use fieldmark_api::datasets::Dataset;
+use fieldmark_api::failure::Refusal;
+use fieldmark_node_core::contributor;
+use serde_json::{Value, json};
+
+use super::dataset::Named;
+use super::join::Joining;
+use super::{run_time, tell};
 use crate::commands::releases;
-use crate::output::Output;
+use crate::failure::classify;
+use crate::output::causes;
 use crate::text;
 
-pub(super) fn preview(global: &Global, reference: &str, dataset: &str, out: &Output) -> anyhow::Result<()> {
-    let path = format!(
-        "challenges/{}/preview?dataset={}",
-        encoded(reference),
-        encoded(dataset)
+/// Records that are scored to estimate the run time of trusted mode.
+const TIMED_RECORDS: u32 = 16;
+
+/// What trusted mode assumes, in the words of `docs/privacy.md`.
+const TRUSTED: &str = "Trusted mode: one assumption replaces a process per record and a padded send time
+  The model scores each record from that record alone, and does not signal through its timing or failures.
+  The same holds for a prompt, a server, or a tool that computed the scores. Everything that the committee, the noise and the
+  budget give remains: no aggregator sees your report, the result is noisy, and the charge is the same.";
+const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU
+  The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
+
+pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()> {
+    let (dataset, name) = match named {
+        Named::Registered(dataset) => (Some(&**dataset), &dataset.name),
+        Named::File(_, name) => (None, name),
+        Named::Unknown => (None, &joining.args.dataset),
+    };
+    let answer = joining.preview(name)?;
+    let (mut value, mut found) = (serde_json::to_value(&answer)?, answer.into_read());
+    if let Named::File(..) = named {
+        found.refused = contributor::supports(&joining.task, joining.mode)
+            .err()
+            .map(|error| Refusal {
+                code: error.code.to_owned(),
+                message: error.message,
+            });
+    }
+    let estimate = found
+        .refused
+        .is_none()
+        .then(|| estimate(joining, dataset, &mut found))
+        .flatten();
+    if let Some(fields) = value.as_object_mut() {
+        fields.insert("refused".to_owned(), json!(found.refused));
+        fields.insert(
+            "run_time".to_owned(),
+            json!(estimate.as_ref().map(|(value, _)| value)),
+        );
+    }
+    joining.out.result(&value, || {
+        let verdict = match named {
+            Named::File(..) if found.refused.is_none() => format!(
+                "Nothing was sent or charged. {} is not registered, so it was not checked against the challenge and your trust \
+                 policy; joining would register it as dataset '{name}'. For a complete preview, run `fieldmark data add` first.",
+                joining.args.dataset
+            ),
+            _ => verdict(&found),
+        };
+        let more = prompt(&joining.challenge).into_iter().chain(estimate.map(|(_, text)| text));
+        [verdict, words(&found)].into_iter().chain(more).collect::<Vec<_>>().join("\n\n")
+    })?;
+    tell(&found.warnings, joining.out);
+    Ok(())
+}
+
+/// The run time on this machine, as JSON and as text. What this shows to fail becomes the preview's refusal.
+fn estimate(
+    joining: &Joining<'_>,
+    dataset: Option<&Dataset>,
+    found: &mut JoinPreview,
+) -> Option<(Value, String)> {
+    let Joining {
+        client, out, args, ..
+    } = joining;
+    let releases: Vec<String> = joining
+        .task
+        .statistics
+        .releases
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    if joining.mode == Mode::Isolated {
+        let name = dataset.map(|dataset| dataset.name.as_str());
+        let timed = run_time::of_challenge(client, &joining.challenge, (&releases, name), out)?;
+        found.refused = (!timed.fits).then(|| Refusal {
+            code: "refused".to_owned(),
+            message: "isolated mode does not fit the window on this machine; if you trust the models, use --trust-models".to_owned(),
+        });
+        return Some((json!(timed), run_time::text(&timed)));
+    }
+    // A preview sends no record to another machine.
+    let dataset = dataset.filter(|_| args.servers.send_data_to.is_empty())?;
+    let limit = args.scores.is_empty().then_some(TIMED_RECORDS);
+    if let Some(Err(error)) = limit.map(|_| run_time::fetch(client, &releases, out)) {
+        out.note(&format!("cannot estimate the run time: {}", causes(&error)));
+        return None;
+    }
+    let began = Instant::now();
+    let scored = joining.score(dataset, limit).inspect_err(|error| {
+        let (code, message) = (classify(error).1.to_owned(), causes(error));
+        found.refused = Some(Refusal { code, message });
+    });
+    let (scored, notes) = scored.ok()?;
+    let timed = limit
+        .map_or(dataset.records, u64::from)
+        .min(dataset.records)
+        .max(1);
+    let seconds = began.elapsed().as_secs_f64() * dataset.records as f64 / timed as f64;
+    found.warnings = notes.into_iter().chain(scored.counts.warnings()).collect();
+    let text = format!(
+        "Run time on this machine in trusted mode: about {} or less, from loading the models and scoring {timed} of {} records here",
+        run_time::span(seconds),
+        dataset.records
     );
-    let found = Client::connect(global)?.get::<JoinPreview>(&path)?;
-    out.result(&found, || words(&found))
+    Some((json!({ "seconds": seconds }), text))
+}
+
+/// The prompt of a challenge, if it has one.
+pub(super) fn prompt(challenge: &ChallengeDetail) -> Option<String> {
+    let prompt = challenge.prompt.as_ref()?;
+    Some(format!(
+        "Prompt and scorer for language models\n{}",
+        indented(&text::lines(prompt))
+    ))
 }
 
 fn words(found: &JoinPreview) -> String {
     let shows: Vec<String> = found.shows.iter().map(|line| text::plain(line)).collect();
     let parts = [
-        verdict(found),
         leaves(found),
         committee(found),
         reveals(found),
+        if found.mode == Mode::Trusted {
+            TRUSTED
+        } else {
+            ISOLATED
+        }
+        .to_owned(),
         format!("What participation reveals\n  {}", shows.join("\n  ")),
         models(found),
         costs(found),
@@ -122,7 +243,7 @@ fn models(found: &JoinPreview) -> String {
         ))
     });
     format!(
-        "Models that run on your records, in a sandbox on this machine\n{}{}",
+        "Models; releases run on your records in a sandbox on this machine\n{}{}",
         indented(&text::table(&["model", "author", "runtime"], &rows)),
         withdrawn.collect::<String>()
     )
@@ -197,7 +318,7 @@ mod tests {
 
     #[test]
     fn a_preview_says_what_leaves_to_whom_and_what_it_costs() {
-        let text = words(&found());
+        let text = verdict(&found()) + &words(&found());
         for part in [
             "would succeed",
             "2.00 KiB",
@@ -214,6 +335,21 @@ mod tests {
     }
 
     #[test]
+    fn trusted_mode_states_its_assumption_as_the_documentation_does() {
+        let assumption = "model scores each record from that record alone, and does not signal through its timing or failures";
+        let documentation = include_str!("../../../../docs/privacy.md")
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
+        assert!(documentation.contains(assumption) && !words(&found()).contains(assumption));
+        let trusted = JoinPreview {
+            mode: Mode::Trusted,
+            ..found()
+        };
+        assert!(words(&trusted).contains(assumption));
+    }
+
+    #[test]
     fn a_refusal_a_strange_committee_and_an_empty_budget_are_said() {
         let mut found = found();
         found.refused = Some(Refusal {
@@ -223,7 +359,7 @@ mod tests {
         found.committee[0].trusted = false;
         let costs = found.costs.as_mut().unwrap();
         (costs.rho_after, costs.rho_before) = (None, 0.05);
-        let text = words(&found);
+        let text = verdict(&found) + &words(&found);
         for part in [
             "would be rejected: the charge does not fit",
             "You trust none of them",

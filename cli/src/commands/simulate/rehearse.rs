@@ -16,7 +16,6 @@ use super::own;
 use crate::args::Global;
 use crate::args::simulate::{Merge, Rehearse, Simulate};
 use crate::commands::challenges::sites;
-use crate::commands::spec_files::Written;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -48,7 +47,7 @@ pub(super) fn is_challenge(path: &Path) -> bool {
 
 /// `simulate --from`
 pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Output) -> anyhow::Result<()> {
-    let file = Written::<ChallengeSpec>::read(from)?;
+    let file = crate::commands::challenges::pose::read(from)?;
     let mistakes = Draft(file.spec()).mistakes();
     if mistakes.iter().any(|mistake| !mistake.is_unknown) {
         file.refused(&mistakes, Exit::Failed)?;

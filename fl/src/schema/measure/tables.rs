@@ -54,6 +54,7 @@ fn quantised_sum<'v>(
         ExtraTable::Error => (1.0 + view.error) / 2.0,
         ExtraTable::SquaredError => view.error * view.error,
         ExtraTable::AbsoluteError => libm::fabs(view.error),
+        ExtraTable::Failed => f64::from(u8::from(view.failed)),
         ExtraTable::Target => target,
         _ => target * target,
     };

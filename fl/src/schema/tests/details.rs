@@ -43,6 +43,7 @@ fn extremes() -> Vec<ViewOutcome> {
             place: end,
             quality: f64::from(code),
             outlying: Some(if sure { 9 } else { 0 }),
+            failed: !right,
         });
     }
     views
@@ -73,6 +74,7 @@ fn no_record_exceeds_the_sensitivity_and_some_come_near() {
         ScoreKind::BrierScore,
         ScoreKind::Closeness,
         ScoreKind::WinRate,
+        ScoreKind::Graded,
     ] {
         for by_slice in [false, true] {
             for missing_views in [false, true] {

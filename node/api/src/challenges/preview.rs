@@ -4,6 +4,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::Mode;
 use crate::budgets::Price;
 use crate::failure::Refusal;
 
@@ -12,6 +13,9 @@ use crate::failure::Refusal;
 pub struct PreviewWith {
     /// Name of the dataset.
     pub dataset: String,
+    /// The mode. Default: `isolated`.
+    #[serde(default)]
+    pub mode: Mode,
 }
 
 /// Preview of what joining a challenge would do.
@@ -25,6 +29,12 @@ pub struct JoinPreview {
     pub name: String,
     /// Name of the dataset.
     pub dataset: String,
+    /// How the records would be scored.
+    #[serde(default)]
+    pub mode: Mode,
+    /// Warnings about the dataset, for its owner only.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// Why the node would refuse to join; absent if it would join.
     pub refused: Option<Refusal>,
     /// The report that would leave this node.

@@ -17,7 +17,8 @@ section! {
         pub scenario: String,
         /// The baseline slice, which represents laboratory conditions.
         pub clean_slice: String => r#""clean""#,
-        /// Releases to compare, each as `name`, `name@version`, `author/name` or a record ID.
+        /// Models to compare: releases, as `name`, `name@version`, `author/name` or a record ID, and external models, which
+        /// contributors run themselves, as `ollama:NAME` or `external:NAME`.
         pub models: Vec<String> => r#"["digits-cnn"]"#,
         /// Aggregators, leader first: an identity, a node key, or a published name.
         pub committee: Vec<String> => r#"["field-lab", "aggregator-two"]"#,
@@ -51,9 +52,26 @@ section! {
         /// Time allowed for the committee after the window closes, in seconds. Default: ten minutes.
         #[serde(default)]
         pub patience_seconds: u64,
-        /// Scoring metric: `accuracy` (default), `brier-score`, `closeness`, `win-rate` or `preference`.
+        /// Scoring metric: `accuracy` (default), `brier-score`, `closeness`, `win-rate`, `preference` or `supplied`. A `task`
+        /// sets the metric itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub metric: Option<String>,
+        /// The prompt, parameters and scorer for language models: the path of a task file, relative to this file. In the API, the
+        /// text of a `task.toml`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub task: Option<String>,
+        /// For `metric = "supplied"`: the worst and the best score of a record, such as `[0, 1]`, or `[1, 0]` for an error rate.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub score_range: Option<[f64; 2]>,
+        /// For `metric = "supplied"`: how contributors are to score a record.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub scoring: Option<String>,
+        /// In isolated mode, longer texts are truncated to this many bytes. Default: 4096 if a Python or GGUF model takes text.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub text_bytes_max: Option<u32>,
+        /// In isolated mode, larger images are scaled down to this many pixels. Default: 2073600 (1920 × 1080).
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub pixels_max: Option<u32>,
         /// Names of additional statistics; see the metrics guide. Default: none.
         #[serde(default)]
         pub statistics: Vec<String>,
@@ -87,6 +105,9 @@ section! {
         /// Makes the challenge a recurring feedback window, with one model and one slice named `field`.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub feedback: Option<FeedbackSpec>,
+        /// What the weights of external models must be.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub pin: Vec<PinSpec>,
         /// The slices, in leaderboard order.
         pub slice: Vec<SliceSpec> => "",
     }
@@ -100,6 +121,23 @@ section! {
         /// Description of the slice's condition.
         #[serde(default)]
         pub description: String,
+    }
+}
+
+section! {
+    /// What a contributor's server must report for an external model (`[[pin]]`).
+    pub struct PinSpec {
+        /// The model, as in `models`.
+        pub model: String => r#""ollama:qwen3:8b""#,
+        /// The digest of its weights, or at least its first 12 digits.
+        #[serde(default)]
+        pub digest: String,
+        /// `ollama`, `vllm`, `llama.cpp` or `lm-studio`.
+        #[serde(default)]
+        pub engine: String,
+        /// Its quantisation, such as `Q4_K_M`.
+        #[serde(default)]
+        pub quantization: String,
     }
 }
 

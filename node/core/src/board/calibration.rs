@@ -13,7 +13,9 @@ use super::MetricCell;
 /// Whether calibration is shown for a model: always, unless its release declares no probabilities.
 pub(super) fn applies(inputs: &BoardInputs, release: &RecordId) -> bool {
     let view = inputs.releases.iter().find(|view| view.id == *release);
-    view.is_none_or(|view| has_probabilities(&view.release))
+    let statistics = &inputs.task.task.statistics;
+    let is_run = statistics.extra.supplied.is_none() && statistics.external(release).is_none();
+    is_run && view.is_none_or(|view| has_probabilities(&view.release))
 }
 
 /// A cell with the reason in place of its numbers.

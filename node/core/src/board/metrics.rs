@@ -22,7 +22,7 @@ pub(super) fn of_models(inputs: &BoardInputs, schema: &Schema, sum: &[i128]) -> 
     let cells = |model| {
         let found = metrics::metrics(&release, model, &context);
         let id = task.statistics.releases.get(usize::from(model));
-        let has_probabilities = id.is_none_or(|id| calibration::applies(inputs, id));
+        let has_probabilities = id.is_some_and(|id| calibration::applies(inputs, id));
         let shown = |measured: &Measured| match measured.metric {
             Metric::Ece if !has_probabilities => calibration::not_applicable(cell(measured, task)),
             _ => cell(measured, task),

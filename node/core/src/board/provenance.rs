@@ -150,7 +150,7 @@ impl Maker<'_> {
     fn cells(&self, metrics: &[Vec<MetricCell>]) -> Vec<CellOf> {
         let statistics = &self.inputs.task.task.statistics;
         let mut cells = vec![self.cell(None, "records".to_owned(), "record-count", |_| false)];
-        for (model, release) in (0u16..).zip(&statistics.releases) {
+        for (model, release) in (0u16..).zip(&statistics.models()) {
             let own = |kind: EntryKind| matches!(kind, EntryKind::Correct { model: of, .. } if of == model);
             let field = |kind| own(kind) || kind == EntryKind::Square { model };
             cells.push(self.cell(Some(release), "field".to_owned(), "field-mean", field));

@@ -83,7 +83,7 @@ impl TrendCache {
             return Ok(());
         };
         let statistics = &task.statistics;
-        let models = statistics.releases.iter().map(RecordId::to_string).collect();
+        let models = statistics.models().iter().map(RecordId::to_string).collect();
         let empty = Series::new(models, statistics.slices.clone(), schema_params(task))?;
         let series = self.layouts.entry(layout).or_insert(empty);
         let folded = series.insert(
@@ -157,10 +157,14 @@ pub fn trend(
     let pooled = newest.map(|task| cache.pooled(task)).unwrap_or_default();
     let mut models = Vec::new();
     for release in releases(&found) {
-        let own = newest.and_then(|task| task.statistics.releases.iter().position(|id| *id == release));
-        let name = catalogue::release(store, &release)?;
+        let own = newest.and_then(|task| task.statistics.models().iter().position(|id| *id == release));
+        let external = found
+            .iter()
+            .find_map(|window| window.task.task.statistics.external(&release));
+        let name = catalogue::release(store, &release)?.map(|view| view.label());
+        let name = name.or_else(|| external.map(|model| model.title()));
         models.push(ModelTrend {
-            name: name.map_or_else(|| release.short(), |view| view.label()),
+            name: name.unwrap_or_else(|| release.short()),
             points: points(&found, &scores, &release),
             changes: changes(&found, &scores, &release),
             pooled: own.and_then(|at| pooled.get(at).cloned()),
@@ -199,10 +203,10 @@ fn releases(windows: &[Window]) -> Vec<RecordId> {
     for release in windows
         .iter()
         .rev()
-        .flat_map(|window| &window.task.task.statistics.releases)
+        .flat_map(|window| window.task.task.statistics.models())
     {
-        if !found.contains(release) {
-            found.push(*release);
+        if !found.contains(&release) {
+            found.push(release);
         }
     }
     found
@@ -216,7 +220,7 @@ fn places<'a>(
 ) -> impl Iterator<Item = (usize, &'a WindowScores, usize)> {
     let all = windows.iter().zip(scores).enumerate();
     all.filter_map(move |(index, (window, scores))| {
-        let entered = &window.task.task.statistics.releases;
+        let entered = window.task.task.statistics.models();
         let at = entered.iter().position(|id| id == release)?;
         Some((index, scores.as_ref()?, at))
     })

@@ -2,6 +2,7 @@
 //!
 //! Enrolments are in `Column::Contributions` under `c` ‖ campaign.
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::ChargeState;
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
@@ -143,7 +144,7 @@ fn payable(
         created_at_ms: view.created_at_ms,
         author_equivocated: false,
     };
-    let data = match suited(ctx, &first, &wish.dataset)? {
+    let data = match suited(ctx, &first, &wish.dataset, Mode::Isolated)? {
         Ok(data) => data,
         Err(error) => return Ok(Err(error)),
     };
@@ -226,7 +227,7 @@ pub(crate) fn pays(
     if course::is_compared(&ctx.view, &steps)? {
         return Ok(Err("the campaign is finished".to_owned()));
     }
-    let data = match suited(ctx, step, dataset)? {
+    let data = match suited(ctx, step, dataset, Mode::Isolated)? {
         Ok(data) => data,
         Err(error) => return Ok(Err(error.message)),
     };

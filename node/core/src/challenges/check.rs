@@ -9,8 +9,8 @@ use fieldmark_ledger::{batch, catalogue, tasks};
 use fieldmark_protocol::challenge::{Challenge, DESCRIPTION_BYTES_MAX, SCENARIO_BYTES_MAX};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{
-    Aggregator, BATCH_MIN, ELIGIBLE_MAX, Eligibility, RECORDS_MAX, RELEASES_MAX, REPLICATE_GROUPS_MAX,
-    REPORTS_MAX, SKEW_MS, SLICES_MAX, Task, WINDOW_MS_MAX,
+    Aggregator, BATCH_MIN, ELIGIBLE_MAX, Eligibility, ExternalModel, RECORDS_MAX, RELEASES_MAX,
+    REPLICATE_GROUPS_MAX, REPORTS_MAX, SKEW_MS, SLICES_MAX, Task, TaskError, WINDOW_MS_MAX,
 };
 use fieldmark_protocol::text;
 use fieldmark_protocol::{PublicKey, RecordId, SecretKey};
@@ -63,6 +63,7 @@ impl Spec for ChallengeSpec {
         let (mut checks, draft) = (Checks(self.alone()), Draft(self));
         draft.check_clean_slice(&mut checks);
         draft.check_reports(&mut checks);
+        draft.check_scoring(&mut checks);
         for error in draft.unmeasurable() {
             checks.say(error.key(), None, error.to_string());
         }
@@ -161,8 +162,10 @@ impl Draft<'_> {
             target_range(self.target_range).err(),
         ];
         let mut errors: Vec<SpecError> = keys.into_iter().flatten().collect();
+        // Limits outside their range are reported by their own keys.
+        let is_limit = |error: &SpecError| matches!(error, SpecError::Measures(TaskError::Range { what, .. }) if what.ends_with("_max"));
         if errors.is_empty() {
-            errors.extend(self.extra().err());
+            errors.extend(self.extra().err().filter(|error| !is_limit(error)));
         }
         errors.extend(feedback::check(self).err());
         errors
@@ -176,7 +179,7 @@ impl Draft<'_> {
             hpke_key: stand_in(3, at),
         };
         let release = |at: usize| RecordId::new(*stand_in(5, at).as_bytes());
-        let releases = (0..self.models.len()).map(release).collect();
+        let releases = (0..self.releases().count()).map(release).collect();
         let committee = (0..self.committee.len()).map(aggregator).collect();
         let records = self.task_and_challenge(releases, committee, self.stand_ins(), 0);
         let (task, challenge) = records.map_err(|error| Mistake::new(error.key(), error.to_string()))?;
@@ -207,9 +210,17 @@ impl Draft<'_> {
     ) -> Result<Vec<Mistake>, StoreError> {
         let mut checks = Checks(self.mistakes());
         checks.known("models", &self.models, |text| {
-            let release = catalogue::resolve(store, text).map_err(SpecError::from)?;
+            let external = ExternalModel::parse(text).map(|model| Ok(model.id()));
+            let release = external.unwrap_or_else(|| catalogue::resolve(store, text))?;
             Ok(vec![release.to_vec()])
         })?;
+        // A name that no release has may be that of a model on a server.
+        let takes_external = self.task.is_some() || self.scoring.is_some();
+        for unknown in checks.0.iter_mut().filter(|one| one.is_unknown && takes_external) {
+            unknown.message.push_str(
+                "; for a model that contributors run themselves, write ollama:NAME or external:NAME",
+            );
+        }
         self.check_free_text(store, &mut checks)?;
         checks.known_committee(store, &self.committee)?;
         let identity = |text: &str| identity_of(store, text).map(|key| vec![key.to_vec()]);

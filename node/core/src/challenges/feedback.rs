@@ -23,7 +23,9 @@ pub(super) fn recurrence(spec: &FeedbackSpec) -> Recurrence {
 /// Whether a specification with `[feedback]` is about one model in its one field slice.
 pub(super) fn check(spec: &ChallengeSpec) -> Result<(), SpecError> {
     let field = matches!(spec.slice.as_slice(), [slice] if slice.name == FIELD_SLICE);
-    if spec.feedback.is_some() && (spec.models.len() != 1 || !field) {
+    if spec.feedback.is_some()
+        && (spec.models.len() != 1 || !field || spec.task.is_some() || spec.scoring.is_some())
+    {
         return Err(SpecError::Feedback);
     }
     Ok(())

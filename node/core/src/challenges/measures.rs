@@ -22,8 +22,11 @@ impl Draft<'_> {
 
     /// Whether confidence sums are collected.
     pub(super) fn has_confidence(&self) -> bool {
-        let preference = self.metric.as_deref() == Some(ScoreKind::Preference.name());
-        let fits = !self.may_lack_views() && self.target_range.is_none() && !preference;
+        let is_scored_only = [ScoreKind::Preference, ScoreKind::Supplied]
+            .iter()
+            .any(|kind| self.metric.as_deref() == Some(kind.name()));
+        let has_classes = self.target_range.is_none() && !is_scored_only && self.task.is_none();
+        let fits = !self.may_lack_views() && has_classes;
         self.calibration.unwrap_or(fits)
     }
 
@@ -33,7 +36,7 @@ impl Draft<'_> {
     /// [`SpecError`] naming the key that does not fit.
     pub fn extra(&self) -> Result<Extra, SpecError> {
         let collected = self.collected()?;
-        let extra = Extra {
+        let mut extra = Extra {
             score: self.score()?,
             bins: self.bins.unwrap_or(if self.has_bins(&collected) {
                 BINS_DEFAULT
@@ -47,7 +50,16 @@ impl Draft<'_> {
             target_range: target_range(self.target_range)?,
             by_slice: self.by_slice,
             missing_views: self.may_lack_views(),
+            external: self.external(),
+            prompt: self.prompt()?.map(|(prompt, _)| prompt),
+            supplied: self.supplied()?,
+            text_bytes_max: self.text_bytes_max.unwrap_or(0),
+            pixels_max: self.pixels_max.unwrap_or(0),
         };
+        // Released nodes refuse such a task anyway, so the failure rate excludes nobody.
+        if extra.least_version() > 1 && extra.score != ScoreKind::Preference {
+            extra.collected.insert(Statistic::Failures);
+        }
         extra.check().map_err(SpecError::Measures)?;
         self.comparing(&extra)?;
         Ok(extra)
@@ -74,6 +86,9 @@ impl Draft<'_> {
     }
 
     pub(super) fn score(&self) -> Result<ScoreKind, SpecError> {
+        if let Some((_, kind)) = self.prompt()? {
+            return Ok(kind);
+        }
         let Some(name) = &self.metric else {
             return Ok(if self.target_range.is_some() {
                 ScoreKind::Closeness
@@ -84,7 +99,10 @@ impl Draft<'_> {
         ScoreKind::parse(name).ok_or_else(|| SpecError::Unknown {
             field: "metric",
             found: name.clone(),
-            known: ScoreKind::ALL.map(ScoreKind::name).join(", "),
+            known: ScoreKind::ALL
+                .map(ScoreKind::name)
+                .join(", ")
+                .replace("graded, ", ""),
         })
     }
 

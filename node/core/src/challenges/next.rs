@@ -10,7 +10,7 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Statistics, Task};
+use fieldmark_protocol::task::{ExternalModel, Extra, Statistics, TEXT_BYTES_DEFAULT, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::params::{promise, schema_params};
@@ -101,7 +101,12 @@ fn compose(
     if before.recurrence.is_some() {
         return Err(NextError::Recurs(name.to_owned()));
     }
-    let (releases, left) = models(store, before, ask)?;
+    let (external, ask, left_external) = external(&before.statistics.extra, ask)?;
+    let (releases, mut left) = models(store, before, &ask)?;
+    left.extend(left_external);
+    if releases.is_empty() && external.is_empty() {
+        return Err(NextError::Empty);
+    }
     let window = before.window.saturating_add(1);
     let length = before.closes_at_ms.saturating_sub(before.opens_at_ms);
     let length = ask.window_seconds.map_or(length, |seconds| {
@@ -114,6 +119,10 @@ fn compose(
         name: name.clone(),
         statistics: Statistics {
             releases,
+            extra: Extra {
+                external,
+                ..before.statistics.extra.clone()
+            },
             ..before.statistics.clone()
         },
         opens_at_ms,
@@ -125,7 +134,20 @@ fn compose(
     added
         .releases
         .retain(|id| !before.statistics.releases.contains(id));
-    task.version = task.version.max(super::version(store, &added)?);
+    let extra = &mut task.statistics.extra;
+    for id in added
+        .releases
+        .iter()
+        .filter(|_| extra.text_bytes_max == 0)
+        .copied()
+        .collect::<Vec<_>>()
+    {
+        if catalogue::release(store, &id)?.is_some_and(|view| super::scoring::takes_any_length(&view.release))
+        {
+            extra.text_bytes_max = TEXT_BYTES_DEFAULT;
+        }
+    }
+    task.version = (task.version.max(extra.least_version())).max(super::version(store, &added)?);
     calibrate(&mut task)?;
     let challenge = Challenge {
         name,
@@ -144,6 +166,29 @@ fn ended_at(store: &dyn Read, last: &Window) -> Result<u64, StoreError> {
     let batch = fieldmark_ledger::batch::batch(store, last.task.batch())?;
     let open = batch.phase == fieldmark_ledger::batch::Phase::Open;
     Ok(if open { u64::MAX } else { 0 })
+}
+
+/// The external models of the next window, the request without them, and the ids of those that left. Added ones are not pinned.
+fn external(
+    before: &Extra,
+    ask: &NextWindow,
+) -> Result<(Vec<ExternalModel>, NextWindow, Vec<RecordId>), NextError> {
+    let (mut models, mut left) = (before.external.clone(), Vec::new());
+    let named = |text: &String| Some((text.clone(), ExternalModel::parse(text)?));
+    for (text, leaving) in ask.withdraw.iter().filter_map(named) {
+        let at = models.iter().position(|model| model.name == leaving.name);
+        left.push(models.remove(at.ok_or(NextError::NotEntered(text))?).id());
+    }
+    for (text, added) in ask.add.iter().filter_map(named) {
+        if models.iter().any(|model| model.title() == text) {
+            return Err(NextError::Entered(text));
+        }
+        models.push(added);
+    }
+    let mut ask = ask.clone();
+    ask.add.retain(|text| named(text).is_none());
+    ask.withdraw.retain(|text| named(text).is_none());
+    Ok((models, ask, left))
 }
 
 /// The models of the previous window that stay, then those that come late; and those that left.
@@ -173,9 +218,6 @@ fn models(
             return Err(NextError::Entered(text.clone()));
         }
         stay.push(id);
-    }
-    if stay.is_empty() {
-        return Err(NextError::Empty);
     }
     Ok((stay, left))
 }

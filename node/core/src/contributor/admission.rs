@@ -1,5 +1,6 @@
 //! Every check a task must pass before this node's data is touched for it.
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -8,7 +9,7 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Eligibility, Extra, Privacy, SKEW_MS, ScoreKind, Task};
 
-use super::charge_id;
+use super::{available_ms, charge_id, contributions, free_at};
 use crate::context::Context;
 use crate::io::{CommandError, Dataset, phase_name};
 use crate::{budgets, campaigns, datasets, params, seat};
@@ -24,8 +25,9 @@ pub(super) fn admissible(
     ctx: &Context<'_>,
     view: &TaskView,
     dataset: &str,
+    mode: Mode,
 ) -> Result<Verdict<Dataset>, StoreError> {
-    let data = match suited(ctx, view, dataset)? {
+    let data = match suited(ctx, view, dataset, mode)? {
         Ok(data) => data,
         Err(error) => return Ok(Err(error)),
     };
@@ -56,6 +58,15 @@ pub(super) fn admissible(
             format!("the batch is already {}", phase_name(&phase)),
         ));
     }
+    let free_at = free_at(&contributions(&ctx.view)?);
+    if mode == Mode::Isolated && free_at > ctx.now && available_ms(&view.task, free_at) == 0 {
+        let message = format!(
+            "this node evaluates one isolated task at a time, and is busy for another {} s, until this window has closed; if \
+             you trust the models of a challenge, join it with --trust-models",
+            (free_at - ctx.now).div_ceil(1_000)
+        );
+        return Ok(no("refused", message));
+    }
     Ok(affordable(ctx, view, &data)?.map(|()| data))
 }
 
@@ -64,6 +75,7 @@ pub(crate) fn suited(
     ctx: &Context<'_>,
     view: &TaskView,
     dataset: &str,
+    mode: Mode,
 ) -> Result<Verdict<Dataset>, StoreError> {
     let Some(data) = datasets::dataset(&ctx.view, dataset)? else {
         return Ok(no(
@@ -72,16 +84,42 @@ pub(crate) fn suited(
         ));
     };
     let fits = allowed(ctx, &view.task).and_then(|()| takes_unlabelled(&view.task));
-    if let Err(error) = fits.and_then(|()| fitting(&view.task, &data)) {
+    let fits = fits.and_then(|()| supports(&view.task, mode));
+    if let Err(error) = fits.and_then(|()| fitting(&view.task, &data, mode)) {
         return Ok(Err(error));
     }
     if let Err(error) = eligible(ctx, &view.task)? {
         return Ok(Err(error));
     }
-    if let Err(error) = checkable(ctx, &view.task)? {
+    if mode == Mode::Isolated
+        && let Err(error) = checkable(ctx, &view.task)?
+    {
         return Ok(Err(error));
     }
     Ok(Ok(data))
+}
+
+/// Whether a task can be evaluated in this mode.
+///
+/// # Errors
+/// `refused`, naming the mode that can.
+pub fn supports(task: &Task, mode: Mode) -> Result<(), CommandError> {
+    let extra = &task.statistics.extra;
+    let why = match mode {
+        Mode::Trusted if task.recurrence.is_some() || task.training.is_some() => {
+            "feedback windows and campaigns are evaluated in isolated mode only; remove --trust-models and --scores"
+        }
+        Mode::Isolated if extra.supplied.is_some() => {
+            "contributors compute this challenge's scores themselves; score each record as `fieldmark challenge show` describes, \
+             and join with --scores FILE"
+        }
+        Mode::Isolated if extra.prompt.is_some() => {
+            "this challenge has a prompt, whose templates and servers run outside the isolation of models; read it with \
+             `fieldmark challenge show`, and if you trust it and the models, join with --trust-models"
+        }
+        _ => return Ok(()),
+    };
+    no("refused", why)
 }
 
 /// What the owner's policy and the task's own list say.
@@ -176,7 +214,8 @@ fn alone(release: &Release, author: PublicKey, vouched: bool) -> Verdict<()> {
     if runtime.is_code() && !vouched {
         let message = format!(
             "{title} runs {}, which could memorise one record and leak it through its prediction for another, and this \
-             cannot be checked; if you trust its author, run `fieldmark trust add --author {author}`",
+             cannot be checked; if you trust its author, run `fieldmark trust add --author {author}`, or join a \
+             challenge with --trust-models",
             runtime.title()
         );
         return no("refused", message);
@@ -213,7 +252,7 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
 /// a task after people joined it must give it another name.
 fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreError> {
     let campaign = |task: &Task| task.training.as_ref().map(|training| training.campaign);
-    for joined in super::contributions(&ctx.view)? {
+    for joined in contributions(&ctx.view)? {
         if joined.task == view.id {
             continue;
         }
@@ -285,7 +324,7 @@ fn difference(before: &Task, now: &Task) -> Option<String> {
 }
 
 /// Whether the data has what the task measures, and no more records than it counts.
-fn fitting(task: &Task, data: &Dataset) -> Verdict<()> {
+fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
     let most = task.statistics.records_max;
     if task.counted(u32::try_from(data.records).unwrap_or(u32::MAX)) > most {
         return no(
@@ -296,7 +335,12 @@ fn fitting(task: &Task, data: &Dataset) -> Verdict<()> {
             ),
         );
     }
-    measurable((&task.statistics.slices, &task.statistics.extra), data)
+    let (slices, extra) = (&task.statistics.slices, &task.statistics.extra);
+    // Prompts read their own columns, and scores from a file need no labels.
+    if mode == Mode::Trusted && extra.needs_only_scores() {
+        return has_slices((slices, extra), data);
+    }
+    measurable((slices, extra), data)
 }
 
 /// Whether the data has these slices, and labels that the score compares with.
@@ -304,6 +348,10 @@ fn fitting(task: &Task, data: &Dataset) -> Verdict<()> {
 /// # Errors
 /// `refused` with what it lacks.
 pub fn measurable((slices, extra): (&[String], &Extra), data: &Dataset) -> Result<(), CommandError> {
+    has_slices((slices, extra), data).and_then(|()| answering(extra, data))
+}
+
+fn has_slices((slices, extra): (&[String], &Extra), data: &Dataset) -> Verdict<()> {
     let lacking = data
         .slices
         .iter()
@@ -329,7 +377,7 @@ pub fn measurable((slices, extra): (&[String], &Extra), data: &Dataset) -> Resul
             ),
         );
     }
-    answering(extra, data)
+    Ok(())
 }
 
 /// What labels a task compares with, as [`Dataset::target`] names it.
@@ -346,7 +394,8 @@ pub fn target(extra: &Extra) -> &'static str {
 /// to the evaluation.
 fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
     let needed = target(extra);
-    if !data.target.is_empty() && data.target != needed {
+    let is_text = (needed, data.target.as_str()) == ("class", "text");
+    if !data.target.is_empty() && data.target != needed && !is_text {
         return no(
             "refused",
             format!(
@@ -433,7 +482,8 @@ mod tests {
     #[test]
     fn a_preference_needs_preferences_and_the_two_models_they_are_about() {
         let mut task = Task::example();
-        let refused = |task: &Task, data: &Dataset| fitting(task, data).map_err(|e| e.message);
+        let refused =
+            |task: &Task, data: &Dataset| fitting(task, data, Mode::Isolated).map_err(|e| e.message);
         let mut data = Dataset {
             name: "chats".into(),
             slices: task.statistics.slices.clone(),

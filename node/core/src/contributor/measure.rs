@@ -1,19 +1,21 @@
 //! From models to a measurement. Whatever can fail without a record's doing fails before the budget is reserved, and
 //! costs nothing; from then on there is a report, whatever the records do to the models.
 
-use fieldmark_fl::schema::Schema;
+use fieldmark_api::challenges::{LocalCounts, ScoredSums};
+use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 
-use super::{Contribution, Contributor, Schedule, State, admission, because, charge_id};
+use super::{Contribution, Contributor, Schedule, State, admission, because, charge_id, free_at};
 use crate::blobs::{self, Blobs};
 use crate::campaigns::{self, Lesson};
 use crate::compute::Job;
 use crate::context::{Context, Work};
 use crate::datasets::{self, Pinned};
+use crate::io::CommandError;
 use crate::{budgets, params};
 
 impl Contribution {
@@ -44,7 +46,10 @@ impl Contributor {
                 blobs.want(ctx, *release)?;
             }
         }
-        if !complete || ctx.working_on(Work::Trial(batch)) {
+        // One schedule for the node: no record of another task may delay this one, its trial included.
+        let is_working = |work: &Work| matches!(work, Work::Trial(_) | Work::Evaluate(_));
+        let is_taken = ctx.shared.jobs.values().any(is_working) || ctx.now < free_at(self.active.values());
+        if !complete || is_taken {
             return Ok(());
         }
         if let Err(error) = admission::checkable(ctx, task)? {
@@ -76,35 +81,12 @@ impl Contributor {
             return Ok(());
         };
         let planned = result.and_then(|work_ms| Schedule::new(ctx.now, work_ms, &view.task));
-        let schedule = match planned {
-            Ok(schedule) => schedule,
-            Err(detail) => {
-                self.fail(ctx, batch, detail);
-                return Ok(());
-            }
+        let reserved = match planned {
+            Ok(schedule) => charge(ctx, &view, &contribution)?.map(|writes| (schedule, writes)),
+            Err(detail) => Err(CommandError::new("refused", detail)),
         };
-        let cost = match params::check(&view.task) {
-            Ok(cost) => cost,
-            Err(error) => {
-                self.fail(ctx, batch, error.to_string());
-                return Ok(());
-            }
-        };
-        if let Err(error) = datasets::pinned(&ctx.view, &contribution.pinned())? {
-            self.fail(ctx, batch, error.message);
-            return Ok(());
-        }
-        // Several steps of a campaign may have been tried at once, and its owner may have left it.
-        let allowed = (contribution.dataset.as_str(), contribution.epsilon_max);
-        if let Err(detail) = campaigns::pays(ctx, &view, allowed)? {
-            self.fail(ctx, batch, detail);
-            return Ok(());
-        }
-        let (id, relation) = (charge_id(batch), params::relation(&view.task));
-        match budgets::charged(&ctx.view, &contribution.source, id, relation, cost)? {
-            Ok(filter) => {
-                let mut writes = Batch::new();
-                budgets::put_filter(&mut writes, &contribution.source, &filter);
+        match reserved {
+            Ok((schedule, writes)) => {
                 let reserved = Contribution {
                     state: State::Reserved,
                     schedule,
@@ -120,6 +102,41 @@ impl Contributor {
         }
     }
 
+    /// Trusted mode: stores the sums of the scored records in the same write as their charge. The report leaves at once.
+    pub(super) fn charge_scored(
+        &mut self,
+        ctx: &mut Context<'_>,
+        view: &TaskView,
+        contribution: Contribution,
+        scored: ScoredSums,
+    ) -> Result<Result<(), CommandError>, StoreError> {
+        if (scored.task, &scored.version) != (view.id, &contribution.version) {
+            let message = "the dataset or the challenge's window changed while the records were scored; nothing was charged, so \
+                join again";
+            return Ok(Err(CommandError::new("conflict", message)));
+        }
+        let schema = Schema::new(&params::schema_params(&view.task)).map_err(|error| error.to_string());
+        let fitting = schema.and_then(|schema| {
+            Measurement::new(&schema, scored.values.clone())
+                .map_err(|error| format!("the sums do not fit the task: {error}"))
+        });
+        let schedule = match fitting.and_then(|_| Schedule::new(ctx.now, 0, &view.task)) {
+            Ok(schedule) => schedule,
+            Err(detail) => return Ok(Err(CommandError::new("invalid", detail))),
+        };
+        Ok(charge(ctx, view, &contribution)?.map(|writes| {
+            let charged = Contribution {
+                state: State::Charged {
+                    values: scored.values,
+                },
+                schedule,
+                counts: Some(scored.counts),
+                ..contribution
+            };
+            self.save(ctx, charged, writes);
+        }))
+    }
+
     /// The models were evaluated. Where that failed, no record can have caused it, and a report of nothing takes the place
     /// of the measurement: whether one comes tells nothing.
     pub(crate) fn evaluated(
@@ -127,7 +144,7 @@ impl Contributor {
         ctx: &mut Context<'_>,
         blobs: &mut Blobs,
         batch: BatchId,
-        result: Result<Vec<u64>, String>,
+        (result, counts): (Result<Vec<u64>, String>, Option<LocalCounts>),
     ) -> Result<(), StoreError> {
         let Some((contribution, view)) = self.waiting(ctx, batch, &State::Reserved)? else {
             return Ok(());
@@ -149,6 +166,7 @@ impl Contributor {
             state: State::Charged { values },
             schedule: contribution.schedule.done(ctx.now, &view.task),
             detail,
+            counts,
             ..contribution
         };
         self.save(ctx, charged, Batch::new());
@@ -202,6 +220,33 @@ impl Contributor {
     }
 }
 
+/// The write that charges a contribution to its source's budget, or why it cannot be charged.
+fn charge(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    contribution: &Contribution,
+) -> Result<Result<Batch, CommandError>, StoreError> {
+    let cost = match params::check(&view.task) {
+        Ok(cost) => cost,
+        Err(error) => return Ok(Err(CommandError::new("refused", error.to_string()))),
+    };
+    if let Err(error) = datasets::pinned(&ctx.view, &contribution.pinned())? {
+        return Ok(Err(error));
+    }
+    // Several steps of a campaign may have been joined at once, and its owner may have left it.
+    let allowed = (contribution.dataset.as_str(), contribution.epsilon_max);
+    if let Err(detail) = campaigns::pays(ctx, view, allowed)? {
+        return Ok(Err(CommandError::new("refused", detail)));
+    }
+    let (id, relation) = (charge_id(contribution.batch()), params::relation(&view.task));
+    let filter = budgets::charged(&ctx.view, &contribution.source, id, relation, cost)?;
+    Ok(filter.map(|filter| {
+        let mut writes = Batch::new();
+        budgets::put_filter(&mut writes, &contribution.source, &filter);
+        writes
+    }))
+}
+
 /// What a round of training asks for, with the weights that it begins from; nothing inside where the task is none, nothing at
 /// all while a round before it is not all here.
 fn lesson(ctx: &Context<'_>, task: &Task) -> Result<Option<Option<Box<Lesson>>>, StoreError> {
@@ -237,7 +282,7 @@ pub(super) fn evaluate(
             releases: task.statistics.releases.clone(),
             slices: task.statistics.slices.clone(),
             schema: params::schema_params(task),
-            extra: task.statistics.extra.clone(),
+            extra: Box::new(task.statistics.extra.clone()),
             is_held_out: task.training.is_some(),
         },
     };

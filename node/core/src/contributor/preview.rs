@@ -1,6 +1,7 @@
 //! A preview of joining a task: nothing is written, charged or sent.
 
 pub use fieldmark_api::budgets::Price;
+use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::{ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -38,14 +39,14 @@ fn price_of(source: &str, filter: &Filter, cost: Rho) -> Price {
 }
 
 /// What joining a task with a dataset would cost, and why it would be refused.
-pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str) -> CommandResult {
+pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mode) -> CommandResult {
     let Some(view) = tasks::task(&ctx.view, &task)? else {
         let message = format!("task {} not found on this node", task.short());
         return Ok(Err(CommandError::new("not-found", message)));
     };
     let (price, organisation) = prices(ctx, &view, dataset)?.unzip();
     let preview = Preview {
-        refusal: refusal(ctx, &view, dataset)?,
+        refusal: refusal(ctx, &view, dataset, mode)?,
         price,
         organisation: organisation.flatten(),
     };
@@ -53,7 +54,12 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str) -> Comma
 }
 
 /// Why this node would not join, by the checks that joining makes.
-fn refusal(ctx: &Context<'_>, view: &TaskView, dataset: &str) -> Result<Option<CommandError>, StoreError> {
+fn refusal(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    dataset: &str,
+    mode: Mode,
+) -> Result<Option<CommandError>, StoreError> {
     let mut before = contributions(&ctx.view)?.into_iter();
     if let Some(before) = before.find(|one| one.batch() == view.batch() && one.state != State::Failed) {
         return Ok(Some(CommandError::new(
@@ -64,7 +70,7 @@ fn refusal(ctx: &Context<'_>, view: &TaskView, dataset: &str) -> Result<Option<C
     if let Some(why) = own_log::silence(ctx)? {
         return Ok(Some(CommandError::new("refused", why)));
     }
-    Ok(admissible(ctx, view, dataset)?.err())
+    Ok(admissible(ctx, view, dataset, mode)?.err())
 }
 
 /// What the task costs of the data source's budget, and of the organisation's.

@@ -4,6 +4,8 @@
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use serde::{Deserialize, Serialize};
 
+use super::Contribution;
+
 /// What a report needs to reach the leader, in milliseconds.
 const LAST_MS: u64 = 500;
 
@@ -26,12 +28,22 @@ impl Schedule {
     pub(super) fn new(now: u64, work_ms: u64, task: &Task) -> Result<Self, String> {
         let leaves_at_ms = now.saturating_add(work_ms);
         if leaves_at_ms > latest(task) {
-            return Err(format!(
-                "a report for this task can take up to {} to prepare, regardless of the data, but the window closes in {}; \
-                 nothing was read or charged. The task needs a longer window, a smaller `records_max` or faster models",
-                span(work_ms),
-                span(task.closes_at_ms.saturating_sub(now))
-            ));
+            let is_challenge = task.recurrence.is_none() && task.training.is_none();
+            let other_mode = if is_challenge {
+                "If you trust the models, join with --trust-models, which needs no padding and can use a GPU. Otherwise the"
+            } else {
+                "The"
+            };
+            return Err(match work_ms {
+                0 => "the window is closed; nothing was charged".to_owned(),
+                _ => format!(
+                    "in isolated mode, a report for this task takes {} on this machine, regardless of the data, but the window \
+                     closes in {}; nothing was charged. {other_mode} task needs a longer window, a smaller `records_max` or \
+                     faster models",
+                    span(work_ms),
+                    span(task.closes_at_ms.saturating_sub(now))
+                ),
+            });
         }
         Ok(Self {
             from_ms: now,
@@ -53,6 +65,18 @@ impl Schedule {
             ..self
         }
     }
+}
+
+/// When the planned time of these contributions ends, and the next task may start.
+pub fn free_at<'c>(contributions: impl IntoIterator<Item = &'c Contribution>) -> u64 {
+    let active = contributions.into_iter().filter(|one| !one.state.ended());
+    active.map(|one| one.schedule.leaves_at_ms).max().unwrap_or(0)
+}
+
+/// The milliseconds that the window has left for a report whose work starts at `now`.
+#[must_use]
+pub fn available_ms(task: &Task, now: u64) -> u64 {
+    latest(task).saturating_sub(now.max(task.opens_at_ms))
 }
 
 /// When a report has to be on its way: a while before contributors stop.
@@ -96,5 +120,6 @@ mod tests {
     fn work_that_does_not_fit_the_window_is_refused_with_both_times() {
         let error = Schedule::new(10_000, 3_600_000, &window(100_000)).unwrap_err();
         assert!(error.contains("60 minutes") && error.contains("90 s"), "{error}");
+        assert!(error.contains("--trust-models"), "{error}");
     }
 }

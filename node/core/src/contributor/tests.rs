@@ -321,3 +321,69 @@ fn notes_of_old_are_read() {
     let read: Contribution = serde_json::from_str(&note).unwrap();
     assert_eq!((read.version.as_str(), read.epsilon_max), ("", None));
 }
+
+#[test]
+fn a_second_task_starts_at_the_planned_end_of_the_first() {
+    let second_leaves = |first_takes_ms| {
+        let mut taking = Taking::part(first_takes_ms, &Ok(vec![40, 40]));
+        let (task, challenge) = posed(&taking.node);
+        let (task, name) = (task.with_name("dogs"), "dogs".to_owned());
+        let challenge = Challenge { name, ..challenge };
+        let Ok(Reply::Recorded(ids)) = taking.node.command(Command::CreateChallenge { task, challenge })
+        else {
+            panic!("the challenge is signed")
+        };
+        let (task, dataset) = (ids[1], "july".to_owned());
+        let command = Box::new(Command::Join { task, dataset });
+        taking
+            .inputs
+            .push((OPENS_AT_MS + 500, Input::Command { id: 2, command }));
+        assert_eq!(taking.sends(OPENS_AT_MS + 10_000), None);
+        let all = contributions(taking.node.store()).unwrap();
+        let [first, second] =
+            [false, true].map(|is| all.iter().find(|one| (one.task == task) == is).unwrap().schedule);
+        assert!(
+            second.from_ms > first.leaves_at_ms,
+            "its trial waits too: {first:?} {second:?}"
+        );
+        second.leaves_at_ms
+    };
+    assert_eq!(second_leaves(200), second_leaves(2_900));
+}
+
+fn scored(node: &Node, version: &str, values: &[u64]) -> Command {
+    let scored = ScoredSums {
+        task: tasks::tasks(node.store())
+            .map(|tasks| tasks.first().map(|task| task.id))
+            .unwrap()
+            .unwrap(),
+        version: version.into(),
+        values: values.into(),
+        counts: LocalCounts::default(),
+    };
+    let dataset = "july".into();
+    Command::JoinScored { dataset, scored }
+}
+
+#[test]
+fn scored_sums_are_stored_with_their_charge_and_reported_once() {
+    let mut node = joined();
+    let charges = |node: &Node| crate::spending::budgets(node.store()).unwrap()[0].charges;
+    for (version, values, code) in [("2", [40, 40], "conflict"), ("1", [40, 41], "invalid")] {
+        let command = scored(&node, version, &values);
+        assert_eq!(node.command(command).unwrap_err().code, code);
+        assert!(charges(&node) == 0 && contributions(node.store()).unwrap().is_empty());
+    }
+    let command = scored(&node, "1", &[40, 30]);
+    assert_eq!(node.command(command), Ok(Reply::Joined));
+    // Killed before the report is made, and joined again with other sums.
+    node = node.restart();
+    let command = scored(&node, "1", &[40, 10]);
+    assert!(matches!(node.command(command), Ok(Reply::JoinedBefore(_))));
+    let kept = contributions(node.store()).unwrap().swap_remove(0);
+    let values = vec![40, 30];
+    assert_eq!(
+        (kept.state, kept.mode, charges(&node)),
+        (State::Charged { values }, Mode::Trusted, 1)
+    );
+}

@@ -75,9 +75,10 @@ impl Measured {
     fn scores(&self, release: &RecordId) -> Option<String> {
         let scores = ModelScores::of(&self.aggregate, self.place(release)?);
         let percent = |score: Micro| format!("{:.1}%", score.to_f64() * 100.0);
-        let kind = match self.inputs.task.task.statistics.extra.score {
+        let extra = &self.inputs.task.task.statistics.extra;
+        let kind = match extra.score {
             ScoreKind::Correct => String::new(),
-            other => format!("{} ", other.name()),
+            _ => format!("{} ", extra.metric()),
         };
         let field = format!("{kind}{}", percent(scores.field.value()?));
         let worst = scores.worst_slice().filter(|_| scores.slices.len() > 1);

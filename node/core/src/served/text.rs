@@ -36,7 +36,12 @@ pub fn is_right(answer: &str, truth: &str) -> bool {
 /// # Errors
 /// [`Unmeasurable`], naming the first thing that it asks for beyond that.
 pub fn measurable(extra: &Extra) -> Result<(), Unmeasurable> {
-    let is_beyond = |statistic: &&Statistic| !matches!(statistic, Statistic::Wins | Statistic::InputDrift);
+    let is_beyond = |statistic: &&Statistic| {
+        !matches!(
+            statistic,
+            Statistic::Wins | Statistic::InputDrift | Statistic::Failures
+        )
+    };
     let beyond = match (extra.score, extra.collected.iter().find(is_beyond)) {
         (ScoreKind::BrierScore | ScoreKind::Closeness, _) => format!("the metric '{}'", extra.score.name()),
         (_, Some(statistic)) => format!("the statistic '{}'", statistic.name()),

@@ -80,13 +80,22 @@ pub fn read_raw(files: &[PathBuf], options: &Options, models: &[String]) -> Resu
         .any(|found| found.own_id.is_some());
     match (position.filter(|_| !has_own_ids), wanted.id, files.first()) {
         (Some(position), Some(id), Some(path)) if id != position => {
-            let fix = "its records lack the field that --id names; add it to the evaluated data, or omit --id";
-            return Err(ScoresError::NoIds { path: path.clone(), fix });
+            let fix =
+                "its records lack the field that --id names; add it to the evaluated data, or omit --id";
+            return Err(ScoresError::NoIds {
+                path: path.clone(),
+                fix,
+            });
         }
-        (Some(position), None, _) => found.notes.push(format!(
-            "The records have no field `id`, so `{position}`, their position from 0, is used as the record id. Add an `id` \
-             field to the evaluated data, or name it with --id."
-        )),
+        // Positions would silently match other records of the dataset.
+        (Some(_), None, Some(path)) => {
+            let fix =
+                "its records have no field `id`; add one to the evaluated data, or name the field with --id";
+            return Err(ScoresError::NoIds {
+                path: path.clone(),
+                fix,
+            });
+        }
         _ => {}
     }
     found.add(runs, has_own_ids);

@@ -17,7 +17,7 @@ use crate::reading::Selection;
 
 /// The directories of cached responses and of checkpoints, in the host's cache.
 pub(crate) const RESPONSES: &str = "answers";
-const CHECKPOINTS: &str = "checkpoints";
+pub(crate) const CHECKPOINTS: &str = "checkpoints";
 
 /// What to evaluate.
 #[derive(Debug, Clone, Default)]

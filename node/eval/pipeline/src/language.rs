@@ -3,10 +3,12 @@
 
 mod cost;
 mod data;
+mod external;
 mod judged;
 mod models;
 mod own;
 mod session;
+mod signed;
 mod single;
 
 use std::collections::BTreeMap;
@@ -18,9 +20,11 @@ use fieldmark_results::{Answering, CommandError, LocalScores};
 
 pub use self::cost::shown as cost_text;
 pub(crate) use self::data::Data;
+pub use self::external::pinned;
 use self::models::Asked;
 pub(crate) use self::models::{Models, partition};
 use self::session::Asking;
+pub use self::signed::{Grade, Graded, SignedPrompt};
 pub(crate) use self::single::Single;
 use crate::evaluate::{Outcome, Request};
 use crate::host::Host;

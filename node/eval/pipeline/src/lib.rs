@@ -7,15 +7,17 @@
 //! | [`models`], [`data`], [`unlabelled`] | finds the models and the data that the user names |
 //! | `reading` | reads a dataset in chunks while models work |
 //! | `runner`, `checkpoints`, `packaged` | models in sandboxed runners: predicting, resuming, scoring |
+//! | `guarded` | the same models for private reports in trusted mode |
 //! | `language` | language models behind servers: tasks, prompts, judges |
 //! | [`explain`] | puts either kind of predictor behind `fieldmark_explain` |
 //!
-//! Private tasks have their own loop in the node, with a fork for each record, but use the same [`Fit`] and scorers.
+//! Isolated private tasks have their own loop in the node, with a fork for each record, but use the same [`Fit`] and scorers.
 
 mod checkpoints;
 pub mod data;
 mod evaluate;
 pub mod explain;
+mod guarded;
 mod host;
 mod language;
 pub mod models;
@@ -25,8 +27,9 @@ mod runner;
 pub mod unlabelled;
 
 pub use evaluate::{Outcome, Prompting, Request, clear_caches, evaluate, is_packaged};
+pub use guarded::SCORE_AGAIN;
 pub use host::{Context, Host, Registered, absolute, block_on, is_image, is_path};
-pub use language::{cost_text, tasks};
+pub use language::{Grade, Graded, SignedPrompt, cost_text, pinned, tasks};
 pub use packaged::{Entrant, Run, Sink, compare};
 pub use reading::{Predicted, Reading, Selection};
 pub use runner::{Bins, Candidate, Fit, Inputs, Output};

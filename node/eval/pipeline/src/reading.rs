@@ -103,12 +103,12 @@ impl Predicted {
                 let has_view =
                     |(at, source): (usize, &Source)| source.views.contains_key(name.as_str()).then_some(at);
                 let records: Vec<usize> = sources.iter().enumerate().filter_map(has_view).collect();
-                let predicted = candidate.predict(&sources, name, advance).await?;
+                let predicted = candidate.outputs(&sources, name, advance).await?;
                 for (at, output) in records.into_iter().zip(predicted) {
                     if let Some(place) =
                         outputs.get_mut((at * candidates.len() + model) * slices.len() + slice)
                     {
-                        *place = Some(output);
+                        *place = output;
                     }
                 }
             }
@@ -116,7 +116,8 @@ impl Predicted {
         Ok(Self { sources, outputs })
     }
 
-    /// Every record with its outputs: those of each model in turn, by slice. A slice that the record lacks has none.
+    /// Every record with its outputs: those of each model in turn, by slice. A slice that the record lacks has none, and neither
+    /// has one on which a guarded model failed.
     pub fn records(&self) -> impl Iterator<Item = (&Source, &[Option<Output>])> {
         let each = self.outputs.len() / self.sources.len().max(1);
         let outputs = move |at: usize| self.outputs.get(at * each..(at + 1) * each).unwrap_or_default();

@@ -11,11 +11,12 @@ use fieldmark_prediction::{
 };
 use fieldmark_results::CommandError;
 use fieldmark_scorers::Target;
-use fieldmark_serving::Model;
+use fieldmark_serving::{Failure, Model};
 use fieldmark_tensors::Tensor;
 use tokio::sync::mpsc;
 
 use crate::checkpoints::Checkpoints;
+use crate::guarded::Guard;
 use crate::host::invalid;
 
 /// Most columns whose order is told; more are pixels and the like.
@@ -257,6 +258,8 @@ pub struct Candidate {
     pub fit: Fit,
     model: Model,
     pub(crate) checkpoints: Option<Checkpoints>,
+    /// Present if its predictions go into a private report.
+    pub(crate) guard: Option<Guard>,
 }
 
 impl Candidate {
@@ -267,6 +270,7 @@ impl Candidate {
             fit,
             model,
             checkpoints: None,
+            guard: None,
         }
     }
 
@@ -285,7 +289,8 @@ impl Candidate {
         while let Some((mut request, bins)) = requests.recv().await {
             let (outputs, took) = self
                 .infer(std::mem::take(&mut request.inputs), request.records)
-                .await?;
+                .await
+                .map_err(|failure| CommandError::new("runner", failure.message))?;
             let decoded = self.fit.decoder.decode(&outputs, request.rows);
             let decoded = decoded.and_then(|decoded| request.answers(decoded));
             let decoded = decoded.map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
@@ -304,11 +309,11 @@ impl Candidate {
     }
 
     /// The outputs for a request, and its duration unless they come from a checkpoint.
-    async fn infer(
+    pub(crate) async fn infer(
         &self,
         inputs: Vec<Tensor>,
         records: usize,
-    ) -> Result<(Vec<Tensor>, Option<Duration>), CommandError> {
+    ) -> Result<(Vec<Tensor>, Option<Duration>), Failure> {
         let checkpoints = self.checkpoints.as_ref();
         if let Some(outputs) = checkpoints.and_then(|checkpoints| checkpoints.load(&inputs, records)) {
             return Ok((outputs, None));
@@ -317,8 +322,7 @@ impl Candidate {
             checkpoints.map(|checkpoints| (checkpoints, inputs.clone())),
             Instant::now(),
         );
-        let outputs = self.model.infer(inputs).await;
-        let outputs = outputs.map_err(|failure| CommandError::new("runner", failure.message))?;
+        let outputs = self.model.infer(inputs).await?;
         let took = started.elapsed();
         if let Some((checkpoints, inputs)) = kept {
             checkpoints.store(&inputs, &outputs, took);

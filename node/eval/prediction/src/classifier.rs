@@ -1,7 +1,5 @@
 //! Outputs as classes.
 
-use std::collections::BTreeSet;
-
 use fieldmark_protocol::manifest::{Output, Role};
 use fieldmark_tensors::{Datatype, Tensor};
 
@@ -21,8 +19,6 @@ pub struct Classifier {
     pub(crate) scores: Option<Scores>,
     /// The output that names the class.
     pub(crate) name: Option<Name>,
-    /// Where several labels may hold at once: how they are read, and those of each class.
-    sets: Option<(Independent, Vec<BTreeSet<usize>>)>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -46,8 +42,14 @@ impl Classifier {
     /// # Errors
     /// [`Unfit::Answer`] where there are none, or it cannot be told which class is which.
     pub fn new(signature: &Signature, labels: &[String]) -> Result<Self, Unfit> {
-        if let Some(independent) = Independent::new(signature) {
-            return Self::of_sets(independent, labels);
+        // A multi-label model has no classes that exclude each other; [`Independent`] reads its outputs.
+        if Independent::new(signature).is_some() {
+            return Ok(Self {
+                classes: Vec::new(),
+                assumed: false,
+                scores: None,
+                name: None,
+            });
         }
         let outputs = &signature.outputs;
         let count = match signature.labels.len() {
@@ -105,22 +107,6 @@ impl Classifier {
             assumed,
             scores,
             name,
-            sets: None,
-        })
-    }
-
-    /// Of a model that may give several labels at once: its classes are the sets of them that the data has.
-    fn of_sets(independent: Independent, labels: &[String]) -> Result<Self, Unfit> {
-        let sets = labels
-            .iter()
-            .map(|label| independent.places(label))
-            .collect::<Result<_, _>>()?;
-        Ok(Self {
-            classes: labels.to_vec(),
-            assumed: false,
-            scores: None,
-            name: None,
-            sets: Some((independent, sets)),
         })
     }
 
@@ -135,17 +121,6 @@ impl Classifier {
     /// # Errors
     /// [`RecordError::Answer`] for outputs that are not what was declared.
     pub fn read(&self, outputs: &[Tensor]) -> Result<Vec<Classification>, RecordError> {
-        if let Some((independent, sets)) = &self.sets {
-            let class = |probabilities: &Vec<f64>| {
-                let held = Independent::held(probabilities);
-                Classification {
-                    // The labels are independent, and each is predicted or not, whichever is likelier.
-                    confidence: Some(probabilities.iter().map(|p| p.max(1.0 - p).min(1.0)).product()),
-                    ..self.certain(sets.iter().position(|set| *set == held))
-                }
-            };
-            return Ok(independent.read(outputs)?.iter().map(class).collect());
-        }
         let scored = self.scores.as_ref();
         let scored = scored
             .map(|scores| scores.read(found(outputs, &scores.output)?))
@@ -175,7 +150,6 @@ impl Classifier {
         Classification {
             logits: (0..self.classes.len()).map(logit).collect(),
             named: Some(class.map_or(Named::Other, Named::Class)),
-            confidence: None,
         }
     }
 
@@ -237,7 +211,6 @@ impl Scores {
                 logits
             },
             named: None,
-            confidence: None,
         }
     }
 }

@@ -52,8 +52,7 @@ impl Decoder {
         }
     }
 
-    /// The decoder of a classifier that must know all these labels. The classes of a model that does not declare them, and the
-    /// sets of a multi-label model, are the labels given here.
+    /// The decoder of a classifier that must know all these labels.
     ///
     /// # Errors
     /// As [`Classifier::new`].

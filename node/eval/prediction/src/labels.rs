@@ -43,6 +43,23 @@ pub fn meant(labels: &[String], classes: &[String], order: &[String]) -> BTreeMa
     by_name.or_else(by_place).or_else(by_order).unwrap_or_default()
 }
 
+/// The class that one label means, by the rules of [`meant`] but from that label alone, as private reports need it.
+#[must_use]
+pub fn class_of<'c>(label: &str, classes: &'c [String], order: &[String]) -> Option<&'c String> {
+    let find = |label: &str| classes.iter().find(|class| *class == label);
+    // A reader writes `1.0` as `1` only if all labels are whole numbers.
+    let number = label.parse::<f64>().ok();
+    let by_number = || {
+        classes
+            .iter()
+            .find(|class| number.is_some() && class.parse().ok() == number)
+    };
+    find(label).or_else(by_number).or_else(|| {
+        let label = number.map_or_else(|| label.to_owned(), |number| number.to_string());
+        find(meant(std::slice::from_ref(&label), classes, order).get(&label)?)
+    })
+}
+
 /// A name without what people write differently.
 pub(crate) fn plain(name: &str) -> String {
     let letters = name.chars().filter(|c| ![' ', '-', '_'].contains(c));
@@ -63,6 +80,20 @@ mod tests {
             .iter()
             .map(|(a, b)| ((*a).to_owned(), (*b).to_owned()))
             .collect()
+    }
+
+    #[test]
+    fn one_label_is_matched_without_the_others() {
+        let of = |label, classes: [&str; 2]| class_of(label, &classes.map(str::to_owned), &[]).cloned();
+        for label in ["POSITIVE", "positive", "1", "1.0", "True"] {
+            assert_eq!(
+                of(label, ["NEGATIVE", "POSITIVE"]).as_deref(),
+                Some("POSITIVE"),
+                "{label}"
+            );
+        }
+        assert_eq!(of("1", ["1.0", "2.0"]).as_deref(), Some("1.0"));
+        assert_eq!((of("rare", ["no", "yes"]), of("2", ["no", "yes"])), (None, None));
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub use decoder::Decoder;
 pub use error::{RecordError, Unfit};
 pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use independent::Independent;
-pub use labels::meant;
+pub use labels::{class_of, meant};
 pub use prediction::{output_tensors, predictions, written};
 pub use preparation::{Preparation, Request};
 pub use regressor::Regressor;

@@ -7,8 +7,6 @@ pub struct Classification {
     pub logits: Vec<f32>,
     /// The class, where the model says it itself.
     pub named: Option<Named>,
-    /// For a multi-label model, the probability of the predicted set of labels, which the logits do not give.
-    pub confidence: Option<f64>,
 }
 
 /// A class that a model names. It need not be the likeliest.

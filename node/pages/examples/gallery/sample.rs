@@ -87,6 +87,7 @@ pub(crate) fn row(name: &str, rank: [u16; 2], scores: [f64; 5]) -> ModelRow {
         .collect();
     let worst = SLICES.iter().zip(scores).min_by(|a, b| a.1.total_cmp(&b.1));
     ModelRow {
+        origin: None,
         release: id(name),
         name: name.to_owned(),
         author: Some(key(name)),
@@ -179,6 +180,7 @@ fn models() -> Vec<ModelRow> {
 /// Six models, clearly apart at both ends.
 pub(crate) fn board() -> Board {
     Board {
+        prompt: None,
         challenge: id("challenge"),
         name: "digits-in-the-field".into(),
         scenario:

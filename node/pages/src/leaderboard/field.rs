@@ -140,6 +140,7 @@ impl Table<'_> {
 
 fn marks(row: &ModelRow) -> Markup {
     html! {
+        @if let Some(origin) = &row.origin { " " span.badge { (origin) } }
         @if row.withdrawn { " " span.badge.bad { span aria-hidden="true" { "✕" } " withdrawn" } }
         @if row.field.conservative {
             " " abbr.badge title="Wider than 95% coverage requires: a worst case or a large margin replaces a value obscured by noise." {

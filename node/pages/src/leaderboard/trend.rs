@@ -79,7 +79,7 @@ impl Chart<'_> {
         html! {
             div.trend-row {
                 div.name {
-                    @if setting.host == PageHost::File { (text::reference(&model.name)) }
+                    @if !setting.has_page(&model.name) { (text::reference(&model.name)) }
                     @else { a href={ "/models/" (model.release) } { (text::reference(&model.name)) } }
                     @if let Some(last) = model.points.last() {
                         span.interval { "latest " (self.digits.cell(&last.field)) }

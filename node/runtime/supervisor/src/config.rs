@@ -156,6 +156,8 @@ pub struct RunnerSpec {
     /// What an answer about a private record may take in all, where the sample would give it less: up to ten times the sample.
     /// Default: nothing.
     pub record_room: Duration,
+    /// Whether its private sample stands for the longest record, so that generated text must not end early while it is timed.
+    pub is_sample_longest: bool,
     /// What it answers gradients of, in place of its outputs: see [`Training`]. Default: nothing.
     pub training: Option<Training>,
 }
@@ -206,6 +208,7 @@ impl RunnerSpec {
             tokenizer: None,
             private: None,
             record_room: Duration::ZERO,
+            is_sample_longest: false,
             training: None,
         }
     }

@@ -53,6 +53,10 @@ fn cases() -> Vec<Case> {
     };
     vec![
         classes(Extra::default()),
+        Case {
+            targets: &["A", "B", "C"],
+            ..classes(Extra::default())
+        },
         classes(Extra {
             collected: [Statistic::Confusion].into(),
             classes: strings(&["a", "b", "c"]),
@@ -167,17 +171,8 @@ impl Case {
         let (file, is_regression) = (self.data(folder.path(), rng), self.extra.target_range.is_some());
 
         let slices = file.summary().slices.clone();
-        let question = Question {
-            slices: &slices,
-            extra: &self.extra,
-            version: SCORER_VERSION,
-        };
-        let private = question.fit(
-            &signature,
-            None,
-            ("data", &file.summary().labels),
-            &DatasetSchema::of(&file),
-        );
+        let question = Question::new(&slices, &self.extra, SCORER_VERSION);
+        let private = question.fit(&signature, None, ("data", &DatasetSchema::of(&file)));
         let (private, local) = (
             private.unwrap(),
             Fit::local(&signature, ("data", &file), true).unwrap(),
@@ -206,7 +201,7 @@ impl Case {
                 is_generated: false,
                 scores: &scores,
             });
-            let view = question.view(&source.target, &there).unwrap();
+            let view = question.read(&private.decoder, &source.target, &there).unwrap();
             schema
                 .add(
                     at,
@@ -256,17 +251,12 @@ fn the_confidence_of_a_multi_label_model_is_the_probability_of_its_set() {
         ..Case::default()
     };
     let (signature, _) = case.model(&mut ChaCha20Rng::seed_from_u64(0));
-    let question = Question {
-        slices: &[],
-        extra: &case.extra,
-        version: 5,
-    };
-    let decoder = question.decoder(&signature, &strings(&["toxic"])).unwrap();
-    // The second set is not among the labels of the data.
+    let question = Question::new(&[], &case.extra, SCORER_VERSION);
+    let decoder = question.decoder(&signature).unwrap();
     let output = Tensor::fp32("y", [2, 2], &[0.75, 0.125, 0.75, 0.875]);
     let view = |prediction: &Prediction| {
         let view = question
-            .view(&Target::Class("toxic".to_owned()), prediction)
+            .read(&decoder, &Target::Class("toxic".to_owned()), prediction)
             .unwrap();
         (view.correct, view.confidence)
     };

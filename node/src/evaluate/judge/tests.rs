@@ -29,7 +29,6 @@ fn scores(classes: &[String], logits: &[f32]) -> Prediction {
         Classification {
             logits: logits.to_vec(),
             named: None,
-            confidence: None,
         },
     )
 }
@@ -47,11 +46,7 @@ fn classes() -> Extra {
 #[test]
 fn answers_are_counted_in_the_task_s_order_of_classes() {
     let (extra, slices) = (classes(), ["clean".to_owned()]);
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let model = own(&["yes", "no"]);
     question.fits(&model).unwrap();
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
@@ -75,11 +70,7 @@ fn answers_are_counted_in_the_task_s_order_of_classes() {
 #[test]
 fn the_class_that_a_model_names_is_its_answer_however_likely() {
     let (extra, slices) = (classes(), ["clean".to_owned()]);
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     let said = |named| {
         let logits = vec![3.0, 1.0];
@@ -88,7 +79,6 @@ fn the_class_that_a_model_names_is_its_answer_however_likely() {
             Classification {
                 logits,
                 named: Some(named),
-                confidence: None,
             },
         );
         question.view(&source.target, &said).unwrap()
@@ -101,11 +91,7 @@ fn the_class_that_a_model_names_is_its_answer_however_likely() {
 #[test]
 fn a_release_with_other_classes_is_refused() {
     let (extra, slices) = (classes(), []);
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let error = question.fits(&own(&["yes", "no", "maybe"])).unwrap_err();
     assert!(error.contains("must be the same"), "{error}");
 }
@@ -113,11 +99,7 @@ fn a_release_with_other_classes_is_refused() {
 #[test]
 fn a_label_outside_the_task_s_classes_counts_as_wrong_for_its_record_alone() {
     let (extra, slices) = (classes(), ["clean".to_owned()]);
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let source = source(Target::Class("maybe".to_owned()), &["clean"]);
     let view = question
         .view(&source.target, &scores(&own(&["no", "yes"]), &[1.0, 2.0]))
@@ -134,11 +116,7 @@ fn a_label_outside_the_task_s_classes_counts_as_wrong_for_its_record_alone() {
 #[test]
 fn a_record_without_any_view_does_not_count() {
     let (extra, slices) = (classes(), ["clean".to_owned(), "blur".to_owned()]);
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let source = source(Target::Class("yes".to_owned()), &["clean"]);
     assert_eq!(question.outcome(&source, &[None, None], &[]), None);
     let unanswered = Some(question.unanswered(&source));
@@ -157,11 +135,7 @@ fn a_number_is_judged_within_the_declared_range() {
         ..Extra::default()
     };
     let slices = ["clean".to_owned()];
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let source = source(Target::Value(5.0), &["clean"]);
     let view = question.view(&source.target, &Prediction::Value(15.0)).unwrap();
     assert_eq!((view.error, view.place), (0.5, 0.75));
@@ -177,11 +151,7 @@ fn a_preference_is_between_two_named_models() {
         ..Extra::default()
     };
     let slices = ["all".to_owned()];
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let models = ["one@1.0.0", "two@1.0.0"].map(str::to_owned);
     let mut source = source(Target::Preference(Preference::B), &["all"]);
     source.attributes = BTreeMap::from([
@@ -209,11 +179,7 @@ fn a_number_without_a_declared_range_is_not_measured() {
         },
         ["clean".to_owned()],
     );
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: SCORER_VERSION,
-    };
+    let question = Question::new(&slices, &extra, SCORER_VERSION);
     assert!(
         question
             .view(&Target::Value(2.0), &Prediction::Value(902.0))
@@ -226,11 +192,7 @@ fn tasks_of_earlier_versions_are_scored_as_released_nodes_score_them() {
     let slices = ["clean".to_owned()];
     let correct = |extra: &Extra, truth: &str, said: &Prediction| {
         [SCORER_VERSION - 1, SCORER_VERSION].map(|version| {
-            let question = Question {
-                slices: &slices,
-                extra,
-                version,
-            };
+            let question = Question::new(&slices, extra, version);
             question
                 .view(&Target::Class(truth.to_owned()), said)
                 .unwrap()
@@ -250,11 +212,7 @@ fn tasks_of_earlier_versions_are_scored_as_released_nodes_score_them() {
 #[test]
 fn free_text_is_compared_with_its_own_truth() {
     let (extra, slices) = (Extra::default(), ["clean".to_owned()]);
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let view = |truth: &str| {
         let (truth, said) = (
             Target::Class(truth.to_owned()),

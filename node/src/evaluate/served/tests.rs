@@ -77,11 +77,7 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
         },
         ["field".to_owned()],
     );
-    let question = Question {
-        slices: &slices,
-        extra: &extra,
-        version: 1,
-    };
+    let question = Question::new(&slices, &extra, 1);
     let unlabelled = outcome(&question, None).details.unwrap();
     assert_eq!((unlabelled.class, unlabelled.views), (None, vec![vec![None]]));
 }
@@ -107,11 +103,7 @@ fn no_prediction_keeps_others_from_counting() {
             missing_views,
             ..Extra::default()
         };
-        let question = Question {
-            slices: &slices,
-            extra: &extra,
-            version: 1,
-        };
+        let question = Question::new(&slices, &extra, 1);
         let schema = Schema::new(&SchemaParams {
             models: 1,
             slices: 1,

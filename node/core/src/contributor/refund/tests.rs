@@ -230,6 +230,8 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
     let half = Rho::from_units(filter.limit().units() / 2);
     filter.reserve(charge_id(batch), half).unwrap();
     let contribution = Contribution {
+        mode: Default::default(),
+        counts: None,
         task: batch.task,
         window: batch.window,
         dataset: SOURCE.into(),

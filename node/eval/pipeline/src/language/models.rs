@@ -197,7 +197,7 @@ fn titled(server: &Server) -> String {
     }
 }
 
-fn servers(args: &Prompting) -> anyhow::Result<Vec<Server>> {
+pub(super) fn servers(args: &Prompting) -> anyhow::Result<Vec<Server>> {
     if args.endpoints.is_empty() {
         return Ok(Server::local(&args.send_data_to));
     }

@@ -22,6 +22,9 @@ use crate::status::SharedStatus;
 /// Stands for the text in the template.
 const PLACEHOLDER: &str = "fieldmark7f3a9c1e";
 
+/// Tokens of free text that a model is timed on. It is scored by exact match, so a correct response is short.
+const TIMED_TOKENS: u32 = 64;
+
 /// What stands before a text and after it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Prompt {
@@ -78,6 +81,8 @@ pub(crate) struct Asking<'a> {
     /// Longest time for one text, or one request of a client.
     pub(crate) time_max: Duration,
     pub(crate) status: &'a SharedStatus,
+    /// Whether it is being timed, so that free text must not end early.
+    pub(crate) is_timed: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -129,8 +134,14 @@ impl Asking<'_> {
                 Err(_) => Err(Trouble::Nonsense("its embeddings differ in length".to_owned())),
             };
         };
+        let is_forced = self.is_timed && labels.is_empty();
+        let tokens = if is_forced {
+            TIMED_TOKENS.min(*tokens_max)
+        } else {
+            *tokens_max
+        };
         let settings = json!({
-            "n_predict": tokens_max, "grammar": grammar(labels), "stream": true,
+            "n_predict": tokens, "ignore_eos": is_forced, "grammar": grammar(labels), "stream": true,
             // The same text gets the same answer, whatever was asked before.
             "temperature": 0, "seed": 0, "cache_prompt": false,
         });

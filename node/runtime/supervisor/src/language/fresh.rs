@@ -38,6 +38,8 @@ pub(crate) struct Origin<'a> {
 pub(crate) struct Fresh {
     prompt: Prompt,
     pace: Pace,
+    /// Whether the pace is still being measured on the longest record.
+    is_timed: bool,
 }
 
 /// An answer or none, and the processor time that its server took.
@@ -64,6 +66,7 @@ impl Fresh {
                 processor: whole,
                 whole,
             },
+            is_timed: spec.is_sample_longest,
         };
         let mut quickest = Quickest {
             processor: whole,
@@ -85,7 +88,7 @@ impl Fresh {
             quickest.whole = quickest.whole.min(took);
         }
         let (pace, record_time) = Pace::after(quickest, 2 * LOOK, spec.record_room);
-        fresh.pace = pace;
+        (fresh.pace, fresh.is_timed) = (pace, false);
         origin
             .status
             .update(|status| status.record_time = Some(record_time));
@@ -139,6 +142,7 @@ impl Fresh {
             release: origin.release,
             output: origin.spec.output(),
             time_max: self.pace.whole,
+            is_timed: self.is_timed,
             // The numbers of tokens of private records are told to nobody.
             status: &SharedStatus::new(crate::RunnerStatus::default()),
         };

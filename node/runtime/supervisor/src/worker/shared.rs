@@ -36,6 +36,7 @@ impl Lent {
         listener: Option<Listener>,
     ) -> Result<Vec<Tensor>, Trouble> {
         let asking = Asking {
+            is_timed: false,
             server: &self.serving.server,
             prompt: &self.serving.prompt,
             release: &self.release,

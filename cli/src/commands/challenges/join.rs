@@ -1,0 +1,248 @@
+//! `challenge join`: in isolated mode the node does the work, and in trusted mode this command scores the records first.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use fieldmark_api::challenges::{
+    ChallengeDetail, JoinChallenge, JoinPreview, JoinedChallenge, Mode, OwnContribution, ScoredSums,
+};
+use fieldmark_api::datasets::Dataset;
+use fieldmark_node::evaluate::Trusted;
+use fieldmark_pipeline::{Prompting, Request};
+use fieldmark_protocol::task::Task;
+use serde_json::json;
+
+use super::dataset::{self, Named};
+use super::{preview, tell};
+use crate::answer::Answer;
+use crate::args::Global;
+use crate::args::challenges::Join;
+use crate::client::{Client, encoded};
+use crate::commands::{host, releases};
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::text;
+
+/// How often the node is asked whether the trial is over.
+const LOOK: Duration = Duration::from_millis(100);
+/// How long the command waits for models to be downloaded. The node goes on afterwards.
+const DOWNLOAD_WAIT: Duration = Duration::from_secs(20);
+
+/// A challenge that is about to be joined.
+pub(super) struct Joining<'a> {
+    pub(super) global: &'a Global,
+    pub(super) args: &'a Join,
+    pub(super) out: &'a Output,
+    pub(super) client: Client,
+    pub(super) challenge: ChallengeDetail,
+    pub(super) task: Task,
+    pub(super) mode: Mode,
+}
+
+/// `challenge join`
+pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
+    let joining = Joining::new(global, args, out)?;
+    let named = dataset::find(&joining.client, args, out)?;
+    if args.dry_run {
+        return preview::preview(&joining, &named);
+    }
+    // Before it costs anything.
+    for release in &joining.task.statistics.releases {
+        releases::tell_withdrawn(global, &release.to_string(), out);
+    }
+    let dataset = match named {
+        Named::Registered(dataset) => Some(*dataset),
+        Named::File(path, name) => {
+            // The mode decides how the file is read.
+            fieldmark_node_core::contributor::supports(&joining.task, joining.mode)?;
+            Some(dataset::register(
+                &joining.client,
+                (path, name),
+                (&joining.task, args),
+                out,
+            )?)
+        }
+        Named::Unknown => None,
+    };
+    let name = dataset.as_ref().map_or(&args.dataset, |dataset| &dataset.name);
+    let is_new = (joining.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed");
+    let scored = match &dataset {
+        Some(dataset) if is_new && joining.mode == Mode::Trusted => {
+            Some(joining.admitted_and_scored(dataset)?)
+        }
+        _ => None,
+    };
+    let body = JoinChallenge {
+        dataset: name.clone(),
+        scored,
+    };
+    let path = format!("challenges/{}/join", encoded(&args.challenge.reference));
+    let joined = joining.client.post::<JoinedChallenge>(&path, &body)?;
+    let own = joined
+        .told
+        .is_none()
+        .then(|| joining.await_trial(&joined))
+        .transpose()?
+        .flatten();
+    let mut value = serde_json::to_value(&joined)?;
+    if let (Some(fields), Some(own)) = (value.as_object_mut(), &own) {
+        fields.insert("contribution".to_owned(), json!(own));
+    }
+    out.result(&value, || match &joined.told {
+        Some(told) => text::plain(told),
+        None => joining.joined_text(name, own.as_ref()),
+    })?;
+    if let Some(own) = own.filter(|own| own.mode == Mode::Isolated) {
+        tell(&own.warnings, out);
+    }
+    tell(&joined.notes, out);
+    Ok(())
+}
+
+impl<'a> Joining<'a> {
+    fn new(global: &'a Global, args: &'a Join, out: &'a Output) -> anyhow::Result<Self> {
+        let client = Client::connect(global)?;
+        let path = format!("challenges/{}?to_join=true", encoded(&args.challenge.reference));
+        let challenge = client.get::<ChallengeDetail>(&path)?.into_read();
+        let task = hex::decode(&challenge.task_payload)
+            .ok()
+            .and_then(|bytes| Task::decode(&bytes).ok());
+        let task = task.context("the running node is older than this command; restart it")?;
+        let is_chosen = args.trust_models || !args.scores.is_empty();
+        let mode = if is_chosen { Mode::Trusted } else { challenge.mode };
+        let has_options = !args.servers.endpoint.is_empty() || !args.runner.is_default();
+        if mode == Mode::Isolated && has_options {
+            let message = "options for servers, devices and runners apply only with --trust-models; in isolated mode the node \
+                runs the models on the CPU, with the limits in its config.toml";
+            return Err(Failure::usage(message).into());
+        }
+        Ok(Self {
+            global,
+            args,
+            out,
+            client,
+            challenge,
+            task,
+            mode,
+        })
+    }
+
+    /// What the node says of joining with a dataset.
+    pub(super) fn preview(&self, dataset: &str) -> anyhow::Result<Answer<JoinPreview>> {
+        let (reference, mode) = (encoded(&self.args.challenge.reference), self.mode.name());
+        let path = format!(
+            "challenges/{reference}/preview?dataset={}&mode={mode}",
+            encoded(dataset)
+        );
+        self.client.get(&path)
+    }
+
+    /// Scores the records in trusted mode, once the node has said that it would take them.
+    fn admitted_and_scored(&self, dataset: &Dataset) -> anyhow::Result<ScoredSums> {
+        if let Some(refused) = self.preview(&dataset.name)?.into_read().refused {
+            return Err(Failure::new(Exit::of_code(&refused.code), &refused.code, refused.message).into());
+        }
+        if !self.args.trust_models && self.args.scores.is_empty() {
+            self.out.note("using trusted mode, because you trust the authors of these models (see `fieldmark trust list`)");
+        }
+        let (scored, notes) = self.score(dataset, None).context("nothing was charged or sent")?;
+        tell(&notes, self.out);
+        tell(&scored.counts.warnings(), self.out);
+        Ok(scored)
+    }
+
+    /// Scores the records, or at most `limit` of them.
+    pub(super) fn score(
+        &self,
+        dataset: &Dataset,
+        limit: Option<u32>,
+    ) -> anyhow::Result<(ScoredSums, Vec<String>)> {
+        let (args, servers) = (self.args, &self.args.servers);
+        let mut options = fieldmark_imports::Options::default();
+        (options.metric, options.reading.id) = (args.metric.clone(), args.id.clone());
+        let request = Request {
+            limit,
+            scores: (!args.scores.is_empty()).then(|| (args.scores.clone(), options)),
+            prompting: Prompting {
+                endpoints: servers.endpoint.clone(),
+                send_data_to: servers.send_data_to.clone(),
+                api_key_variable: servers.api_key_env.clone(),
+                concurrency: servers.concurrency.map(|count| count as usize),
+                ..Prompting::default()
+            },
+            ..Request::default()
+        };
+        let entries = self.challenge.entries.iter();
+        let titles: Vec<String> = entries
+            .map(|entry| entry.name.clone().unwrap_or_else(|| entry.release.short()))
+            .collect();
+        let trusted = Trusted {
+            id: self.challenge.row.task,
+            task: &self.task,
+            titles: &titles,
+            dataset,
+            request: &request,
+        };
+        trusted.score(&host::new(self.global, &args.runner, self.out))
+    }
+
+    /// Waits until the node has planned the report, so that what cannot fit the window is refused by this command. It does not wait
+    /// for another task, or for a long download.
+    fn await_trial(&self, joined: &JoinedChallenge) -> anyhow::Result<Option<OwnContribution>> {
+        let (began, spinner) = (Instant::now(), self.out.spinner("fetching and timing the models"));
+        let own = loop {
+            let challenge = self
+                .client
+                .get::<ChallengeDetail>(&format!("challenges/{}", joined.challenge));
+            // A node that has stopped meanwhile goes on after its next start.
+            let Some(own) = challenge
+                .ok()
+                .and_then(|challenge| challenge.into_read().contribution)
+            else {
+                break None;
+            };
+            let is_waiting = own.starts_at_ms.is_some() || own.is_fetching && began.elapsed() > DOWNLOAD_WAIT;
+            if own.state != "joined" || is_waiting {
+                break Some(own);
+            }
+            std::thread::sleep(LOOK);
+        };
+        spinner.finish_and_clear();
+        match own {
+            Some(own) if own.state == "failed" => {
+                Err(Failure::new(Exit::Failed, "refused", own.detail).into())
+            }
+            own => Ok(own),
+        }
+    }
+
+    fn joined_text(&self, dataset: &str, own: Option<&OwnContribution>) -> String {
+        let name = text::plain(&self.challenge.row.name);
+        let next = match own {
+            Some(own) if own.mode == Mode::Trusted => {
+                "the budget is charged, and the node sends the report".to_owned()
+            }
+            Some(OwnContribution {
+                starts_at_ms: Some(at),
+                ..
+            }) => {
+                format!(
+                    "the node starts on it after its current task, {}",
+                    text::when(*at)
+                )
+            }
+            Some(OwnContribution {
+                sends_at_ms: Some(at),
+                ..
+            }) => {
+                format!("the node computes the report and sends it {}", text::when(*at))
+            }
+            Some(own) if own.is_fetching => "the node is still downloading the models".to_owned(),
+            _ => "the node computes and sends the report".to_owned(),
+        };
+        format!(
+            "joined '{name}' with dataset '{dataset}' in {} mode; {next}. Track progress with `fieldmark challenge show {name}`",
+            self.mode.name()
+        )
+    }
+}

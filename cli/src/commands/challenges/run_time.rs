@@ -1,0 +1,111 @@
+//! How long a report takes on this machine in isolated mode, for `challenge plan` and `challenge join --dry-run`.
+
+use std::time::Duration;
+
+use fieldmark_api::challenges::{ChallengeDetail, ChallengeSpec, RunTime};
+use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_node_core::challenges::Draft;
+
+use crate::answer::Answer;
+use crate::client::{Client, encoded};
+use crate::commands::pull;
+use crate::output::{Output, causes};
+use crate::text;
+
+/// Most bytes of models that are downloaded only for an estimate.
+const DOWNLOAD_BYTES_MAX: u64 = 1 << 30;
+
+/// Of a challenge that is not signed yet.
+pub(super) fn of_spec(client: &Client, spec: &ChallengeSpec, out: &Output) -> Option<RunTime> {
+    let releases: Vec<String> = Draft(spec).releases().cloned().collect();
+    estimate(client, &releases, out, || {
+        client.post("challenge-run-times", spec)
+    })
+}
+
+/// Of a signed challenge, on a registered dataset if one is named.
+pub(super) fn of_challenge(
+    client: &Client,
+    challenge: &ChallengeDetail,
+    (releases, dataset): (&[String], Option<&str>),
+    out: &Output,
+) -> Option<RunTime> {
+    let query = dataset.map(|name| format!("?dataset={}", encoded(name)));
+    let path = format!(
+        "challenges/{}/run-time{}",
+        challenge.row.id,
+        query.unwrap_or_default()
+    );
+    estimate(client, releases, out, || client.get(&path))
+}
+
+/// Fetches the releases and has the node time them. If that is not possible, a note says why.
+fn estimate(
+    client: &Client,
+    releases: &[String],
+    out: &Output,
+    ask: impl FnOnce() -> anyhow::Result<Answer<RunTime>>,
+) -> Option<RunTime> {
+    let timed = fetch(client, releases, out).and_then(|()| {
+        let spinner = out.spinner("timing the models on generated records");
+        let timed = ask();
+        spinner.finish_and_clear();
+        timed
+    });
+    let note = |error: &anyhow::Error| out.note(&format!("cannot estimate the run time: {}", causes(error)));
+    timed.inspect_err(note).ok().map(Answer::into_read)
+}
+
+/// Downloads the releases that are missing, unless they are large.
+pub(super) fn fetch(client: &Client, releases: &[String], out: &Output) -> anyhow::Result<()> {
+    let mut missing = Vec::new();
+    for name in releases {
+        let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))?;
+        missing.extend((!release.row.whole).then(|| release.into_read().row));
+    }
+    let bytes: u64 = missing.iter().map(|release| release.size_bytes).sum();
+    if bytes > DOWNLOAD_BYTES_MAX {
+        let names: Vec<String> = missing.iter().map(|release| release.id.short()).collect();
+        anyhow::bail!(
+            "{} of models are not on this machine; download each with `fieldmark pull`: {}",
+            text::bytes(bytes),
+            names.join(", ")
+        );
+    }
+    missing
+        .iter()
+        .try_for_each(|release| pull::here(client, &release.id.to_string(), out).map(drop))
+}
+
+/// A time in words, rounded up.
+pub(super) fn span(seconds: f64) -> String {
+    match Duration::try_from_secs_f64(seconds).unwrap_or_default() {
+        time if time.as_secs() == 0 => format!("{} ms", time.as_millis() + 1),
+        time => text::duration(time.as_secs() + 1),
+    }
+}
+
+pub(super) fn text(found: &RunTime) -> String {
+    let allowances = found.models.iter();
+    let allowances: String = allowances
+        .map(|one| {
+            format!(
+                "\n  {}: up to {} per record",
+                text::plain(&one.model),
+                span(one.seconds)
+            )
+        })
+        .collect();
+    let verdict = if found.fits {
+        "which fits the window".to_owned()
+    } else {
+        format!(
+            "but the window leaves {}: only contributors with a faster machine, or who join with --trust-models, can take part",
+            span(found.available_seconds)
+        )
+    };
+    format!(
+        "Run time on this machine in isolated mode: {} for any dataset, {verdict}{allowances}",
+        span(found.seconds)
+    )
+}

@@ -1,0 +1,107 @@
+//! The two modes of a contribution, what each reports to its owner, and how long isolated mode takes.
+
+use fieldmark_protocol::RecordId;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+/// How a contributor's records are scored.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// A process for each record and a fixed time, on the CPU. It holds against hostile models.
+    #[default]
+    Isolated,
+    /// Scored first, on any device or server, and then charged and sent. It assumes that models treat each record alone.
+    Trusted,
+}
+
+impl Mode {
+    /// Its name in output.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Isolated => "isolated",
+            Self::Trusted => "trusted",
+        }
+    }
+}
+
+/// Exact counts about a report, for the owner of the data only. They are never sent.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LocalCounts {
+    /// Number of records in the report.
+    pub records: u64,
+    /// Number of records with a text that was truncated to the task's limit.
+    pub truncated: u64,
+    /// Failures by model, in the task's order.
+    pub models: Vec<ModelFailures>,
+}
+
+/// The records for which a model has no prediction. They count as incorrect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ModelFailures {
+    /// Model name.
+    pub model: String,
+    /// Number of records that timed out or failed in at least one slice.
+    pub failed: u64,
+}
+
+impl LocalCounts {
+    /// A sentence for each count that is not zero.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let Self {
+            records, truncated, ..
+        } = self;
+        let failed = |ModelFailures { model, failed }: &ModelFailures| {
+            format!("{model}: {failed} of {records} records timed out or failed, and count as incorrect")
+        };
+        let failed = self.models.iter().filter(|model| model.failed > 0).map(failed);
+        let truncated = (*truncated > 0)
+            .then(|| format!("{truncated} of {records} records were truncated to the task's text_bytes_max"));
+        failed.chain(truncated).collect()
+    }
+}
+
+/// The sums of records that were scored in trusted mode, before any noise.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ScoredSums {
+    /// ID of the Task record that they were scored for.
+    pub task: RecordId,
+    /// The version of the dataset that was scored.
+    pub version: String,
+    /// The task's statistics, summed over the records.
+    pub values: Vec<u64>,
+    /// Counts for the owner.
+    pub counts: LocalCounts,
+}
+
+/// Request for the run time of a challenge.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
+pub struct RunTimeWith {
+    /// Name of the dataset. Without one, the time for decoding images is left out.
+    #[serde(default)]
+    pub dataset: Option<String>,
+}
+
+/// How long a report takes on this machine in isolated mode, whatever the records are.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct RunTime {
+    /// Seconds from the charge until the report is sent.
+    pub seconds: f64,
+    /// Seconds of the window that are available for it.
+    pub available_seconds: f64,
+    /// Whether it fits.
+    pub fits: bool,
+    /// The time allowance of each model.
+    pub models: Vec<Allowance>,
+}
+
+/// The time that a model may take for one record.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Allowance {
+    /// Model name.
+    pub model: String,
+    /// Seconds per record, with all its views.
+    pub seconds: f64,
+}

@@ -1,0 +1,48 @@
+//! Says which scores do not come from Fieldmark running a signed release.
+
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::{ExternalModel, ScoreKind, Statistics, SuppliedScore};
+
+/// The label of a model's row, if it needs one.
+pub(super) fn of(statistics: &Statistics, model: &RecordId) -> Option<&'static str> {
+    match statistics.extra.score {
+        ScoreKind::Supplied => Some("computed by the contributors"),
+        ScoreKind::Preference => None,
+        _ => statistics
+            .external(model)
+            .map(|_| "run by the contributors' own servers"),
+    }
+}
+
+/// How contributors are to score a record.
+#[must_use]
+pub fn scoring(score: &SuppliedScore) -> String {
+    let (worst, best) = score.ends();
+    format!(
+        "from {worst} (worst) to {best} (best): {}",
+        score.description.trim()
+    )
+}
+
+/// What a reader must know about such scores.
+pub(super) fn notices(statistics: &Statistics) -> Vec<String> {
+    let extra = &statistics.extra;
+    if let Some(score) = &extra.supplied {
+        return vec![format!(
+            "The contributors computed these scores themselves, and they are shown as fractions of their range, {}",
+            scoring(score)
+        )];
+    }
+    let notice = |model: &ExternalModel| match model.pins() {
+        pins if model.digest.is_empty() && model.quantization.is_empty() => format!(
+            "{} is identified by its name{} alone, so contributors may have run different weights.",
+            model.title(),
+            if pins.is_empty() { "" } else { " and engine" }
+        ),
+        pins => format!(
+            "{} is pinned to {pins}, as reported by each contributor's server.",
+            model.title()
+        ),
+    };
+    extra.external.iter().map(notice).collect()
+}

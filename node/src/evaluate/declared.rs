@@ -1,0 +1,114 @@
+//! What the note on a dataset may decide about a private task, and what it may only warn its owner of.
+//!
+//! Its columns, their types and its read options are declared, and may become known. Which labels and image sizes occur in it is
+//! not: those never change a contribution, whether a report is sent, or when.
+
+use fieldmark_node_core::io::Dataset;
+use fieldmark_node_data::{DataKind, ReadOptions, TargetKind, has_encoded_images};
+use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Signature, class_of};
+
+use super::judge::Question;
+
+/// Most labels that a warning lists.
+const LISTED_MAX: usize = 5;
+
+/// All that a trial knows of a dataset, so all that can decide whether and when a report is sent.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Declared {
+    pub(super) name: String,
+    pub(super) schema: Option<DatasetSchema>,
+    /// The stated size and the corruptions of images that have to be decoded.
+    pub(super) images: Option<ReadOptions>,
+    /// Whether its targets are free text of any length.
+    pub(super) has_text_targets: bool,
+}
+
+impl Declared {
+    pub(super) fn of(data: &Dataset) -> Self {
+        Self {
+            name: data.name.clone(),
+            schema: schema(data),
+            images: encoded_images(data),
+            has_text_targets: data.target == TargetKind::Text.name(),
+        }
+    }
+}
+
+/// What the note on a dataset declares of its records; nothing in notes of old, and of very wide tables.
+fn schema(data: &Dataset) -> Option<DatasetSchema> {
+    let reading = ReadOptions::of_note(&data.reading).ok()?;
+    let range = reading.range.map(|range| PixelRange {
+        low: range.low.into(),
+        high: range.high.into(),
+    });
+    let kind = DataKind::named(&data.kind)?;
+    let complete = kind != DataKind::Table || data.columns.len() as u64 == data.features;
+    let layout = reading.layout.as_ref();
+    let schema = DatasetSchema {
+        kind,
+        prose: layout.and_then(|layout| layout.prose().map(str::to_owned)),
+        pair: layout.and_then(|layout| layout.pair().cloned()),
+        columns: data.columns.clone(),
+        words: data.attributes.clone().unwrap_or_default(),
+        image: data.image,
+        range,
+    };
+    complete.then(|| without_sizes(schema, data))
+}
+
+/// The options that say how images are changed, if they are files or encoded cells, each of its own size.
+fn encoded_images(data: &Dataset) -> Option<ReadOptions> {
+    let reading = ReadOptions::of_note(&data.reading).ok()?;
+    has_encoded_images(data.path.as_ref(), &reading).then(|| ReadOptions {
+        image: reading.image,
+        corruptions: reading.corruptions,
+        range: reading.range,
+        ..ReadOptions::default()
+    })
+}
+
+/// A schema in which images have a common shape only if the owner stated one, or they are one array.
+pub(super) fn without_sizes(mut schema: DatasetSchema, data: &Dataset) -> DatasetSchema {
+    if let Some(ReadOptions { image, .. }) = encoded_images(data) {
+        schema.image = (image.width.zip(image.height).zip(image.channels))
+            .map(|((width, height), channels)| [width, height, channels]);
+    }
+    schema
+}
+
+/// Warns of the dataset's labels that a model cannot predict.
+pub(super) fn unknown_labels(
+    question: &Question<'_>,
+    signature: &Signature,
+    data: &Dataset,
+) -> Option<String> {
+    let decoder = question.decoder(signature).ok()?;
+    let reading = ReadOptions::of_note(&data.reading).ok()?;
+    let order = reading.layout.as_ref().map_or(&[][..], |layout| layout.classes());
+    let is_unknown = |label: &&String| match &decoder {
+        Decoder::Class(classifier) => class_of(label, &classifier.classes, order).is_none(),
+        Decoder::Labels(independent) => independent.canonical(label).is_err(),
+        _ => false,
+    };
+    let unknown: Vec<&String> = data.labels.iter().filter(is_unknown).collect();
+    let listed = |labels: &mut dyn ExactSizeIterator<Item = &String>| {
+        let more = if labels.len() > LISTED_MAX { ", …" } else { "" };
+        let quoted: Vec<String> = labels
+            .take(LISTED_MAX)
+            .map(|label| format!("'{label}'"))
+            .collect();
+        quoted.join(", ") + more
+    };
+    (!unknown.is_empty()).then(|| {
+        format!(
+            "warning: {} does not know {} of the {} labels in dataset '{}' ({}), so it is incorrect on those records; its \
+             classes are {}, and numbers are read as indices from 0",
+            signature.title,
+            unknown.len(),
+            data.labels.len(),
+            data.name,
+            listed(&mut unknown.iter().copied()),
+            listed(&mut decoder.classes().iter()),
+        )
+    })
+}

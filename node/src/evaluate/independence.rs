@@ -1,0 +1,488 @@
+//! A property test of the real path from a dataset's file to a report, in both modes: without noise,
+//! report(D + r) − report(D) = report({r}), and the trial, which alone decides whether and when a report is sent, knows the same
+//! of D + r as of D. The records r are unusual on purpose.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use fieldmark_node_core::io::{Dataset, Output};
+use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
+use fieldmark_pipeline::{Entrant, Request};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::{Extra, SCORER_VERSION, ScoreKind, Statistic, TargetRange, Task};
+use tokio::sync::mpsc;
+
+use super::declared::Declared;
+use super::private::{add_dataset, empty_sums};
+use super::trial::{Prepared, prepare};
+use super::trusted::{Prompted, Trusted};
+use crate::core_thread::{self, now_ms};
+use crate::handle::NodeHandle;
+use crate::home::{Home, InitOptions};
+use crate::http::testing;
+use crate::{RunOptions, run};
+
+/// Rows of `label,group,x0` and what follows them.
+const CLASSES: &[&str] = &["yes,north,1.5", "no,south,-0.5", "no,north,0.25"];
+/// A label that the author left out, other spellings, an unknown group, and inputs on which models crash, hang or return NaN.
+const UNUSUAL: &[&str] = &[
+    "rare-disease,north,1.5",
+    "YES,east,1.5",
+    "1.0,south,2",
+    "yes,north,7",
+    "yes,north,8",
+    "no,north,9",
+];
+
+/// What `predict` does with unusual inputs. It hangs only in a fork, whose time limit is short enough for a test.
+const PREDICT: &str = "import os
+PARENT = os.getpid()
+def predict(model, inputs):
+    xs = [row[0] for row in inputs['x'].tolist()]
+    if 7 in xs:
+        raise ValueError('seven')
+    while 8 in xs and os.getpid() != PARENT:
+        pass
+    xs = [float('nan') if x == 9 else x for x in xs]
+    return [OUTPUT for x in xs]
+";
+
+/// A node without a network.
+struct Lone {
+    node: NodeHandle,
+    folder: tempfile::TempDir,
+}
+
+impl Lone {
+    fn start() -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let home = Arc::new(Home::create(&folder.path().join("home"), InitOptions::default()).unwrap());
+        let (store, core) = (home.open_ledger().unwrap(), run::core(&home).unwrap());
+        let ((inputs, queue), (outputs, mut replies)) = (mpsc::channel(16), mpsc::channel(1024));
+        let node = run::handle(&home, &RunOptions::default(), &store, inputs).unwrap();
+        std::thread::spawn(move || core_thread::run(core, store, queue, &outputs));
+        let replying = node.clone();
+        tokio::spawn(async move {
+            while let Some(output) = replies.recv().await {
+                if let Output::Reply { id, result } = output {
+                    replying.reply(id, result);
+                }
+            }
+        });
+        Self { node, folder }
+    }
+
+    /// Publishes a model with more lines of `[model]`, and its input and output.
+    async fn publish(&self, (runtime, artifact, content): (&str, &str, &[u8]), rest: &str) -> RecordId {
+        let package = tempfile::tempdir_in(self.folder.path()).unwrap();
+        let name = &blake3::hash(&[content, rest.as_bytes()].concat()).to_hex()[..8];
+        let manifest = format!(
+            "[model]\nname = 'm{name}'\nversion = '1.0.0'\nruntime = '{runtime}'\nartifact = '{artifact}'\n{rest}"
+        );
+        for (file, bytes) in [
+            ("fieldmark.toml", manifest.as_bytes()),
+            ("README.md", b"---\nlicense: mit\n---\n# Model\n"),
+            (artifact, content),
+        ] {
+            std::fs::write(package.path().join(file), bytes).unwrap();
+        }
+        testing::publish(&self.node, package.path()).await
+    }
+
+    async fn python(&self, output: &str, labels: &str, declared: &str) -> RecordId {
+        let code = PREDICT.replace("OUTPUT", output);
+        let rest = format!("{labels}\n{}\n[[output]]\nname = 'y'\n{declared}\n", input(1));
+        self.publish(("python", "predict.py", code.as_bytes()), &rest)
+            .await
+    }
+
+    /// The note on a dataset, as `data add` makes it.
+    fn added(path: &Path, target: TargetKind) -> Dataset {
+        let options = ReadOptions {
+            target,
+            ..ReadOptions::default()
+        };
+        testing::note(&open_with(path, &options).unwrap())
+    }
+
+    /// A table of these rows, whose last column is `input`.
+    fn table(&self, input: &str, target: TargetKind, rows: &[&str]) -> Dataset {
+        let row = |row: &&str| format!("{},{row}\n", &blake3::hash(row.as_bytes()).to_hex()[..12]);
+        let text = format!(
+            "record_id,label,group,{input}\n{}",
+            rows.iter().map(row).collect::<String>()
+        );
+        let path = self
+            .folder
+            .path()
+            .join(format!("{}.csv", blake3::hash(text.as_bytes())));
+        std::fs::write(&path, text).unwrap();
+        Self::added(&path, target)
+    }
+
+    async fn report(&self, task: &Task, mode: &Mode, data: &Dataset) -> Vec<u64> {
+        let mut sums = empty_sums(&self.node, task).unwrap();
+        match mode {
+            Mode::Isolated(prepared) => add_dataset(&self.node, (task, prepared), data, &mut sums, || {})
+                .await
+                .unwrap(),
+            Mode::Trusted(entrants) => {
+                let titles: Vec<String> = entrants.iter().map(|one| one.signature.title.clone()).collect();
+                let (id, request) = (RecordId::new([0; 32]), Request::default());
+                let job = Trusted {
+                    id,
+                    task,
+                    titles: &titles,
+                    dataset: data,
+                    request: &request,
+                };
+                let (file, prompted) = (super::file(&self.node, data).await.unwrap(), Prompted::default());
+                sums = job
+                    .sums(entrants, &prompted, (&file, &[0; 32]), None, &|_| {})
+                    .await
+                    .unwrap()
+                    .0;
+            }
+        }
+        sums.finish().unwrap().0
+    }
+
+    /// Checks the property for each of the tasks of these models, for D and each pair of D + r and {r}.
+    async fn check(
+        &self,
+        models: &[RecordId],
+        extras: &[Extra],
+        (usual, unusual): &Neighbours,
+        has_trusted: bool,
+    ) {
+        let task = |extra: &Extra| {
+            let mut task = Task::example().with_statistics(models, &["clean"], 100);
+            (task.version, task.opens_at_ms, task.closes_at_ms) =
+                (SCORER_VERSION, now_ms(), now_ms() + 3_600_000);
+            (task.statistics.paired, task.statistics.calibration) =
+                (!extra.missing_views, !extra.missing_views);
+            task.statistics.extra = extra.clone();
+            task
+        };
+        let (first, declared) = (task(extras.first().unwrap()), Declared::of(usual));
+        let mut modes = vec![Mode::Isolated(
+            prepare(&self.node, &first, Some(&declared)).await.unwrap(),
+        )];
+        if has_trusted {
+            modes.push(Mode::Trusted(self.entrants(models).await));
+        }
+        for (mode, task) in modes
+            .iter()
+            .flat_map(|mode| extras.iter().map(move |extra| (mode, task(extra))))
+        {
+            let without = self.report(&task, mode, usual).await;
+            assert_eq!(without.first(), Some(&usual.records));
+            for (with, alone) in unusual {
+                assert_eq!(Declared::of(with), declared);
+                let with = self.report(&task, mode, with).await;
+                let difference: Vec<u64> = with
+                    .iter()
+                    .zip(&without)
+                    .map(|(with, without)| with.wrapping_sub(*without))
+                    .collect();
+                // Trusted mode stops at a model that fails on every record, which a dataset of one record can be.
+                let own = self.report(&task, modes.first().unwrap(), alone).await;
+                assert_eq!(difference, own, "{} in {:?}", alone.path, task.statistics.extra);
+                assert_eq!(own.first(), Some(&1));
+            }
+        }
+    }
+
+    async fn entrants(&self, models: &[RecordId]) -> Vec<Entrant> {
+        let mut entrants = Vec::new();
+        for id in models {
+            entrants.push(Entrant {
+                release: Some(*id),
+                signature: self.node.runners.signature(*id).unwrap(),
+                model: self.node.runners.fresh(*id).await.unwrap(),
+                reference: None,
+                digest: None,
+            });
+        }
+        entrants
+    }
+
+    fn neighbours(
+        &self,
+        (input, target): (&str, TargetKind),
+        usual: &[&str],
+        unusual: &[&str],
+    ) -> Neighbours {
+        let table = |rows: &[&str]| self.table(input, target, rows);
+        let pair = |row: &&str| (table(&[&[*row], usual].concat()), table(&[row]));
+        (table(usual), unusual.iter().map(pair).collect())
+    }
+}
+
+/// D, and pairs of D + r and {r}.
+type Neighbours = (Dataset, Vec<(Dataset, Dataset)>);
+
+enum Mode {
+    Isolated(Prepared),
+    Trusted(Vec<Entrant>),
+}
+
+fn input(width: usize) -> String {
+    format!("[[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, {width}]")
+}
+
+fn strings(texts: [&str; 2]) -> Vec<String> {
+    texts.map(str::to_owned).into()
+}
+
+/// A plain task, and one for each other metric of classes, with every statistic that classes have.
+fn of_classes(classes: [&str; 2]) -> Vec<Extra> {
+    let collected = Statistic::ALL
+        .into_iter()
+        .filter(|statistic| *statistic != Statistic::Regression);
+    let full = |score, missing_views| Extra {
+        score,
+        missing_views,
+        collected: collected.clone().collect(),
+        classes: strings(classes),
+        positive: Some(1),
+        groups: strings(["north", "south"]),
+        bins: 4,
+        ..Extra::default()
+    };
+    vec![
+        Extra::default(),
+        full(ScoreKind::BrierScore, false),
+        full(ScoreKind::WinRate, true),
+    ]
+}
+
+const LABELS: &str = "labels = ['no', 'yes']";
+const SCORES: &str = "datatype = 'FP64'\nshape = [-1, 2]";
+/// Without 8, on which only a fork hangs, so that the modes differ.
+const IN_BOTH_MODES: &[&str] = &[
+    "rare-disease,north,1.5",
+    "YES,east,1.5",
+    "1.0,south,2",
+    "yes,north,7",
+    "no,north,9",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_adds_only_its_own_term_for_every_output_role_of_classes() {
+    let lone = Lone::start();
+    let word = "'yes' if x > 0 else 'rare-disease'";
+    let models = [
+        lone.python("[-x, x]", LABELS, &format!("{SCORES}\nrole = 'logits'"))
+            .await,
+        lone.python(
+            "[0.5 - x / 4, 0.5 + x / 4]",
+            LABELS,
+            &format!("{SCORES}\nrole = 'probabilities'"),
+        )
+        .await,
+        lone.python(
+            "int(x > 0)",
+            LABELS,
+            "datatype = 'INT64'\nshape = [-1]\nrole = 'index'",
+        )
+        .await,
+        lone.python(word, LABELS, "datatype = 'BYTES'\nshape = [-1]\nrole = 'class'")
+            .await,
+        lone.python(word, "", "datatype = 'BYTES'\nshape = [-1]").await,
+    ];
+    let (table, extras) = (("x0", TargetKind::Class), of_classes(["no", "yes"]));
+    lone.check(
+        &models,
+        &extras,
+        &lone.neighbours(table, CLASSES, IN_BOTH_MODES),
+        true,
+    )
+    .await;
+    lone.check(
+        &models[..2],
+        &extras[..1],
+        &lone.neighbours(table, CLASSES, UNUSUAL),
+        false,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_set_of_labels_that_only_one_record_has_changes_no_other() {
+    let lone = Lone::start();
+    let role = |role| format!("{SCORES}\nrole = 'independent-{role}'");
+    let models = [
+        lone.python("[9, 9]", "labels = ['a', 'b']", &role("logits"))
+            .await,
+        lone.python(
+            "[0.9, 0.5 + x / 4]",
+            "labels = ['a', 'b']",
+            &role("probabilities"),
+        )
+        .await,
+    ];
+    let (usual, unusual) = (
+        ["a,north,1", "b,south,-1"],
+        ["a|b,north,1", "none,north,1", "c,east,-1", "a,north,9"],
+    );
+    let neighbours = lone.neighbours(("x0", TargetKind::Class), &usual, &unusual);
+    lone.check(&models, &of_classes(["a", "b|a"]), &neighbours, true)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_adds_only_its_own_term_to_a_regression() {
+    let lone = Lone::start();
+    let value = "datatype = 'FP64'\nshape = [-1, 1]\nrole = 'value'";
+    let models = [
+        lone.python("[x]", "", value).await,
+        lone.python("[2 * x]", "", value).await,
+    ];
+    let extra = |score| Extra {
+        score,
+        collected: [
+            Statistic::Regression,
+            Statistic::Drift,
+            Statistic::Wins,
+            Statistic::Failures,
+        ]
+        .into(),
+        target_range: Some(TargetRange {
+            low_micro: 0,
+            high_micro: 4_000_000,
+        }),
+        bins: 4,
+        ..Extra::default()
+    };
+    let (usual, unusual) = (
+        ["1,north,1.5", "2.5,south,0.5"],
+        ["1e9,north,1", "1,north,1e30", "1,north,7", "1,north,9"],
+    );
+    let neighbours = lone.neighbours(("x0", TargetKind::Value), &usual, &unusual);
+    lone.check(
+        &models,
+        &[ScoreKind::Closeness, ScoreKind::WinRate].map(extra),
+        &neighbours,
+        true,
+    )
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_adds_only_its_own_term_in_onnx_and_torchscript() {
+    let lone = Lone::start();
+    let rest = |width| {
+        format!(
+            "{LABELS}\n{}\n[[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\n",
+            input(width)
+        )
+    };
+    let extras = of_classes(["no", "yes"]);
+    let onnx = lone
+        .publish(("onnx", "model.onnx", &super::audit::fails_on_it()), &rest(1))
+        .await;
+    let neighbours = lone.neighbours(("x0", TargetKind::Class), CLASSES, UNUSUAL);
+    lone.check(&[onnx], &extras[..2], &neighbours, true).await;
+
+    // In one process, it would turn every later prediction round after the unusual record.
+    let hostile = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/private/hostile/appended.pt");
+    let torch = lone
+        .publish(
+            ("torchscript", "model.pt", &std::fs::read(hostile).unwrap()),
+            &rest(2),
+        )
+        .await;
+    let (usual, unusual) = (
+        ["yes,north,1.5,0", "no,south,-1,0"],
+        ["yes,north,1.5,101", "rare,east,1e30,0"],
+    );
+    let neighbours = lone.neighbours(("x0,x1", TargetKind::Class), &usual, &unusual);
+    lone.check(&[torch], &extras[..2], &neighbours, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trusted_mode_catches_a_model_that_mixes_the_records_of_a_batch() {
+    let lone = Lone::start();
+    let model = lone
+        .python("[0.0, x - sum(xs) / len(xs) + 0.1]", LABELS, SCORES)
+        .await;
+    let neighbours = lone.neighbours(("x0", TargetKind::Class), CLASSES, &["no,north,100"]);
+    lone.check(&[model], &[Extra::default()], &neighbours, true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_text_adds_only_its_own_term_for_a_language_model() {
+    let Some(models) = fieldmark_skip::prepared("FIELDMARK_LANGUAGE_MODELS") else {
+        return;
+    };
+    let (lone, weights) = (Lone::start(), std::fs::read(models.join("tiny.gguf")).unwrap());
+    let texts = "datatype = 'BYTES'\nshape = [-1]";
+    let rest = format!(
+        "labels = ['Paris', 'Rome']\n[language]\nanswer_tokens_max = 8\n[[input]]\nname = 'text'\n{texts}\n[[output]]\nname = 'y'\n{texts}\n"
+    );
+    let model = lone.publish(("gguf", "tiny.gguf", &weights), &rest).await;
+    let long = format!("Lyon,east,{}", "a long text ".repeat(5_000));
+    let neighbours = lone.neighbours(
+        ("text", TargetKind::Class),
+        &["Paris,north,What is the capital of France?"],
+        &[&long],
+    );
+    let extra = Extra {
+        text_bytes_max: 200,
+        collected: [Statistic::Failures].into(),
+        ..Extra::default()
+    };
+    lone.check(&[model], &[extra], &neighbours, false).await;
+}
+
+/// A grey BMP file.
+fn image(width: u32, height: u32, grey: u8) -> Vec<u8> {
+    let bytes = (width * 3).next_multiple_of(4) * height;
+    let header = [
+        54 + bytes,
+        0,
+        54,
+        40,
+        width,
+        height,
+        0x18_0001,
+        0,
+        bytes,
+        0,
+        0,
+        0,
+        0,
+    ]
+    .map(u32::to_le_bytes);
+    [b"BM".to_vec(), header.concat(), vec![grey; bytes as usize]].concat()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_image_of_another_size_changes_no_other() {
+    let lone = Lone::start();
+    let code = b"def predict(model, inputs):\n    return [[8.0, sum(row)] for row in inputs['x'].tolist()]\n";
+    let rest = format!("{LABELS}\n{}\n[[output]]\nname = 'y'\n{SCORES}\n", input(16));
+    let model = lone.publish(("python", "predict.py", code), &rest).await;
+    let folder = |name: &str, files: &[(&str, Vec<u8>)]| {
+        let root = lone.folder.path().join(name);
+        for (file, bytes) in files {
+            let path: PathBuf = root.join(file);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, bytes).unwrap();
+        }
+        Lone::added(&root, TargetKind::Class)
+    };
+    let usual = [("yes/a.bmp", image(8, 8, 200)), ("no/b.bmp", image(8, 8, 20))];
+    let narrow = [("yes/narrow.bmp", image(20, 16_000, 200))];
+    let pair = (
+        folder("with", &[&usual[..], &narrow].concat()),
+        folder("alone", &narrow),
+    );
+    let extra = Extra {
+        pixels_max: 100_000,
+        ..Extra::default()
+    };
+    lone.check(&[model], &[extra], &(folder("without", &usual), vec![pair]), true)
+        .await;
+}

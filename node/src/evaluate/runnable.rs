@@ -1,0 +1,86 @@
+//! Whether any contributor could run the models of a challenge, as far as their releases and manifests tell.
+
+use fieldmark_api::challenges::{ChallengeSpec, Mistake};
+use fieldmark_ledger::catalogue;
+use fieldmark_node_core::challenges::{Draft, collect_failures};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::{blobs, contributor};
+use fieldmark_pipeline::SignedPrompt;
+use fieldmark_prediction::{Decoder, class_of};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::{ScoreKind, TASK_VERSION_MAX};
+
+use super::judge::Question;
+use super::{invalid, storage};
+use crate::handle::NodeHandle;
+
+/// The specification with the defaults that depend on its models, and the models that nobody could run. Other mistakes are left to
+/// [`Draft::mistakes_here`].
+pub(crate) fn runnable(
+    node: &NodeHandle,
+    spec: &ChallengeSpec,
+) -> Result<(ChallengeSpec, Vec<Mistake>), CommandError> {
+    let mut spec = Draft(spec).completed(&node.store).map_err(storage)?;
+    let is_run = |extra: &fieldmark_protocol::task::Extra| {
+        !matches!(extra.score, ScoreKind::Preference | ScoreKind::Supplied)
+    };
+    let Some(extra) = Draft(&spec).extra().ok().filter(is_run) else {
+        return Ok((spec, Vec::new()));
+    };
+    let prompt = match extra.prompt.as_ref().map(SignedPrompt::parse).transpose() {
+        Ok(prompt) => prompt,
+        Err(error) => return Ok((spec, vec![Mistake::new("task", error.message)])),
+    };
+    let (question, mut mistakes) = (Question::new(&[], &extra, TASK_VERSION_MAX), Vec::new());
+    for (at, name) in spec.models.clone().iter().enumerate() {
+        let Ok(id) = catalogue::resolve(&node.store, name) else {
+            continue;
+        };
+        match decoder(node, id, &question, prompt.as_ref()) {
+            // Released nodes would take its classes from their data.
+            Ok(Some(Decoder::Labels(_))) if spec.feedback.is_none() => collect_failures(&mut spec),
+            Ok(_) => {}
+            Err(error) => mistakes.push(Mistake {
+                at: Some(at),
+                ..Mistake::new(
+                    "models",
+                    format!("no contributor could run '{name}': {}", error.message),
+                )
+            }),
+        }
+    }
+    Ok((spec, mistakes))
+}
+
+/// How a release's outputs would be read; `None` for free text, and if that depends on a manifest that is not here.
+fn decoder(
+    node: &NodeHandle,
+    id: RecordId,
+    question: &Question<'_>,
+    prompt: Option<&SignedPrompt>,
+) -> Result<Option<Decoder>, CommandError> {
+    let (release, signature) = (node.runners.release(id)?, node.runners.signature(id)?);
+    contributor::counts(&release)?;
+    if signature.writes() {
+        return Ok(None);
+    }
+    if prompt.is_some_and(|prompt| prompt.labels().is_empty()) {
+        return Err(invalid(
+            "it does not generate text, and the task has no labels to classify into",
+        ));
+    }
+    if release.described && !blobs::is_complete(&node.store, &id).map_err(storage)? {
+        return Ok(None);
+    }
+    let decoder = question.decoder(&signature).map_err(invalid)?;
+    let is_known = |label: &String| class_of(label, decoder.classes(), &[]).is_some();
+    match (prompt.map(SignedPrompt::labels), &decoder) {
+        (Some(labels), Decoder::Class(own)) if !own.assumed && !labels.iter().any(is_known) => {
+            Err(invalid(format!(
+                "its classes {:?} include none of the task's labels {labels:?}",
+                own.classes
+            )))
+        }
+        _ => Ok(Some(decoder)),
+    }
+}

@@ -1,0 +1,126 @@
+//! `challenge join --scores`: the scores of another tool, matched with the dataset's records by their ids.
+
+use std::collections::{HashMap, HashSet};
+use std::path::PathBuf;
+
+use fieldmark_fl::schema::ViewOutcome;
+use fieldmark_imports::{Options, RawScores, read_raw};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_data::DatasetFile;
+use fieldmark_protocol::task::{ScoreKind, SuppliedScore};
+
+use super::invalid;
+use super::judge::is_called;
+use super::sums::Sums;
+use super::trusted::Trusted;
+
+/// Adds up the scores of every record. They are clamped to the task's range, and a missing one counts as the worst.
+pub(super) fn sums(
+    job: &Trusted<'_>,
+    (files, options): (&[PathBuf], &Options),
+    file: DatasetFile,
+    secret: &[u8; 32],
+) -> anyhow::Result<(Sums, Vec<String>)> {
+    let (statistics, question) = (&job.task.statistics, job.question(&[]));
+    let extra = &statistics.extra;
+    if !extra.needs_only_scores() {
+        let message = "this challenge collects statistics of the predictions themselves, which scores do not contain; run its \
+            models instead, with or without --trust-models";
+        return Err(CommandError::new("refused", message).into());
+    }
+    let raw = read_raw(files, options, job.titles)?;
+    let columns = columns(job.titles, &raw)?;
+    let mut scores: HashMap<(&str, Option<&str>, usize), f64> = HashMap::with_capacity(raw.scores.len());
+    scores.extend(
+        raw.scores
+            .iter()
+            .map(|one| ((key(&one.id), one.view.as_deref(), one.model), one.score)),
+    );
+    let mut unmatched: HashSet<&str> = raw.scores.iter().map(|one| key(&one.id)).collect();
+    // A row without a slice stands for the record as the file has it, not for its corruptions.
+    let corrupted: Vec<String> = file
+        .reading()
+        .corruptions
+        .iter()
+        .map(|rule| rule.slice.clone())
+        .collect();
+    let (worst, best) = extra.supplied.as_ref().map_or((0.0, 1.0), SuppliedScore::ends);
+    let (mut sums, mut clamped, mut rounded) = (Sums::new(statistics, job.titles)?, 0_u64, 0_u64);
+    for source in file.records_with(secret).map_err(invalid)? {
+        let source = source.map_err(invalid)?;
+        let id = key(&source.record_id);
+        unmatched.remove(id);
+        let mut views = Vec::with_capacity(columns.len() * question.slices.len());
+        for (model, slice) in columns
+            .iter()
+            .flat_map(|model| question.slices.iter().map(move |slice| (*model, slice)))
+        {
+            let of_record = || {
+                scores
+                    .get(&(id, None, model))
+                    .filter(|_| !corrupted.contains(slice))
+            };
+            let score = scores.get(&(id, Some(slice.as_str()), model)).or_else(of_record);
+            let score = score.map(|score| (score - worst) / (best - worst));
+            clamped += u64::from(score.is_some_and(|score| !(0.0..=1.0).contains(&score)));
+            rounded += u64::from(
+                extra.score == ScoreKind::Correct && score.is_some_and(|score| score > 0.0 && score < 1.0),
+            );
+            let counts = source.views.contains_key(slice.as_str()) || !extra.missing_views;
+            views.push(
+                counts.then(|| score.map_or_else(|| question.unanswered(&source), ViewOutcome::of_score)),
+            );
+        }
+        sums.add(&question, &source, &views);
+    }
+    let mut notes = raw.notes.clone();
+    if let Some(id) = unmatched.iter().min() {
+        let (count, dataset) = (unmatched.len(), &job.dataset.name);
+        notes.push(format!("warning: {count} ids with scores, such as '{id}', are not in dataset '{dataset}' and were ignored"));
+    }
+    if clamped > 0 {
+        notes.push(format!(
+            "warning: {clamped} scores are outside the range from {worst} to {best} and were clamped"
+        ));
+    }
+    if rounded > 0 {
+        notes.push(format!(
+            "warning: the challenge counts correct predictions, so {rounded} fractional scores were rounded to 0 or 1"
+        ));
+    }
+    Ok((sums, notes))
+}
+
+/// An id without what a data frame adds to whole numbers.
+fn key(id: &str) -> &str {
+    let whole = id
+        .trim()
+        .strip_suffix(".0")
+        .filter(|digits| digits.parse::<i64>().is_ok());
+    whole.unwrap_or(id.trim())
+}
+
+/// The file's model for each of the task's.
+fn columns(titles: &[String], raw: &RawScores) -> Result<Vec<usize>, CommandError> {
+    if let ([_], [_]) = (titles, raw.models.as_slice()) {
+        return Ok(vec![0]);
+    }
+    let column = |title: &String| {
+        let exact = raw.models.iter().position(|name| name == title);
+        // A name without its version must not stand for two releases.
+        let is_only = |name: &String| titles.iter().filter(|other| is_called(other, name)).count() == 1;
+        let plain = || {
+            raw.models
+                .iter()
+                .position(|name| is_called(title, name) && is_only(name))
+        };
+        exact.or_else(plain).ok_or_else(|| {
+            invalid(format!(
+                "the scores have no model '{title}', only {:?}; name the models as the challenge does: {}",
+                raw.models,
+                titles.join(", ")
+            ))
+        })
+    };
+    titles.iter().map(column).collect()
+}

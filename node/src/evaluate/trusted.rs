@@ -1,0 +1,285 @@
+//! Trusted mode: the records are scored by the pipeline of `evaluate`, in the owner's command, before anything is charged.
+//!
+//! It assumes that a model scores each record from that record alone, and does not signal through its timing or failures.
+
+use fieldmark_api::challenges::{Mode, ScoredSums};
+use fieldmark_fl::schema::ViewOutcome;
+use fieldmark_node_core::contributor;
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_data::{DatasetFile, Source, alike, open_with};
+use fieldmark_pipeline::models::Models;
+use fieldmark_pipeline::{
+    Candidate, Context, Entrant, Grade, Graded, Output, Predicted, Reading, Request, SCORE_AGAIN, Selection,
+    SignedPrompt,
+};
+use fieldmark_prediction::DatasetSchema;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::Task;
+
+use super::judge::Question;
+use super::sums::Sums;
+use super::{answers, declared, invalid, registered, supplied};
+
+/// A task that is scored in trusted mode.
+#[derive(Debug, Clone, Copy)]
+pub struct Trusted<'a> {
+    /// The id of its record.
+    pub id: RecordId,
+    /// The task.
+    pub task: &'a Task,
+    /// The names of its models, in column order.
+    pub titles: &'a [String],
+    /// The registered dataset.
+    pub dataset: &'a Dataset,
+    /// Servers, files of scores, and a limit on the records for an estimate.
+    pub request: &'a Request,
+}
+
+/// The grades of the prompted models, and which columns they belong to.
+#[derive(Debug, Default)]
+pub(super) struct Prompted {
+    graded: Option<Graded>,
+    /// By column, whether its model is prompted.
+    columns: Vec<bool>,
+}
+
+impl Trusted<'_> {
+    /// Scores the records. Returns their sums, and what the owner should know.
+    ///
+    /// # Errors
+    /// The models, the servers or the scores do not fit the data, or fail. Nothing has been charged.
+    pub fn score(&self, host: &Context) -> anyhow::Result<(ScoredSums, Vec<String>)> {
+        let spinner = host.spinner(&format!("reading {}", self.dataset.name));
+        let file = self.open()?;
+        spinner.finish_and_clear();
+        let (sums, notes) = match &self.request.scores {
+            Some((files, options)) => supplied::sums(self, (files, options), file, &host.secret())?,
+            None => self.run(host, &file)?,
+        };
+        let (values, counts) = sums.finish()?;
+        let scored = ScoredSums {
+            task: self.id,
+            version: self.dataset.version.clone(),
+            values,
+            counts,
+        };
+        Ok((scored, notes))
+    }
+
+    fn open(&self) -> Result<DatasetFile, CommandError> {
+        let dataset = registered(self.dataset)?;
+        dataset.open(|options| open_with(&dataset.path, options))
+    }
+
+    /// The file once more, without checking it again if that is possible.
+    fn again(&self, file: &DatasetFile) -> Result<DatasetFile, CommandError> {
+        file.again().map_or_else(|| self.open(), Ok)
+    }
+
+    pub(super) fn question<'q>(&'q self, order: &'q [String]) -> Question<'q> {
+        let statistics = &self.task.statistics;
+        Question {
+            order,
+            ..Question::new(&statistics.slices, &statistics.extra, self.task.version)
+        }
+    }
+
+    fn selection(&self) -> Selection {
+        let records = usize::try_from(self.dataset.records).unwrap_or(usize::MAX);
+        Selection::limited(self.request.limit, records)
+    }
+
+    /// Runs the models.
+    fn run(&self, host: &Context, file: &DatasetFile) -> anyhow::Result<(Sums, Vec<String>)> {
+        let statistics = &self.task.statistics;
+        if statistics.extra.supplied.is_some() {
+            // Its refusal names --scores.
+            contributor::supports(self.task, Mode::Isolated)?;
+        }
+        let prompt = statistics
+            .extra
+            .prompt
+            .as_ref()
+            .map(SignedPrompt::parse)
+            .transpose()?;
+        let is_prompted = |id: &RecordId| prompt.is_some() && host.generates_text(&id.to_string());
+        let columns: Vec<bool> = statistics.releases.iter().map(is_prompted).collect();
+        let part = |of_prompted: bool| {
+            let ids = statistics.releases.iter().zip(&columns);
+            ids.filter(move |(_, is_prompted)| **is_prompted == of_prompted)
+                .map(|(id, _)| *id)
+        };
+        let needs_models = self.question(&[]).needs_models();
+        let names: Vec<String> = part(false)
+            .filter(|_| needs_models)
+            .map(|id| id.to_string())
+            .collect();
+        let spinner = host.spinner("loading the models");
+        let packaged = (!names.is_empty())
+            .then(|| Models::find(host, &names, &spinner))
+            .transpose()?;
+        spinner.finish_and_clear();
+        // What does not fit is refused before the slow language models are asked.
+        if packaged.is_some() || !needs_models {
+            self.check_labels(prompt.as_ref(), file)?;
+        }
+        let given = declared::without_sizes(DatasetSchema::of(file), self.dataset);
+        for signature in packaged.iter().flat_map(Models::signatures) {
+            self.question(&[])
+                .fit(signature, None, (&self.dataset.name, &given))?;
+        }
+        let (own, external): (Vec<RecordId>, _) = (part(true).collect(), &statistics.extra.external);
+        let graded = prompt.map(|prompt| {
+            let records = (self.again(file)?, statistics.slices.as_slice(), &self.selection());
+            prompt.grade(host, self.request, (&own, external), records)
+        });
+        let prompted = Prompted {
+            graded: graded.transpose()?,
+            columns: columns
+                .iter()
+                .copied()
+                .chain(external.iter().map(|_| true))
+                .collect(),
+        };
+        let (cache, secret) = (host.cache().ok(), host.secret());
+        let bar = host.records_bar(&format!("scoring {}", self.dataset.name));
+        let views = self.selection().count(usize::try_from(self.dataset.records)?) * statistics.slices.len();
+        bar.set_length((views * names.len()) as u64);
+        let advance =
+            |done: Option<usize>| done.map_or_else(|| bar.set_position(0), |done| bar.inc(done as u64));
+        let ask = async |entrants: &[Entrant]| {
+            self.sums(entrants, &prompted, (file, &secret), cache.as_deref(), &advance)
+                .await
+        };
+        let scored = match packaged {
+            Some(models) => models.on_gpus().ask(ask),
+            None => Ok(fieldmark_pipeline::block_on(ask(&[]))??),
+        };
+        bar.finish_and_clear();
+        scored
+    }
+
+    /// Packaged models are compared with the dataset's label column, which must be the one that a prompt expects.
+    fn check_labels(&self, prompt: Option<&SignedPrompt>, file: &DatasetFile) -> Result<(), CommandError> {
+        let statistics = &self.task.statistics;
+        contributor::measurable((&statistics.slices, &statistics.extra), self.dataset)?;
+        match (prompt.and_then(SignedPrompt::answer_column), file.label()) {
+            (Some(answer), Some(label)) if !alike(answer, label) => Err(invalid(format!(
+                "the challenge's labels are in the column '{answer}', but dataset '{}' has them in '{label}'; add it again with \
+                 `fieldmark data add --label '{answer}'`",
+                self.dataset.name
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs the packaged models, and adds up every record with the grades of the prompted ones. `advance` receives the number of
+    /// further predictions, or `None` when the records are scored again.
+    pub(super) async fn sums(
+        &self,
+        entrants: &[Entrant],
+        prompted: &Prompted,
+        (file, secret): (&DatasetFile, &[u8; 32]),
+        cache: Option<&std::path::Path>,
+        advance: &(dyn Fn(Option<usize>) + Sync),
+    ) -> Result<(Sums, Vec<String>), CommandError> {
+        let (question, selection) = (self.question(file.classes()), self.selection());
+        let given = declared::without_sizes(DatasetSchema::of(file), self.dataset);
+        // An estimate on fewer records must not remove the checkpoints of a run on all.
+        let run = format!("{} {} {}", self.id, self.dataset.version, selection.count(0));
+        let candidate = |entrant: &Entrant| {
+            let fit = answers::fit(entrant, (&self.dataset.name, &given), &question)?;
+            Ok(Candidate::guarded(
+                fit,
+                entrant,
+                cache.map(|cache| (cache, run.as_str())),
+            ))
+        };
+        let candidates: Vec<Candidate> = entrants
+            .iter()
+            .map(candidate)
+            .collect::<Result<_, CommandError>>()?;
+        let sums = loop {
+            let (mut sums, mut at) = (Sums::new(&self.task.statistics, self.titles)?, 0);
+            let take = |predicted: &Predicted| {
+                for (source, outputs) in predicted.records() {
+                    if let Some(views) = prompted.views(at, &question, &candidates, (source, outputs)) {
+                        sums.add(&question, source, &views);
+                    }
+                    at += 1;
+                }
+                Ok(())
+            };
+            let reading = Reading::ahead(self.again(file)?, secret, selection.clone());
+            match reading
+                .predict(&candidates, question.slices, &|done| advance(Some(done)), take)
+                .await
+            {
+                // Each model switches to single records at most once.
+                Err(error) if error.code == SCORE_AGAIN => advance(None),
+                result => break result.map(|()| sums)?,
+            }
+        };
+        let mut notes: Vec<String> = prompted
+            .graded
+            .iter()
+            .flat_map(|graded| graded.notes.clone())
+            .collect();
+        for (candidate, entrant) in candidates.iter().zip(entrants) {
+            notes.extend(candidate.complete()?);
+            notes.extend(declared::unknown_labels(
+                &question,
+                &entrant.signature,
+                self.dataset,
+            ));
+        }
+        Ok((sums, notes))
+    }
+}
+
+impl Prompted {
+    /// The views of the record at this index, of each model in turn and by slice; `None` if the prompt cannot use it.
+    fn views(
+        &self,
+        at: usize,
+        question: &Question<'_>,
+        candidates: &[Candidate],
+        (source, outputs): (&Source, &[Option<Output>]),
+    ) -> Option<Vec<Option<ViewOutcome>>> {
+        let slices = question.slices.len().max(1);
+        let mut packaged = candidates
+            .iter()
+            .zip(outputs.chunks(slices))
+            .map(|(candidate, outputs)| {
+                let views = question.slices.iter().zip(outputs);
+                views.map(|(slice, output)| {
+                    question.judged(&candidate.fit.decoder, (source, slice), output.as_ref())
+                })
+            });
+        let Some(graded) = &self.graded else {
+            return Some(packaged.flatten().collect());
+        };
+        let view = |grade: &Grade| match grade {
+            Grade::Missing if question.extra.missing_views => None,
+            Grade::Missing | Grade::Failed => Some(question.unanswered(source)),
+            Grade::Score(score) => Some(ViewOutcome::of_score(*score)),
+        };
+        // A classifier is compared with language models by its score, not by its probabilities.
+        let scored = |view: ViewOutcome| match view.failed {
+            true => view,
+            false => ViewOutcome {
+                quality: f64::from(u8::from(view.correct)),
+                ..view
+            },
+        };
+        let (mut grades, mut views) = (graded.records.get(at)?.as_ref()?.chunks(slices), Vec::new());
+        for is_prompted in &self.columns {
+            if *is_prompted {
+                views.extend(grades.next()?.iter().map(view));
+            } else {
+                views.extend(packaged.next()?.map(|view| view.map(scored)));
+            }
+        }
+        Some(views)
+    }
+}

@@ -1,0 +1,158 @@
+//! Joining a challenge, how far this node's contribution is, and how long one takes on this machine.
+
+use axum::extract::State;
+use fieldmark_api::challenges::{
+    ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith,
+};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_node_core::challenges::Draft;
+use fieldmark_node_core::contributor::{self, State as Step};
+use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply};
+use fieldmark_node_core::spec_file::Refused;
+use fieldmark_node_core::{blobs, datasets};
+use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::task::Task;
+
+use super::challenges::{find_to_join, now_ms};
+use super::committee;
+use super::extract::{Json, Path, Query};
+use super::failure::Failure;
+use crate::evaluate;
+use crate::handle::NodeHandle;
+
+/// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
+/// window, or to the next one to open.
+#[utoipa::path(
+    post, path = "/challenges/{reference}/join", responses((status = OK, body = JoinedChallenge), Failure)
+)]
+pub(super) async fn join(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(JoinChallenge { dataset, scored }): Json<JoinChallenge>,
+) -> Result<Json<JoinedChallenge>, Failure> {
+    let (found, named) = super::read(&handle, move |store| {
+        let found = find_to_join(store, &reference)?;
+        let is_exact = tasks::resolve_challenge(store, &reference)? == found.challenge.id;
+        let named = if is_exact {
+            reference
+        } else {
+            found.challenge.challenge.name.clone()
+        };
+        Ok((found, named))
+    })
+    .await?;
+    let (task, name) = (found.task.id, dataset.clone());
+    let is_new = own(&handle, &found.task)?.is_none_or(|own| own.state == "failed");
+    if let (Some(data), None, true) = (file_of(&handle, &found.task.task, &dataset)?, &scored, is_new) {
+        // Checking the file takes a time that depends on its records, so it is done before anything is scheduled.
+        evaluate::file(&handle, &data).await?;
+    }
+    // The owner may have changed whom it trusts since the node started.
+    handle.refresh_trust().await?;
+    let command = match scored {
+        None => Command::Join { task, dataset },
+        Some(scored) if scored.task == task => Command::JoinScored { dataset, scored },
+        Some(_) => {
+            let message =
+                "the window closed while the records were scored; nothing was charged, so join the next one";
+            return Err(CommandError::new("conflict", message).into());
+        }
+    };
+    let before = match handle.command(command).await? {
+        Reply::JoinedBefore(before) => Some(before),
+        _ => None,
+    };
+    let notes = match &before {
+        Some(before) if !before.waits() => Vec::new(),
+        // It takes part, whatever is known of the leader.
+        _ => committee::for_contributor(&handle, &found.task.task)
+            .await
+            .unwrap_or_default(),
+    };
+    Ok(Json(JoinedChallenge {
+        challenge: found.challenge.id,
+        task,
+        dataset: name,
+        joined: true,
+        before: before.as_ref().map(|before| before.name().to_owned()),
+        told: before.map(|before| before.describe(&named)),
+        notes,
+    }))
+}
+
+/// The registered dataset of this name, if the task reads a file.
+pub(super) fn file_of(handle: &NodeHandle, task: &Task, name: &str) -> Result<Option<Dataset>, StoreError> {
+    let data = datasets::dataset(&handle.store, name)?;
+    Ok(data.filter(|data| task.recurrence.is_none() && !data.path.is_empty()))
+}
+
+/// How far this node's own contribution to a task is.
+pub(super) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnContribution>, StoreError> {
+    let all = contributor::contributions(&handle.store)?;
+    let Some(own) = all.iter().find(|contribution| contribution.task == view.id) else {
+        return Ok(None);
+    };
+    let is_joined = own.state == Step::Joined;
+    let mut is_fetching = false;
+    for release in view.task.statistics.releases.iter().filter(|_| is_joined) {
+        is_fetching |= !blobs::is_complete(&handle.store, release)?;
+    }
+    let data = file_of(handle, &view.task, &own.dataset)?;
+    Ok(Some(OwnContribution {
+        state: own.name().to_owned(),
+        detail: own.explained(),
+        mode: own.mode,
+        is_fetching,
+        starts_at_ms: Some(contributor::free_at(&all)).filter(|at| is_joined && *at > now_ms()),
+        sends_at_ms: Some(own.schedule.leaves_at_ms).filter(|at| *at > 0 && own.waits()),
+        progress: handle.evaluations.progress(&view.id.to_string()),
+        counts: own.counts.clone(),
+        warnings: data.map_or_else(Vec::new, |data| evaluate::warnings(handle, &view.task, &data)),
+    }))
+}
+
+/// Times a challenge's models on generated records, and returns how long a report takes in isolated mode. Reads no record.
+#[utoipa::path(
+    get, path = "/challenges/{reference}/run-time", params(RunTimeWith), responses((status = OK, body = RunTime), Failure)
+)]
+pub(super) async fn run_time(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Query(RunTimeWith { dataset }): Query<RunTimeWith>,
+) -> Result<Json<RunTime>, Failure> {
+    let task = super::read(&handle, move |store| find_to_join(store, &reference))
+        .await?
+        .task
+        .task;
+    let data = dataset.map(|name| file_of(&handle, &task, &name)).transpose()?;
+    timed(&handle, &task, data.flatten().as_ref()).await
+}
+
+/// The same for a challenge that is not signed yet.
+#[utoipa::path(post, path = "/challenge-run-times", responses((status = OK, body = RunTime), Failure))]
+pub(super) async fn planned_run_time(
+    State(handle): State<NodeHandle>,
+    Json(spec): Json<ChallengeSpec>,
+) -> Result<Json<RunTime>, Failure> {
+    let (task, _) = super::read(&handle, move |store| {
+        let mistakes = Draft(&spec).mistakes();
+        if !mistakes.is_empty() {
+            return Err(Refused::Mistakes(mistakes).into());
+        }
+        Ok(Draft(&spec).resolve(store, now_ms()).map_err(Refused::from)?)
+    })
+    .await?;
+    timed(&handle, &task, None).await
+}
+
+async fn timed(handle: &NodeHandle, task: &Task, data: Option<&Dataset>) -> Result<Json<RunTime>, Failure> {
+    contributor::supports(task, Mode::Isolated)?;
+    let all = contributor::contributions(&handle.store)?;
+    // It would delay a report.
+    if contributor::free_at(&all) > now_ms() || all.iter().any(|one| one.state == Step::Reserved) {
+        let message =
+            "this node is evaluating a private task, so models cannot be timed until its report is sent";
+        return Err(CommandError::new("conflict", message).into());
+    }
+    Ok(Json(Box::pin(evaluate::run_time(handle, task, data)).await?))
+}
