@@ -1,6 +1,7 @@
 //! What the end-to-end tests use beside the parts of the demo, which drive Fieldmark from outside.
 
 mod browser;
+mod consortium;
 mod hosts;
 mod language_models;
 mod models;
@@ -9,6 +10,7 @@ mod server;
 mod torchscript;
 
 pub use browser::{Browser, CHROMIUM, FileServer, Page};
+pub use consortium::{COMPANIES, Consortium, OPERATOR};
 pub use fieldmark_demo::{
     CommandOutput, Digits, LABELS, Node, NodeOptions, Nodes, PAUSE, PIXEL_MAX, Participant, People, Programs,
     Random, Ready, SIDE, SLICES, Spec, answer, together, until,

@@ -45,8 +45,8 @@ enum Suite {
     Ranking(programs::Options),
     /// Model servers under load, client included
     Serving(programs::Options),
-    /// Private records, each in a process of its own, beside the same calls in one process
-    Private(programs::Options),
+    /// Private records, each in a process of its own, beside the same calls in one process; trusted mode, beside `evaluate`
+    Private(programs::PrivateOptions),
     /// What a campaign comes to on the demo's digits, and how fast
     Training(programs::Options),
     /// Models on datasets, beside ONNX Runtime in Python; servers of language models, beside load generators; scores from elsewhere

@@ -1,7 +1,8 @@
 //! `cargo xtask gpu`: every runtime on this machine's first GPU and on its processor, behind all layers.
 //!
-//! It gets the CUDA libraries where there is NVIDIA's driver, builds the runners, and starts the supervisor's example `gpu`, which
+//! It gets the CUDA libraries where there is NVIDIA's driver, builds the binaries, and starts the supervisor's example `gpu`, which
 //! prints the table of `docs/benchmarks.md`. Without a GPU that has the processor's column alone, which is no failure.
+//! Then an end-to-end test joins a challenge in trusted mode on the GPU and on the CPU, and compares the noiseless sums.
 
 use std::path::Path;
 use std::process::{Command, ExitCode};
@@ -11,32 +12,27 @@ use fieldmark_tests::SMOL_Q4;
 
 use crate::process;
 use crate::setup::{self, language_models};
-use crate::workspace::Workspace;
+use crate::workspace::{PROGRAMS, Workspace};
 
 /// The control node of NVIDIA's driver, and its library in WSL2.
 const OF_NVIDIA: [&str; 2] = ["/dev/nvidiactl", "/usr/lib/wsl/lib/libcuda.so.1"];
 const LAUNCHER: &str = "fieldmark-launcher";
-/// What the example starts through the launcher.
-const RUNNERS: [&str; 4] = [
-    "fieldmark-runner",
-    "fieldmark-runner-onnx",
-    "fieldmark-runner-gguf",
-    "fieldmark-runner-python",
-];
 const SERVER: &str = "FIELDMARK_LLAMA_SERVER";
+/// The test of a trusted private task, and the variable that names its device.
+const TRUSTED: &str = "modes::choice::a_trusted_task_has_the_same_sums_on_the_device_as_on_the_cpu";
+const DEVICE: &str = "FIELDMARK_TEST_DEVICE";
 
 /// Runs the checks.
 ///
 /// # Errors
 /// When setup or build fails, or a check does.
 pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode> {
-    match OF_NVIDIA.iter().any(|path| Path::new(path).exists()) {
+    let has_cuda = OF_NVIDIA.iter().any(|path| Path::new(path).exists());
+    match has_cuda {
         true => setup::run(workspace, &setup::Options::with_gpu())?,
         false => setup::ensure(workspace)?,
     }
-    let mut targets = vec!["--example", "gpu", "--bin", LAUNCHER];
-    targets.extend(RUNNERS.iter().flat_map(|runner| ["--bin", runner]));
-    let programs = workspace.build(&targets)?;
+    let programs = workspace.build(&[PROGRAMS, &["--example", "gpu"]].concat())?;
     let mut check = Command::new(programs.path(LAUNCHER)?.with_file_name("examples/gpu"));
     if let Some(folder) = language_models::ensure()? {
         check.env("FIELDMARK_GGUF", folder.join(SMOL_Q4).with_extension("gguf"));
@@ -46,5 +42,22 @@ pub(crate) fn run(workspace: &Workspace) -> Result<ExitCode> {
         }
     }
     process::run(&mut check)?;
+    let mut trusted = workspace.cargo();
+    trusted.args([
+        "test",
+        "--quiet",
+        "--workspace",
+        "--test",
+        "nodes",
+        "--",
+        "--nocapture",
+        "--exact",
+        TRUSTED,
+    ]);
+    // Setup installs ONNX Runtime for NVIDIA only; the user names another GPU.
+    if has_cuda && std::env::var_os(DEVICE).is_none() {
+        trusted.env(DEVICE, "cuda:0");
+    }
+    process::run(&mut trusted)?;
     Ok(ExitCode::SUCCESS)
 }

@@ -10,7 +10,16 @@ mod labelling_in_a_browser;
 mod life_of_a_model;
 mod live_page_in_a_browser;
 mod many_labels;
+mod modes;
 mod pages_in_a_browser;
 mod python;
 mod released;
+#[expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    dead_code,
+    reason = "shared with the tests of providers"
+)]
+#[path = "../../../node/eval/providers/tests/faults/server.rs"]
+mod server;
 mod texts;

@@ -1,6 +1,7 @@
 //! Suites that are bench programs of the packages they measure: built and run by cargo under the development
 //! profile with the additions of `xtask/bench.toml`.
 
+use std::path::{self, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::Result;
@@ -23,6 +24,8 @@ pub(super) const PRIVACY: Program = Program { bench: "privacy" };
 pub(super) const AGGREGATION: Program = Program { bench: "aggregation" };
 /// Private records, one at a time.
 const PRIVATE: Program = Program { bench: "private" };
+/// Trusted mode beside `evaluate`.
+const TRUSTED: Program = Program { bench: "trusted" };
 /// Campaigns on the demo's digits.
 pub(super) const TRAINING: Program = Program { bench: "training" };
 /// Rankings and boards.
@@ -44,6 +47,16 @@ pub(crate) struct Options {
     pub(super) arguments: Vec<String>,
 }
 
+/// The options of `bench private`.
+#[derive(Debug, Args)]
+pub(crate) struct PrivateOptions {
+    #[command(flatten)]
+    program: Options,
+    /// DistilBERT for SST-2 as ONNX, in a directory that `fieldmark import` takes [default: a generated encoder]
+    #[arg(long, value_name = "DIR")]
+    distilbert: Option<PathBuf>,
+}
+
 /// Builds the servers, measures the forward that they are compared with, then the servers.
 pub(super) fn serving(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     workspace.build(PROGRAMS)?;
@@ -62,12 +75,21 @@ pub(super) fn serving(workspace: &Workspace, options: &Options) -> Result<ExitCo
     run_command(command.envs(language_models::variables()?), &options)
 }
 
-/// Builds the runners and measures them.
-pub(super) fn private(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
+/// Builds the runners and measures them in isolated mode, and then in trusted mode.
+pub(super) fn private(workspace: &Workspace, options: &PrivateOptions) -> Result<ExitCode> {
     let packages = EVALUATION.ensure(workspace)?;
     workspace.build(PROGRAMS)?;
-    let mut command = bench(workspace, &PRIVATE);
-    run_command(command.env(EVALUATION.variable, packages), options)
+    let (mut isolated, mut trusted) = (bench(workspace, &PRIVATE), bench(workspace, &TRUSTED));
+    if let Some(folder) = &options.distilbert {
+        trusted.arg("--distilbert").arg(path::absolute(folder)?);
+    }
+    let isolated = run_command(isolated.env(EVALUATION.variable, &packages), &options.program)?;
+    let trusted = run_command(trusted.env(EVALUATION.variable, &packages), &options.program)?;
+    Ok(if isolated == ExitCode::SUCCESS {
+        trusted
+    } else {
+        isolated
+    })
 }
 
 fn bench(workspace: &Workspace, program: &Program) -> Command {

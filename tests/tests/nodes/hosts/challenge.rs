@@ -13,7 +13,7 @@ use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 const RECORDS: usize = 200;
 
 /// Private data: of eight records one has the wrong label.
-fn dataset(host: &Host, company: &Participant) -> Result<()> {
+pub(super) fn dataset(host: &Host, company: &Participant) -> Result<()> {
     let mut rows = String::from("record_id,label,x0,x1\n");
     for number in 0..RECORDS {
         let is_right = number % 2 == 0;
@@ -39,7 +39,7 @@ fn dataset(host: &Host, company: &Participant) -> Result<()> {
     Ok(())
 }
 
-fn challenge(committee: [&Participant; 2], eligible: [&Participant; 2]) -> String {
+pub(super) fn challenge(committee: [&Participant; 2], eligible: [&Participant; 2]) -> String {
     let ids = |people: [&Participant; 2]| people.map(|one| one.identity.clone());
     format!(
         "name = \"sides-in-use\"\nscenario = \"Which of two is larger.\"\nclean_slice = \"clean\"\n\

@@ -1,4 +1,4 @@
-//! Nodes of the last release and of this one in one network. Runs where the release's wheel lies beside the project
+//! Nodes of released versions and of this one in one network. Runs where the releases' wheels lie beside the project
 //! (`../shared/released`).
 
 use std::fs;
@@ -8,20 +8,24 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Hosts, Participant, Programs, Running, TINY, gguf, or_skip, until, user_cache};
+use fieldmark_tests::{Host, Hosts, Participant, Programs, Running, TINY, gguf, or_skip, until, user_cache};
 use serde_json::Value;
 
-use super::challenge::released;
+use super::challenge::{challenge, dataset, released};
 use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
-const RELEASE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released/844cc1d");
+const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/released");
+/// The last release without language models.
+const SECOND: &str = "844cc1d";
+/// The last release without tasks of version 6.
+const THIRD: &str = "1143b00";
 /// Publishing loads the model, on a machine that runs other tests as well.
 const PUBLISH_MAX: Duration = Duration::from_secs(600);
 
-/// The wheel of the last release; `None` where it is not there.
-fn wheel() -> Result<Option<PathBuf>> {
-    let Ok(files) = fs::read_dir(RELEASE) else {
-        fieldmark_tests::skip(&format!("{RELEASE} not found"));
+/// The wheel of a release; `None` where it is not there.
+fn wheel(release: &str) -> Result<Option<PathBuf>> {
+    let Ok(files) = fs::read_dir(Path::new(RELEASES).join(release)) else {
+        fieldmark_tests::skip(&format!("{RELEASES}/{release} not found"));
         return Ok(None);
     };
     let files: Vec<_> = files
@@ -53,9 +57,11 @@ fn unpacked(wheel: &Path, folder: &Path) -> Result<Programs> {
     Programs::in_folder(&programs)
 }
 
-/// Two aggregators and two companies, of which every second one has the last release, finish a challenge.
-fn finished_together(leader_is_new: bool) -> Result<()> {
-    let Some(wheel) = wheel()? else { return Ok(()) };
+/// Two aggregators and two companies, of which every second one has a released version, finish a challenge.
+fn finished_together(release: &str, leader_is_new: bool) -> Result<()> {
+    let Some(wheel) = wheel(release)? else {
+        return Ok(());
+    };
     let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 4)) else {
         return Ok(());
     };
@@ -73,17 +79,66 @@ fn finished_together(leader_is_new: bool) -> Result<()> {
     let (globex, _globex_node) = newcomer(d, "globex", &["contributor"], &line)?;
     publish(a, &lab, "sides")?;
     pull_and_ask(c, &acme, "sides")?;
+    if release == THIRD {
+        refuses_version_6((a, &lab), &two, [(c, &acme), (d, &globex)])?;
+    }
     released((a, &lab), &two, [(c, &acme), (d, &globex)])
+}
+
+/// The second company, with a released version, refuses a challenge that the first would join. The budget is enough for one
+/// challenge, so the next one shows that nothing was charged.
+fn refuses_version_6(
+    (host, lab): (&Host, &Participant),
+    two: &Participant,
+    companies: [(&Host, &Participant); 2],
+) -> Result<()> {
+    let [(_, new), (old_host, old)] = companies;
+    let (file, spec) = (
+        host.folder().join("failures.toml"),
+        challenge([lab, two], [new, old]),
+    );
+    fs::write(
+        &file,
+        format!(
+            "statistics = [\"failures\"]\n{}",
+            spec.replace("sides-in-use", "failures")
+        ),
+    )?;
+    lab.ask_until_found(
+        &["challenge", "create", &file.to_string_lossy()],
+        FOUND_MAX,
+        || Ok(()),
+    )?;
+    // A log is taken in order: who has this release has received the challenge.
+    publish(host, lab, "later")?;
+    pull_and_ask(old_host, old, "later")?;
+    for (host, company) in companies {
+        dataset(host, company)?;
+        company.ask(&["trust", "add", &lab.identity, &two.identity])?;
+    }
+    let join = ["challenge", "join", "failures", "--dataset", "sides"];
+    let preview = new.ask_until_found(&[&join[..], &["--dry-run"]].concat(), FOUND_MAX, || Ok(()))?;
+    ensure!(preview.get("refused") == Some(&Value::Null), "{preview}");
+    let refused = old.run(&join)?;
+    // It knows the challenge, and does not accept its task.
+    let lacks_task = refused.stderr.contains("the task of challenge");
+    ensure!(refused.code == Some(3) && lacks_task, "{refused:?}");
+    Ok(())
+}
+
+#[test]
+fn the_third_release_finishes_an_ordinary_challenge_and_refuses_version_6() -> Result<()> {
+    finished_together(THIRD, true)
 }
 
 #[test]
 fn a_new_node_leads_a_challenge_with_released_ones() -> Result<()> {
-    finished_together(true)
+    finished_together(SECOND, true)
 }
 
 #[test]
 fn a_released_node_leads_a_challenge_with_new_ones() -> Result<()> {
-    finished_together(false)
+    finished_together(SECOND, false)
 }
 
 /// The names that `search` lists.
@@ -100,7 +155,7 @@ fn listed(one: &Participant) -> Result<Vec<String>> {
 
 #[test]
 fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()> {
-    let (Some(wheel), Some(weights)) = (wheel()?, gguf(TINY)) else {
+    let (Some(wheel), Some(weights)) = (wheel(SECOND)?, gguf(TINY)) else {
         return Ok(());
     };
     let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
