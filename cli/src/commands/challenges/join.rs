@@ -72,6 +72,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         }
         _ => None,
     };
+    let (scored, warnings) = scored.unzip();
     let body = JoinChallenge {
         dataset: name.clone(),
         scored,
@@ -87,6 +88,9 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let mut value = serde_json::to_value(&joined)?;
     if let (Some(fields), Some(own)) = (value.as_object_mut(), &own) {
         fields.insert("contribution".to_owned(), json!(own));
+    }
+    if let (Some(fields), Some(warnings)) = (value.as_object_mut(), warnings) {
+        fields.insert("warnings".to_owned(), json!(warnings));
     }
     out.result(&value, || match &joined.told {
         Some(told) => text::plain(told),
@@ -137,18 +141,18 @@ impl<'a> Joining<'a> {
         self.client.get(&path)
     }
 
-    /// Scores the records in trusted mode, once the node has said that it would take them.
-    fn admitted_and_scored(&self, dataset: &Dataset) -> anyhow::Result<ScoredSums> {
+    /// Scores the records in trusted mode, once the node has said that it would take them. Also returns the warnings it printed.
+    fn admitted_and_scored(&self, dataset: &Dataset) -> anyhow::Result<(ScoredSums, Vec<String>)> {
         if let Some(refused) = self.preview(&dataset.name)?.into_read().refused {
             return Err(Failure::new(Exit::of_code(&refused.code), &refused.code, refused.message).into());
         }
         if !self.args.trust_models && self.args.scores.is_empty() {
             self.out.note("using trusted mode, because you trust the authors of these models (see `fieldmark trust list`)");
         }
-        let (scored, notes) = self.score(dataset, None).context("nothing was charged or sent")?;
+        let (scored, mut notes) = self.score(dataset, None).context("nothing was charged or sent")?;
+        notes.extend(scored.counts.warnings());
         tell(&notes, self.out);
-        tell(&scored.counts.warnings(), self.out);
-        Ok(scored)
+        Ok((scored, notes))
     }
 
     /// Scores the records, or at most `limit` of them.
