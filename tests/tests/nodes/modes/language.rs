@@ -65,6 +65,7 @@ fn evaluated(network: &Consortium, company: &str, model: &str) -> Result<BTreeMa
 }
 
 /// Compares a report with `evaluate` on these models: the records, the correct ones, and those on which two models differ.
+#[expect(clippy::print_stdout, reason = "a run with real models shows its numbers")]
 fn compare(network: &Consortium, company: &str, sums: &Sums, models: &[String]) -> Result<()> {
     let results = models.iter().map(|model| evaluated(network, company, model));
     let results = results.collect::<Result<Vec<_>>>()?;
