@@ -135,6 +135,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(challenges::check))
         .routes(routes!(challenges::show))
         .routes(routes!(joining::join))
+        .routes(routes!(joining::leave))
         .routes(routes!(joining::run_time))
         .routes(routes!(joining::planned_run_time))
         .routes(routes!(challenges::abort))

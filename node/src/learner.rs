@@ -3,7 +3,7 @@
 
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{Source, Target};
-use fieldmark_prediction::{Classifier, DatasetSchema, Preparation, Record, Regressor, Signature};
+use fieldmark_prediction::{Classifier, DatasetSchema, Preparation, Record, Regressor, Signature, class_of};
 use fieldmark_protocol::campaign::Loss;
 use fieldmark_protocol::manifest::Role;
 use fieldmark_supervisor::{InferError, Runner, RunnerSpec, SupervisorConfig, Training};
@@ -156,6 +156,7 @@ impl Learner {
     fn truth(&self, target: &Target) -> Option<Truth> {
         match (&self.classes, target) {
             (Some(classes), Target::Class(label)) => {
+                let label = class_of(label, classes, &[])?;
                 let class = classes.iter().position(|class| class == label)?;
                 Some(Truth::Class(i64::try_from(class).ok()?))
             }

@@ -38,6 +38,9 @@ pub(crate) enum ChallengeAction {
                       fieldmark challenge join support-calls --dataset calls.csv --scores scores.csv"
     )]
     Join(Box<Join>),
+    /// Withdraw from a challenge before the report is sent, at no cost
+    #[command(after_help = "Example:\n  fieldmark challenge leave digits-in-the-field")]
+    Leave(ChallengeReference),
     /// Show proof that this node's report was received and counted
     #[command(after_help = "Example:\n  fieldmark challenge receipt digits-in-the-field")]
     Receipt(ChallengeReference),

@@ -176,12 +176,12 @@ pub(crate) struct RunnerArgs {
     /// Memory limit per runner, such as 512MiB or 4GiB [default: 2GiB, or as much as a language model needs]
     #[arg(long, value_name = "SIZE", hide_short_help = true)]
     pub(crate) memory: Option<Bytes>,
-    /// Intra-op threads [default: 1; one per core for a language model]
+    /// Intra-op threads [default: 1; one per core for a language model, and in `challenge join`]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=256), hide_short_help = true)]
     pub(crate) threads: Option<u32>,
     /// Compute device: auto, cpu, cuda:0, amd:0, intel:0, …
     ///
-    /// The default is auto for `serve` and `evaluate`, and cpu otherwise.
+    /// The default is auto for `serve`, `evaluate` and `challenge join --trust-models`, and cpu otherwise.
     #[arg(long, value_name = "DEVICE")]
     pub(crate) device: Option<ComputeDevice>,
     /// GPU memory limit per runner, such as 4GiB [default: no limit]

@@ -29,6 +29,7 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::List => list(global, out),
         ChallengeAction::Show(args) => show(global, &args.reference, out),
         ChallengeAction::Join(args) => join::join(global, args, out),
+        ChallengeAction::Leave(args) => leave(global, &args.reference, out),
         ChallengeAction::Receipt(args) => receipt(global, &args.reference, out),
         ChallengeAction::Next(args) => next(global, args, out),
         ChallengeAction::Abort(args) => abort(global, &args.challenge.reference, &args.reason, out),
@@ -240,6 +241,12 @@ fn seat(seat: &ChallengeSeat) -> Vec<String> {
         text::yes(seat.share).to_owned(),
         seat.faults.join("; "),
     ]
+}
+
+fn leave(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
+    let path = format!("challenges/{}/leave", encoded(reference));
+    let left = Client::connect(global)?.post::<OwnContribution>(&path, &())?;
+    out.result(&left, || text::plain(&left.detail))
 }
 
 /// What the node has to say about a challenge, beside the result.

@@ -427,7 +427,11 @@ impl Contributor {
             self.unreached.remove(&batch);
             self.asking.forget(&batch);
             // Its planned time is free for the next task.
-            ctx.cancel(|work| matches!(work, Work::Trial(of) | Work::Evaluate(of) if *of == batch));
+            ctx.cancel(|work| match work {
+                Work::Trial(of) | Work::Evaluate(of) => *of == batch,
+                Work::Shard(metadata) => metadata.batch == batch,
+                _ => false,
+            });
         } else {
             self.active.insert(batch, contribution);
         }

@@ -256,6 +256,8 @@ pub enum Command {
         /// Name of the dataset.
         dataset: String,
     },
+    /// End a contribution whose report has not left, at no cost.
+    Leave { task: RecordId },
     /// Take part in a task in trusted mode, with the sums of records that are already scored.
     JoinScored {
         /// Name of the dataset.

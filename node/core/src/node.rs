@@ -389,6 +389,7 @@ impl Machines {
                 one_that_aborted_is_honest,
             } => self.contributor.refund(ctx, task, one_that_aborted_is_honest)?,
             Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, task, &dataset)?,
+            Command::Leave { task } => self.contributor.leave(ctx, task)?,
             Command::JoinScored { dataset, scored } => {
                 (self.contributor).join_with(ctx, &mut self.blobs, (scored.task, &dataset), Some(scored))?
             }

@@ -95,7 +95,7 @@ pub use source::{Preference, SliceName, Source, Target, TargetKind, View};
 pub use summary::{DataKind, Summary};
 pub use texts::{pair, standing_out};
 pub use truth::columns_of_labels;
-pub use value::{Decimal, is_gap};
+pub use value::{Decimal, is_gap, whole_number};
 
 use std::path::Path;
 

@@ -223,6 +223,12 @@ pub(crate) fn shape(text: &str) -> Shape {
     }
 }
 
+/// A whole number that is written with decimal zeros, such as `7.0`, without them; `None` for any other text.
+#[must_use]
+pub fn whole_number(text: &str) -> Option<&str> {
+    text.get(..without_zeros(text)?)
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

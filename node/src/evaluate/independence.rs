@@ -313,7 +313,7 @@ async fn a_set_of_labels_that_only_one_record_has_changes_no_other() {
     let lone = Lone::start();
     let role = |role| format!("{SCORES}\nrole = 'independent-{role}'");
     let models = [
-        lone.python("[9, 9]", "labels = ['a', 'b']", &role("logits"))
+        lone.python("[9.0, 9.0]", "labels = ['a', 'b']", &role("logits"))
             .await,
         lone.python(
             "[0.9, 0.5 + x / 4]",
@@ -328,6 +328,14 @@ async fn a_set_of_labels_that_only_one_record_has_changes_no_other() {
     );
     let neighbours = lone.neighbours(("x0", TargetKind::Class), &usual, &unusual);
     lone.check(&models, &of_classes(["a", "b|a"]), &neighbours, true)
+        .await;
+
+    let numbered = lone
+        .python("[-x, x]", "labels = ['0', '1']", &role("logits"))
+        .await;
+    let usual = ["1.0,north,1", "0.0,south,-1"];
+    let neighbours = lone.neighbours(("x0", TargetKind::Class), &usual, &["other,north,1"]);
+    lone.check(&[numbered], &[Extra::default()], &neighbours, true)
         .await;
 }
 

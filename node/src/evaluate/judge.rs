@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use fieldmark_fl::schema::{Details, Preferred, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::text;
-use fieldmark_node_data::{Preference, Source, Target};
+use fieldmark_node_data::{Preference, Source, Target, whole_number};
 use fieldmark_pipeline::{Bins, Fit, Output};
 use fieldmark_prediction::{
     Classification, DatasetSchema, Decoder, Named, Prediction, Regressor, Signature, Unfit, class_of,
@@ -129,6 +129,12 @@ impl<'a> Question<'a> {
         target: &Target,
         said: &Prediction,
     ) -> Result<ViewOutcome, String> {
+        // The reader writes `1.0` as `1` only if all labels are whole numbers, so here every one is.
+        let whole = target
+            .class()
+            .and_then(whole_number)
+            .map(|label| Target::Class(label.to_owned()));
+        let target = whole.as_ref().unwrap_or(target);
         let (Some(label), Decoder::Class(_) | Decoder::Labels(_) | Decoder::Word(_)) =
             (target.class(), decoder)
         else {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use fieldmark_fl::schema::ViewOutcome;
 use fieldmark_imports::{Options, RawScores, read_raw};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::DatasetFile;
+use fieldmark_node_data::{DatasetFile, whole_number};
 use fieldmark_protocol::task::{ScoreKind, SuppliedScore};
 
 use super::invalid;
@@ -78,6 +78,9 @@ pub(super) fn sums(
         let (count, dataset) = (unmatched.len(), &job.dataset.name);
         notes.push(format!("warning: {count} ids with scores, such as '{id}', are not in dataset '{dataset}' and were ignored"));
     }
+    if statistics.calibration {
+        notes.push("scores carry no confidence, so these records count as perfectly calibrated".to_owned());
+    }
     if clamped > 0 {
         notes.push(format!(
             "warning: {clamped} scores are outside the range from {worst} to {best} and were clamped"
@@ -93,11 +96,7 @@ pub(super) fn sums(
 
 /// An id without what a data frame adds to whole numbers.
 fn key(id: &str) -> &str {
-    let whole = id
-        .trim()
-        .strip_suffix(".0")
-        .filter(|digits| digits.parse::<i64>().is_ok());
-    whole.unwrap_or(id.trim())
+    whole_number(id.trim()).unwrap_or(id.trim())
 }
 
 /// The file's model for each of the task's.

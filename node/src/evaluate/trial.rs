@@ -109,6 +109,7 @@ pub(crate) async fn run_time(
     Ok(RunTime {
         seconds: Duration::from_millis(prepared.work_ms).as_secs_f64(),
         available_seconds: Duration::from_millis(available).as_secs_f64(),
+        pixels_max: prepared.images.as_ref().map(|images| images.limits.pixels_max),
         fits: prepared.work_ms <= available,
         models: models.collect::<Result<_, CommandError>>()?,
     })

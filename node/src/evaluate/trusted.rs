@@ -152,7 +152,7 @@ impl Trusted<'_> {
                 .await
         };
         let scored = match packaged {
-            Some(models) => models.on_gpus().ask(ask),
+            Some(models) => models.on_gpus().on_all_cores().ask(ask),
             None => Ok(fieldmark_pipeline::block_on(ask(&[]))??),
         };
         bar.finish_and_clear();

@@ -80,6 +80,21 @@ pub(super) async fn join(
     }))
 }
 
+/// Ends this node's contribution to a challenge before its report is sent. Nothing is charged.
+#[utoipa::path(
+    post, path = "/challenges/{reference}/leave", responses((status = OK, body = OwnContribution), Failure)
+)]
+pub(super) async fn leave(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<OwnContribution>, Failure> {
+    let view = super::read(&handle, move |store| find_to_join(store, &reference))
+        .await?
+        .task;
+    handle.command(Command::Leave { task: view.id }).await?;
+    Ok(Json(own(&handle, &view)?.ok_or_else(super::models::unexpected)?))
+}
+
 /// The registered dataset of this name, if the task reads a file.
 pub(super) fn file_of(handle: &NodeHandle, task: &Task, name: &str) -> Result<Option<Dataset>, StoreError> {
     let data = datasets::dataset(&handle.store, name)?;

@@ -7,7 +7,6 @@ use fieldmark_node_core::budgets::EPSILON_DEFAULT;
 use fieldmark_node_core::contributor;
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_protocol::task::Task;
-use serde_json::{Map, Value};
 
 use crate::args::challenges::Join;
 use crate::client::Client;
@@ -104,31 +103,34 @@ pub(super) fn register(
     }
     let extra = &task.statistics.extra;
     let prompt = extra.prompt.as_ref().map(SignedPrompt::parse).transpose()?;
-    let label = prompt
-        .as_ref()
-        .and_then(SignedPrompt::answer_column)
-        .filter(|_| args.scores.is_empty());
+    let label = prompt.as_ref().and_then(SignedPrompt::answer_column);
     let target = match &prompt {
-        _ if !args.scores.is_empty() => "none",
+        _ if extra.supplied.is_some() => "none",
         Some(_) if label.is_none() => "none",
         Some(prompt) if prompt.labels().is_empty() => "text",
         _ => contributor::target(extra),
     };
-    let reading = [("target", Some(target)), ("label", label)].into_iter();
-    let reading: Map<String, Value> = reading
-        .filter_map(|(key, value)| Some((key.to_owned(), value?.into())))
-        .collect();
-    let spinner = out.spinner(&format!("reading {}", args.dataset));
-    let body = AddDataset {
-        path,
-        name,
-        source: None,
-        epsilon: args.budget,
-        delta: None,
-        order: None,
-        reading,
+    let add = |target: &str, label: Option<&str>| {
+        let reading = [("target", Some(target)), ("label", label)].into_iter();
+        let reading = reading.filter_map(|(key, value)| Some((key.to_owned(), value?.into())));
+        let body = AddDataset {
+            path: path.clone(),
+            name: name.clone(),
+            source: None,
+            epsilon: args.budget,
+            delta: None,
+            order: None,
+            reading: reading.collect(),
+        };
+        client.post::<AddedDataset>("datasets", &body)
     };
-    let added = client.post::<AddedDataset>("datasets", &body)?.into_read();
+    let spinner = out.spinner(&format!("reading {}", args.dataset));
+    let added = match add(target, label) {
+        // Scores need nothing but the ids.
+        Err(_) if !args.scores.is_empty() && target != "none" => add("none", None),
+        added => added,
+    };
+    let added = added?.into_read();
     spinner.finish_and_clear();
     out.note(&format!(
         "registered {} as dataset '{}', with {} records; its source '{}' has a privacy budget of ε = {}",

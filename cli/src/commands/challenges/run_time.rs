@@ -96,6 +96,9 @@ pub(super) fn text(found: &RunTime) -> String {
             )
         })
         .collect();
+    let images = found
+        .pixels_max
+        .map(|pixels| format!("\n  images with more than {pixels} pixels are scaled down"));
     let verdict = if found.fits {
         "which fits the window".to_owned()
     } else {
@@ -105,7 +108,8 @@ pub(super) fn text(found: &RunTime) -> String {
         )
     };
     format!(
-        "Run time on this machine in isolated mode: {} for any dataset, {verdict}{allowances}",
-        span(found.seconds)
+        "Run time on this machine in isolated mode: {} for any dataset, {verdict}{allowances}{}",
+        span(found.seconds),
+        images.unwrap_or_default()
     )
 }

@@ -93,6 +93,9 @@ pub struct RunTime {
     pub available_seconds: f64,
     /// Whether it fits.
     pub fits: bool,
+    /// Larger images are scaled down to this many pixels; absent unless the dataset has images to decode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pixels_max: Option<u64>,
     /// The time allowance of each model.
     pub models: Vec<Allowance>,
 }

@@ -66,7 +66,8 @@ section! {
         /// For `metric = "supplied"`: how contributors are to score a record.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub scoring: Option<String>,
-        /// In isolated mode, longer texts are truncated to this many bytes. Default: 4096 if a Python or GGUF model takes text.
+        /// In isolated mode, longer texts are truncated to this many bytes. Default: 2048 with a GGUF model, or else 4096 if a
+        /// Python model takes text.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub text_bytes_max: Option<u32>,
         /// In isolated mode, larger images are scaled down to this many pixels. Default: 2073600 (1920 × 1080).

@@ -40,7 +40,7 @@ pub(super) fn notices(statistics: &Statistics) -> Vec<String> {
             if pins.is_empty() { "" } else { " and engine" }
         ),
         pins => format!(
-            "{} is pinned to {pins}, as reported by each contributor's server.",
+            "{} is pinned to {pins}, as reported by each contributor's server; scores from a contributor's file cannot be checked against it.",
             model.title()
         ),
     };

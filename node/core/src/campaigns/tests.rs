@@ -122,19 +122,28 @@ fn steps_that_were_joined_keep_to_what_was_allowed_after_the_company_left() {
     assert_eq!(ledger::steps(node.store(), &view).unwrap().len(), 2);
     node.now = OPENS_AT_MS;
     let trials = join(&mut node, &steps);
-    let done = |node: &mut Node, job| {
-        let result = JobResult::Tried(Ok(500));
-        node.driver
-            .step([(node.now, Input::Done { job, result })])
-            .unwrap();
+    // Answers with the job that follows.
+    let done = |node: &mut Node, job, result| {
+        let outputs = node.driver.step([(node.now, Input::Done { job, result })]);
+        outputs.unwrap().into_iter().find_map(|output| match output {
+            Output::Compute { job, work } if !matches!(*work, Job::Shard { .. }) => Some(job),
+            _ => None,
+        })
     };
-    done(&mut node, trials[&steps[0]]);
+    let learning = done(&mut node, trials[&steps[0]], JobResult::Tried(Ok(500))).unwrap();
     node.command(Command::Campaign(Request::Leave { campaign }))
         .unwrap();
-    done(&mut node, trials[&steps[1]]);
+    node.now = OPENS_AT_MS + 500;
+    let trial = done(
+        &mut node,
+        learning,
+        JobResult::Evaluated(Err("no records".into())),
+    )
+    .unwrap();
+    done(&mut node, trial, JobResult::Tried(Ok(500)));
     let found = contributor::contributions(node.store()).unwrap();
     let of = |step: RecordId| found.iter().find(|held| held.task == step).unwrap();
-    assert_eq!(of(steps[0]).state, State::Reserved);
+    assert!(matches!(of(steps[0]).state, State::Charged { .. }));
     let second = of(steps[1]);
     assert_eq!(second.state, State::Failed, "{}", second.detail);
     assert!(

@@ -10,7 +10,7 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{ExternalModel, Extra, Statistics, TEXT_BYTES_DEFAULT, Task};
+use fieldmark_protocol::task::{ExternalModel, Extra, Statistics, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::params::{promise, schema_params};
@@ -135,16 +135,10 @@ fn compose(
         .releases
         .retain(|id| !before.statistics.releases.contains(id));
     let extra = &mut task.statistics.extra;
-    for id in added
-        .releases
-        .iter()
-        .filter(|_| extra.text_bytes_max == 0)
-        .copied()
-        .collect::<Vec<_>>()
-    {
-        if catalogue::release(store, &id)?.is_some_and(|view| super::scoring::takes_any_length(&view.release))
-        {
-            extra.text_bytes_max = TEXT_BYTES_DEFAULT;
+    for id in &added.releases {
+        let limit = catalogue::release(store, id)?.and_then(|view| super::scoring::text_limit(&view.release));
+        if let (0, None, Some(limit)) = (extra.text_bytes_max, &extra.prompt, limit) {
+            extra.text_bytes_max = limit;
         }
     }
     task.version = (task.version.max(extra.least_version())).max(super::version(store, &added)?);

@@ -5,8 +5,8 @@ use fieldmark_protocol::Runtime;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
-    ENGINES, ExternalModel, PIXELS_RANGE, PROMPT_BYTES_MAX, PromptTask, ScoreKind, Statistic, SuppliedScore,
-    TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE,
+    ENGINES, ExternalModel, PIXELS_RANGE, PROMPT_BYTES_MAX, PromptTask, SCORER_VERSION, ScoreKind, Statistic,
+    SuppliedScore, TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE,
 };
 
 use super::measures::target_range;
@@ -15,6 +15,8 @@ use crate::spec_file::Checks;
 
 /// The scorers of prompts whose score is 0 or 1.
 const BINARY: [&str; 4] = ["accuracy", "exact_match", "equal", "tests_passed"];
+/// The default limit on texts for GGUF models, about 512 tokens: each record gets a new server on one CPU thread.
+const GGUF_TEXT_BYTES: u32 = 2048;
 /// The shortest digest that pins weights.
 const DIGEST_MIN: usize = 12;
 
@@ -167,10 +169,11 @@ impl Draft<'_> {
             let Some(view) = catalogue::release(store, &id)? else {
                 continue;
             };
-            if takes_any_length(&view.release) {
-                spec.text_bytes_max.get_or_insert(TEXT_BYTES_DEFAULT);
+            if self.text_bytes_max.is_none() {
+                let limits = spec.text_bytes_max.into_iter().chain(text_limit(&view.release));
+                spec.text_bytes_max = limits.min();
             }
-            if has_open_classes(&view.release) {
+            if super::release_version(&view.release, &self.classes) >= SCORER_VERSION {
                 collect_failures(&mut spec);
             }
         }
@@ -186,10 +189,13 @@ pub fn collect_failures(spec: &mut ChallengeSpec) {
     }
 }
 
-/// Whether a release takes text that no tokenizer's limit truncates, so that its time grows with the text.
-pub(super) fn takes_any_length(release: &Release) -> bool {
+/// The default limit on texts for a release whose time grows with them, because no tokenizer's limit truncates them.
+pub(super) fn text_limit(release: &Release) -> Option<u32> {
     let takes_text = release.inputs.iter().any(|input| input.datatype == "BYTES");
-    takes_text && (release.runtime == Runtime::Gguf || release.runtime.is_code())
+    match release.runtime {
+        Runtime::Gguf => Some(GGUF_TEXT_BYTES),
+        _ => (takes_text && release.runtime.is_code()).then_some(TEXT_BYTES_DEFAULT),
+    }
 }
 
 /// Whether a release may predict classes that it does not list: words, or sets of labels. Versions before 6 took those from the
@@ -207,8 +213,6 @@ pub(super) fn has_open_classes(release: &Release) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use fieldmark_protocol::task::SCORER_VERSION;
-
     use super::*;
 
     fn spec(keys: &str, sections: &str) -> ChallengeSpec {

@@ -62,7 +62,7 @@ pub(super) fn admissible(
     if mode == Mode::Isolated && free_at > ctx.now && available_ms(&view.task, free_at) == 0 {
         let message = format!(
             "this node evaluates one isolated task at a time, and is busy for another {} s, until this window has closed; if \
-             you trust the models of a challenge, join it with --trust-models",
+             you trust the models of a challenge, join it with --trust-models; `fieldmark challenge leave` ends the other task",
             (free_at - ctx.now).div_ceil(1_000)
         );
         return Ok(no("refused", message));

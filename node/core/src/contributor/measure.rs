@@ -5,6 +5,7 @@ use fieldmark_api::challenges::{LocalCounts, ScoredSums};
 use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
@@ -13,9 +14,9 @@ use super::{Contribution, Contributor, Schedule, State, admission, because, char
 use crate::blobs::{self, Blobs};
 use crate::campaigns::{self, Lesson};
 use crate::compute::Job;
-use crate::context::{Context, Work};
+use crate::context::{CommandResult, Context, Work};
 use crate::datasets::{self, Pinned};
-use crate::io::CommandError;
+use crate::io::{CommandError, Reply};
 use crate::{budgets, params};
 
 impl Contribution {
@@ -200,23 +201,49 @@ impl Contributor {
         if open && ctx.now + SKEW_MS < view.task.closes_at_ms {
             return Ok(false);
         }
+        let obstacle = self.obstacle(ctx, &view.task, contribution)?;
+        let what = "the window closed before the report was sent, so the charge was refunded";
+        self.withhold(ctx, contribution, because(what, &obstacle))?;
+        Ok(true)
+    }
+
+    /// The owner ends a contribution whose report has not left.
+    pub(crate) fn leave(&mut self, ctx: &mut Context<'_>, task: RecordId) -> CommandResult {
+        let Some(contribution) = self.active.values().find(|one| one.task == task).cloned() else {
+            let message = "this node has no contribution to this challenge under way";
+            return Ok(Err(CommandError::new("not-found", message)));
+        };
+        if contribution.state != State::Joined && !contribution.schedule.held_back {
+            let message = "the report has already been sent, so it cannot be withdrawn";
+            return Ok(Err(CommandError::new("conflict", message)));
+        }
+        let detail = "you left before the report was sent, so nothing is charged".to_owned();
+        self.withhold(ctx, &contribution, detail)?;
+        Ok(Ok(Reply::Refunded))
+    }
+
+    /// Ends a contribution of which nothing has left, and gives its charge back.
+    fn withhold(
+        &mut self,
+        ctx: &mut Context<'_>,
+        contribution: &Contribution,
+        detail: String,
+    ) -> Result<(), StoreError> {
         let mut writes = Batch::new();
-        if let Ok(Some(mut filter)) = budgets::closed(budgets::filter(&ctx.view, &contribution.source))?
-            && filter.refund(&charge_id(batch)).is_ok()
+        // One that has only joined holds no charge of its own.
+        if contribution.schedule.held_back
+            && let Ok(Some(mut filter)) = budgets::closed(budgets::filter(&ctx.view, &contribution.source))?
+            && filter.refund(&charge_id(contribution.batch())).is_ok()
         {
             budgets::put_filter(&mut writes, &contribution.source, &filter);
         }
-        let obstacle = self.obstacle(ctx, &view.task, contribution)?;
         let ended = Contribution {
             state: State::Failed,
-            detail: because(
-                "the window closed before the report was sent, so the charge was refunded",
-                &obstacle,
-            ),
+            detail,
             ..contribution.clone()
         };
         self.save(ctx, ended, writes);
-        Ok(true)
+        Ok(())
     }
 }
 

@@ -387,3 +387,17 @@ fn scored_sums_are_stored_with_their_charge_and_reported_once() {
         (State::Charged { values }, Mode::Trusted, 1)
     );
 }
+
+#[test]
+fn leaving_refunds_a_report_only_until_it_is_sent() {
+    for (end_ms, is_sent) in [(OPENS_AT_MS + 1_000, false), (CLOSES_AT_MS, true)] {
+        let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+        taking.connect();
+        assert_eq!(taking.sends(end_ms).is_some(), is_sent);
+        let task = taking.contribution().task;
+        assert_eq!(taking.node.command(Command::Leave { task }).is_err(), is_sent);
+        let budgets = crate::spending::budgets(taking.node.store()).unwrap();
+        assert_eq!(budgets[0].rho_reserved > 0.0, is_sent);
+        assert!(is_sent || taking.sends(CLOSES_AT_MS).is_none());
+    }
+}

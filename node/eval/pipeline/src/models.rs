@@ -93,6 +93,14 @@ impl Models {
         self
     }
 
+    /// Gives each of them all cores unless its threads are stated, as a node does: one model works at a time.
+    #[must_use]
+    pub fn on_all_cores(mut self) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        self.builder.config.limits.threads = u32::try_from(cores).unwrap_or(1);
+        self
+    }
+
     /// Starts one, and says where.
     async fn start(&self, servable: Servable) -> anyhow::Result<Model> {
         let model = Model::load(servable).await?;

@@ -14,7 +14,7 @@ use fieldmark_results::CommandError;
 use super::models::{Asked, servers};
 use super::own::Own;
 use super::session::Asking;
-use super::{answer, check_likely, external};
+use super::{answer, external};
 use crate::evaluate::{Prompting, Request};
 use crate::host::{Context, invalid};
 use crate::reading::Selection;
@@ -234,8 +234,14 @@ impl SignedPrompt {
         records: &[Record],
         responses: &Responses,
     ) -> Result<Vec<Grade>, CommandError> {
-        if self.0.wants_likely() {
-            check_likely(&self.0, records.first(), &model.name, responses)?;
+        // One response without them is that record's failure.
+        let mut replies = responses.replies.iter().flatten().peekable();
+        if self.0.wants_likely() && replies.peek().is_some() && replies.all(|reply| reply.likely.is_empty()) {
+            let message = format!(
+                "the server for {} does not return log-probabilities, which the challenge reads",
+                model.name
+            );
+            return Err(CommandError::new("unsupported", message));
         }
         let grade = |(record, reply): (&Record, &Result<_, _>)| {
             let answer = answer(&self.0, record, reply, &mut std::collections::BTreeMap::new());
