@@ -153,15 +153,26 @@ fn inspect_reduces_the_epochs_that_a_sample_has() {
 
 #[test]
 fn the_files_of_tools_have_the_scores_that_are_compared() {
-    for file in [
-        "lm_eval/org__hasty/samples_small_choice_2026-12-24T17-11-06.605023.jsonl",
-        "inspect/hasty.eval",
-        "every_eval/hasty_samples.jsonl",
-        "promptfoo/results.json",
+    for (file, position) in [
+        (
+            "lm_eval/org__hasty/samples_small_choice_2026-12-24T17-11-06.605023.jsonl",
+            Some("doc_id"),
+        ),
+        ("inspect/hasty.eval", None),
+        ("every_eval/hasty_samples.jsonl", None),
+        ("promptfoo/results.json", Some("testIdx")),
     ] {
         let files = [Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(file)];
         let samples = crate::read(&files, &Options::default()).unwrap();
-        let found = read_raw(&files, &Options::default(), &[]).unwrap();
+        // A position stands for an id only if the user says so.
+        let mut options = Options::default();
+        assert_eq!(
+            read_raw(&files, &options, &[]).is_err(),
+            position.is_some(),
+            "{file}"
+        );
+        options.reading.id = position.map(str::to_owned);
+        let found = read_raw(&files, &options, &[]).unwrap();
         assert_eq!(found.models, samples.models);
         for score in &found.scores {
             let record = samples
