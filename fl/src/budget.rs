@@ -269,6 +269,16 @@ impl Filter {
         Ok(*charge)
     }
 
+    /// Forgets a refunded charge, so that its id can be reserved again. The caller vouches that nothing derived from it has left.
+    pub fn forget_refunded(&mut self, id: &ChargeId) {
+        if self
+            .charge(id)
+            .is_some_and(|charge| charge.state == ChargeState::Refunded)
+        {
+            self.charges.remove(id);
+        }
+    }
+
     /// Charges what was refunded and is released all the same, whatever remains. Any other charge stays as
     /// it is.
     ///

@@ -174,6 +174,9 @@ pub(crate) struct Servers {
     /// Concurrent requests per server [default: enough to saturate it]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10_000), hide_short_help = true)]
     pub(crate) concurrency: Option<u32>,
+    /// Ignore the cached responses of language models
+    #[arg(long, hide_short_help = true)]
+    pub(crate) no_cache: bool,
 }
 
 #[derive(Debug, Args)]

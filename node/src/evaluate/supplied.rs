@@ -76,7 +76,7 @@ pub(super) fn sums(
     let mut notes = raw.notes.clone();
     if let Some(id) = unmatched.iter().min() {
         let (count, dataset) = (unmatched.len(), &job.dataset.name);
-        notes.push(format!("warning: {count} ids with scores, such as '{id}', are not in dataset '{dataset}' and were ignored"));
+        notes.push(format!("warning: ignored the scores of ids that are not in dataset '{dataset}', such as '{id}' ({count} in all)"));
     }
     if statistics.calibration {
         notes.push("scores carry no confidence, so these records count as perfectly calibrated".to_owned());

@@ -57,6 +57,10 @@ impl Trusted<'_> {
             None => self.run(host, &file)?,
         };
         let (values, counts) = sums.finish()?;
+        if counts.records > 0 && counts.models.iter().all(|model| model.failed == counts.records) {
+            let message = format!("no model has a score for any of the {} records", counts.records);
+            return Err(invalid([&[message], notes.as_slice()].concat().join("; ")).into());
+        }
         let scored = ScoredSums {
             task: self.id,
             version: self.dataset.version.clone(),

@@ -136,6 +136,9 @@ pub(super) fn register(
         "registered {} as dataset '{}', with {} records; its source '{}' has a privacy budget of ε = {}",
         args.dataset, added.dataset.name, added.dataset.records, added.dataset.source, added.epsilon
     ));
+    if added.known_source {
+        out.note("it shares records with that source, so both use one budget; `fieldmark budget` shows what remains");
+    }
     for warning in &added.warnings {
         out.note(&format!("warning: {}", text::plain(warning)));
     }

@@ -166,6 +166,7 @@ impl<'a> Joining<'a> {
         (options.metric, options.reading.id) = (args.metric.clone(), args.id.clone());
         let request = Request {
             limit,
+            ignores_cache: servers.no_cache,
             scores: (!args.scores.is_empty()).then(|| (args.scores.clone(), options)),
             prompting: Prompting {
                 endpoints: servers.endpoint.clone(),

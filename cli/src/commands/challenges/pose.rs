@@ -45,7 +45,7 @@ fn pin(spec: &mut ChallengeSpec, out: &Output) {
         let Some(model) = model else { continue };
         let Some(found) = fieldmark_pipeline::pinned(&model) else {
             out.note(&format!(
-                "warning: no server on this machine tells the weights of {name}, so contributors may run different ones; to pin \
+                "warning: no server on this machine reports a digest or quantisation for {name}, so contributors may run different ones; to pin \
                  them, add a [[pin]] section with `model` and `digest`, or `engine` and `quantization`"
             ));
             continue;

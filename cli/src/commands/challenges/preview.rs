@@ -25,8 +25,8 @@ const TIMED_RECORDS: u32 = 16;
 /// What trusted mode assumes, in the words of `docs/privacy.md`.
 const TRUSTED: &str = "Trusted mode: one assumption replaces a process per record and a padded send time
   The model scores each record from that record alone, and does not signal through its timing or failures.
-  The same holds for a prompt, a server, or a tool that computed the scores. Everything that the committee, the noise and the
-  budget give remains: no aggregator sees your report, the result is noisy, and the charge is the same.";
+  The same holds for a prompt, a server, or a tool that computed the scores. All other guarantees still hold: no
+  aggregator sees your report, the committee adds its noise, and the budget is charged the same.";
 const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU
   The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
 
@@ -62,7 +62,8 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         let verdict = match named {
             Named::File(..) if found.refused.is_none() => format!(
                 "Nothing was sent or charged. {} is not registered, so it was not checked against the challenge and your trust \
-                 policy; joining would register it as dataset '{name}'. For a complete preview, run `fieldmark data add` first.",
+                 policy; joining would register it as dataset '{name}'. For a complete preview, run `fieldmark data add` first \
+                 (with `--target text` for free-text answers, or `--target none` without labels).",
                 joining.args.dataset
             ),
             _ => verdict(&found),
@@ -252,7 +253,10 @@ fn models(found: &JoinPreview) -> String {
 fn costs(found: &JoinPreview) -> String {
     let told: Vec<String> = found.costs.iter().chain(&found.organisation).map(price).collect();
     if told.is_empty() {
-        return "Privacy cost: there is no budget to charge".to_owned();
+        return format!(
+            "Privacy cost: ε = {}, but there is no budget to charge until the dataset is registered",
+            found.reveals.epsilon
+        );
     }
     format!("Privacy cost\n  {}", told.join("\n  "))
 }

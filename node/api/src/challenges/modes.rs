@@ -54,7 +54,9 @@ impl LocalCounts {
             records, truncated, ..
         } = self;
         let failed = |ModelFailures { model, failed }: &ModelFailures| {
-            format!("{model}: {failed} of {records} records timed out or failed, and count as incorrect")
+            format!(
+                "{model}: {failed} of {records} records timed out, failed or have no score, and get the worst score"
+            )
         };
         let failed = self.models.iter().filter(|model| model.failed > 0).map(failed);
         let truncated = (*truncated > 0)

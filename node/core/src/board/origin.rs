@@ -29,7 +29,7 @@ pub(super) fn notices(statistics: &Statistics) -> Vec<String> {
     let extra = &statistics.extra;
     if let Some(score) = &extra.supplied {
         return vec![format!(
-            "The contributors computed these scores themselves, and they are shown as fractions of their range, {}",
+            "The contributors computed these scores themselves. They are rescaled so that 0 is worst and 1 is best; raw scores run {}",
             scoring(score)
         )];
     }

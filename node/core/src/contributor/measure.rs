@@ -203,7 +203,7 @@ impl Contributor {
         }
         let obstacle = self.obstacle(ctx, &view.task, contribution)?;
         let what = "the window closed before the report was sent, so the charge was refunded";
-        self.withhold(ctx, contribution, because(what, &obstacle))?;
+        self.withhold(ctx, contribution, because(what, &obstacle), false)?;
         Ok(true)
     }
 
@@ -217,8 +217,9 @@ impl Contributor {
             let message = "the report has already been sent, so it cannot be withdrawn";
             return Ok(Err(CommandError::new("conflict", message)));
         }
-        let detail = "you left before the report was sent, so nothing is charged".to_owned();
-        self.withhold(ctx, &contribution, detail)?;
+        let detail =
+            "you left before the report was sent, so nothing is charged; you can join again".to_owned();
+        self.withhold(ctx, &contribution, detail, true)?;
         Ok(Ok(Reply::Refunded))
     }
 
@@ -228,6 +229,7 @@ impl Contributor {
         ctx: &mut Context<'_>,
         contribution: &Contribution,
         detail: String,
+        may_join_again: bool,
     ) -> Result<(), StoreError> {
         let mut writes = Batch::new();
         // One that has only joined holds no charge of its own.
@@ -235,6 +237,9 @@ impl Contributor {
             && let Ok(Some(mut filter)) = budgets::closed(budgets::filter(&ctx.view, &contribution.source))?
             && filter.refund(&charge_id(contribution.batch())).is_ok()
         {
+            if may_join_again {
+                filter.forget_refunded(&charge_id(contribution.batch()));
+            }
             budgets::put_filter(&mut writes, &contribution.source, &filter);
         }
         let ended = Contribution {

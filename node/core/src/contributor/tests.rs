@@ -398,6 +398,11 @@ fn leaving_refunds_a_report_only_until_it_is_sent() {
         assert_eq!(taking.node.command(Command::Leave { task }).is_err(), is_sent);
         let budgets = crate::spending::budgets(taking.node.store()).unwrap();
         assert_eq!(budgets[0].rho_reserved > 0.0, is_sent);
-        assert!(is_sent || taking.sends(CLOSES_AT_MS).is_none());
+        if !is_sent {
+            assert_eq!(taking.sends(OPENS_AT_MS + 10_000), None);
+            let again = scored(&taking.node, "1", &[40, 30]);
+            assert_eq!(taking.node.command(again), Ok(Reply::Joined));
+            assert!(crate::spending::budgets(taking.node.store()).unwrap()[0].rho_reserved > 0.0);
+        }
     }
 }

@@ -59,7 +59,7 @@ fn supplied_scores_are_matched_by_id_and_clamped() -> Result<()> {
     );
     mentions(
         &output,
-        &["5 ids with scores", "40 scores are outside", "10 of 100 records"],
+        &["(5 in all)", "40 scores are outside", "10 of 100 records"],
     )?;
 
     let board = network.board("stars")?;

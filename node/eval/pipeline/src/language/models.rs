@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use fieldmark_protocol::task::ExternalModel;
 use fieldmark_providers::{Engine, NoModel, Served, Server, that_have};
 use fieldmark_results::{Answering, CommandError};
 
@@ -114,7 +115,12 @@ impl Models {
                     own: Some(own),
                 });
             }
-            let found = that_have(named, &servers).map_err(|error| unknown(named, &error))?;
+            // A challenge's name for a model works here too.
+            let plain = |error| {
+                ExternalModel::parse(named).map_or(Err(error), |model| that_have(&model.name, &servers))
+            };
+            let found = that_have(named, &servers).or_else(plain);
+            let found = found.map_err(|error| unknown(named, &error))?;
             for other in &found.others {
                 notes.push(format!(
                     "{} also has '{named}' but would respond differently, so it was not used; select a server with --endpoint",
