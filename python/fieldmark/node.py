@@ -271,8 +271,8 @@ class Node:
         lifetime privacy budget of `epsilon` (default 4) and `delta` (default 1e-6). Records that the node already knows keep
         their existing budget; omit both arguments in that case.
 
-        With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a file
-        of per-record scores from another tool. Both assume that a model scores each record from that record alone.
+        With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a
+        file of per-record scores from another tool. Both assume that a model scores each record from that record alone.
 
         >>> fieldmark.join("digits-by-night", "till-9.csv", epsilon=8)
         """

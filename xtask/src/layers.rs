@@ -207,7 +207,16 @@ const LAYERS: &[Layer] = &[
     layer(
         NODE,
         "node",
-        &[BASE, PURE_NODE, DATASETS, RUNTIME, MODELS, EVALUATION, SHELLS],
+        &[
+            BASE,
+            PURE_NODE,
+            DATASETS,
+            RUNTIME,
+            MODELS,
+            EVALUATION,
+            SHELLS,
+            &[SKIP],
+        ],
     ),
     layer(SIMULATIONS, "simulations", &[BASE, PURE_NODE, &[TABLES, PAGES]]),
     layer(DEMO, "demo", &[]),

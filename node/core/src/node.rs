@@ -6,7 +6,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Damage, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
-use fieldmark_protocol::{Kind, PublicKey, Record, ReportId, wire};
+use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, ReportId, wire};
 use prost::Message;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
@@ -17,7 +17,7 @@ use crate::blobs::Blobs;
 use crate::campaigns::Campaigns;
 use crate::compute::JobResult;
 use crate::context::{Context, Keys, Loopback, Policy, Purpose, Shared, Work};
-use crate::contributor::Contributor;
+use crate::contributor::{self, Contributor};
 use crate::feedback::Feedback;
 use crate::held;
 use crate::helper::Helper;
@@ -393,9 +393,7 @@ impl Machines {
             Command::JoinScored { dataset, scored } => {
                 (self.contributor).join_with(ctx, &mut self.blobs, (scored.task, &dataset), Some(scored))?
             }
-            Command::Preview { task, dataset, mode } => {
-                crate::contributor::preview(ctx, task, &dataset, mode)?
-            }
+            Command::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode)?,
             Command::OpenIssue(issue) => issues::open(ctx, &issue)?,
             Command::Comment { issue, body, opens } => issues::comment(ctx, issue, &body, opens)?,
             Command::Endorse(endorsement) => author::endorse(ctx, &endorsement)?,
@@ -429,10 +427,7 @@ impl Machines {
             Command::SetAside(_) => Ok(Reply::Recorded(Vec::new())),
             Command::Trust(trust) => Ok(self.trust(ctx, trust)),
             // Replies when the download ends.
-            Command::Pull { release } => {
-                held::wanted(ctx, &release)?;
-                return self.blobs.pull(ctx, id, release);
-            }
+            Command::Pull { release } => return self.pull(ctx, id, release),
             Command::CancelPull { release } => Ok(self.blobs.cancel(ctx, release)),
             // Replies when the peers have.
             Command::Holders { release } => {
@@ -442,6 +437,11 @@ impl Machines {
         };
         ctx.reply(id, result);
         Ok(())
+    }
+
+    fn pull(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
+        held::wanted(ctx, &release)?;
+        self.blobs.pull(ctx, id, release)
     }
 
     /// Shows the machines what took its place in the ledger and what this node told itself, until
