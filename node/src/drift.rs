@@ -22,19 +22,19 @@ pub use features::Features;
 /// Most rows of one request that are looked at; the first ones stand for the others.
 const ROWS_MAX: usize = 256;
 
-/// How often confident answers of a release were right, as far as their truths are known, against its reference or,
-/// without one, against the confidence itself. Truths given in the least-certain-first order are left out: that order
-/// would bias them. So are answers of language models, which come without a confidence.
-#[must_use]
-pub fn calibration(served: &[Prediction], reference: Option<&Reference>) -> CalibrationDrift {
-    let mut live = Calibration::default();
-    for kept in served.iter().filter(|kept| !kept.probabilities.is_empty()) {
-        if let Some(truth) = kept.reported_truth() {
-            live.add(kept.certainty().into(), truth.label == kept.answer);
-        }
+/// Adds a prediction that has a confidence and a label. Labels given in least-confident-first order are left out, because that
+/// order would bias the result.
+pub fn add_to_calibration(live: &mut Calibration, kept: &Prediction) {
+    if let Some(truth) = kept.reported_truth().filter(|_| !kept.probabilities.is_empty()) {
+        live.add(kept.certainty().into(), truth.label == kept.answer);
     }
+}
+
+/// Compares how often confident predictions were correct with the release's reference or, without one, with the confidence itself.
+#[must_use]
+pub fn calibration(live: &Calibration, reference: Option<&Reference>) -> CalibrationDrift {
     let known = reference.and_then(|reference| reference.calibration.as_ref());
-    let found = fieldmark_fl::drift::calibration::compare(&live, known);
+    let found = fieldmark_fl::drift::calibration::compare(live, known);
     CalibrationDrift {
         records: found.records,
         error: found.error,
@@ -159,12 +159,22 @@ mod tests {
             enters: None,
             rate: Rate::ALL,
             counted: true,
+            is_unanswered: false,
+            origin: None,
+            slice: None,
+            rating: None,
             truth: Some(Truth {
                 label: label.into(),
                 at_ms: 0,
                 local,
             }),
         }
+    }
+
+    fn calibration(served: &[Prediction], reference: Option<&Reference>) -> CalibrationDrift {
+        let mut live = Calibration::default();
+        served.iter().for_each(|kept| add_to_calibration(&mut live, kept));
+        super::calibration(&live, reference)
     }
 
     #[test]

@@ -44,7 +44,7 @@ pub(crate) use private::measure;
 pub(crate) use progress::Evaluations;
 pub(crate) use rounds::{Learners, learn, never_trains, prepare};
 pub(crate) use runnable::runnable;
-pub(crate) use served::input as kept_input;
+pub(crate) use served::replayable;
 pub(crate) use trial::{Tried, run_time, trial};
 pub use trusted::Trusted;
 

@@ -152,6 +152,8 @@ pub struct NodeHandle {
     pub(crate) checked: Arc<Checked>,
     /// Trends as far as they were folded in for readers before.
     pub(crate) trends: Arc<Mutex<TrendCache>>,
+    /// Held by whoever reads the spool of servers.
+    pub(crate) spooling: Arc<tokio::sync::Mutex<()>>,
     waiting: Arc<Mutex<Waiting>>,
     next: Arc<AtomicU64>,
     /// Orders to the network, once it runs.
@@ -187,6 +189,7 @@ impl NodeHandle {
             learners: Learners::default(),
             checked: Arc::default(),
             trends: Arc::default(),
+            spooling: Arc::default(),
             waiting: Arc::default(),
             next: Arc::default(),
             net: Arc::default(),

@@ -124,6 +124,8 @@ fn about_data() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(served::list))
         .routes(routes!(served::forget))
         .routes(routes!(served::feedback))
+        .routes(routes!(served::labels).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
+        .routes(routes!(served::erase))
         .routes(routes!(explanations::show))
         .routes(routes!(windows::list))
 }

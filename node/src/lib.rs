@@ -23,6 +23,7 @@ mod run;
 pub mod runners;
 mod sketch;
 pub mod speed;
+pub mod traffic;
 mod trust;
 pub mod webhook;
 

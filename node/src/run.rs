@@ -191,6 +191,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
         inputs.clone(),
     ));
     tasks.spawn(trust::follow(handle.clone()));
+    tasks.spawn(crate::traffic::follow(handle.clone()));
     tasks.spawn(http::held::room::follow(handle.clone()));
     let endpoint = bound.serve(&mut tasks, &handle);
     end_with_users(&handle, options.while_used)?;

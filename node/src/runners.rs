@@ -15,7 +15,6 @@ use fieldmark_ledger::catalogue;
 use fieldmark_ledger_rocks::RocksReader;
 use fieldmark_node_core::blobs;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::served::SERVED_AT_ONCE_MAX;
 use fieldmark_package::{RunnerBuilder, Source};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
@@ -23,12 +22,13 @@ use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::Release;
 use fieldmark_serving::{Model, Observer as _, Servable};
 use fieldmark_store::{BlobHash, BlobStore};
-use fieldmark_supervisor::{RunnerSpec, RunnerStatus, SupervisorConfig};
+use fieldmark_supervisor::{Device, RunnerSpec, RunnerStatus, SupervisorConfig};
 use fieldmark_tensors::{Tensor, values, zeros};
 use tokio::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard, mpsc};
 
 use crate::drift::{DriftWatch, Features, InputBins};
 use crate::evaluate::{Largest, pace};
+use crate::traffic::Recordable;
 
 /// Largest manifest, reference or sample that is read, as in packages.
 const TEXT_BYTES_MAX: u64 = 16 << 20;
@@ -57,15 +57,12 @@ pub struct Runners {
 struct Watched {
     title: String,
     drift: DriftWatch,
-    bins: Option<InputBins>,
 }
 
 /// What a release answered.
 #[derive(Debug, Clone)]
 pub struct Inferred {
     pub outputs: Vec<Tensor>,
-    /// The bin of the release's reference that each row of the inputs falls into, as far as there are rows and bins.
-    pub bins: Vec<Option<u16>>,
 }
 
 impl Runners {
@@ -146,15 +143,10 @@ impl Runners {
             None => model.infer(inputs).await,
         };
         let outputs = outputs.map_err(|failure| CommandError::new("runner", failure.message))?;
-        let mut bins = Vec::new();
         if let (Some(watched), Some(asked)) = (watched, asked) {
             watched.drift.answered(&asked, &outputs);
-            let rows = asked.iter().filter_map(|tensor| tensor.shape.first()).max();
-            let rows = rows.and_then(|rows| usize::try_from(*rows).ok()).unwrap_or(1);
-            let found = |bins: &InputBins| bins.of(&asked, rows.min(SERVED_AT_ONCE_MAX));
-            bins = watched.bins.as_ref().map(found).unwrap_or_default();
         }
-        Ok(Inferred { outputs, bins })
+        Ok(Inferred { outputs })
     }
 
     /// Where the inputs of a release lie in its reference; nothing where it has none that can be read here.
@@ -198,6 +190,21 @@ impl Runners {
     pub async fn fresh(&self, id: RecordId) -> Result<Model, CommandError> {
         let spec = Box::pin(self.spec(id)).await?;
         load(self.builder.answered_by(spec, &self.release(id)?)).await
+    }
+
+    /// The same on a GPU, where there is one and the release's limits name no other device.
+    pub(crate) async fn on_gpu(&self, id: RecordId) -> Result<Model, CommandError> {
+        let mut builder = self.builder.clone();
+        builder.config.limits.device = Device::Auto;
+        let spec = Box::pin(self.spec_of(&builder, id)).await?;
+        load(builder.answered_by(spec, &self.release(id)?)).await
+    }
+
+    /// How the requests to a release are recorded; `None` if it predicts neither a class nor a text.
+    pub(crate) fn recordable(&self, id: RecordId) -> Result<Option<Recordable>, CommandError> {
+        let (release, signature) = (self.release(id)?, self.signature(id)?);
+        let (manifest, bins) = (self.text(&release, MANIFEST_FILE), self.input_bins(&release));
+        Ok(Recordable::new(Some(id), &signature, manifest, bins))
     }
 
     /// The same for private records, each of which is answered by a process of its own. Answers with how long the `largest` of them
@@ -265,7 +272,6 @@ impl Runners {
         let watched = self.reference(&release).map(|reference| {
             Arc::new(Watched {
                 title: format!("{}@{}", release.name, release.version),
-                bins: InputBins::new(&reference, &features),
                 drift: DriftWatch::new(reference, &features),
             })
         });
@@ -366,6 +372,10 @@ impl Runners {
     /// # Errors
     /// As [`Self::model`].
     pub async fn spec(&self, id: RecordId) -> Result<RunnerSpec, CommandError> {
+        self.spec_of(&self.builder, id).await
+    }
+
+    async fn spec_of(&self, builder: &RunnerBuilder, id: RecordId) -> Result<RunnerSpec, CommandError> {
         let release = self.release(id)?;
         if !blobs::is_complete(&self.store, &id).map_err(storage)? {
             let name = format!("{}@{}", release.name, release.version);
@@ -374,7 +384,7 @@ impl Runners {
             );
             return Err(CommandError::new("not-found", message));
         }
-        let prepared = self.builder.prepare(&release, Source::Store(&self.blobs)).await;
+        let prepared = builder.prepare(&release, Source::Store(&self.blobs)).await;
         prepared.map_err(|error| CommandError::new("runner", error.to_string()))
     }
 

@@ -20,7 +20,7 @@ mod statistics;
 mod training;
 
 pub use kinds::{ScoreKind, Statistic};
-pub use recurrence::{EXCHANGE_VERSION, PERIOD_MS, Recurrence, WINDOWS_MAX};
+pub use recurrence::{EXCHANGE_VERSION, FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};
 pub use scoring::{ENGINES, ExternalModel, PROMPT_BYTES_MAX, PromptTask, SCORING_BYTES_MAX, SuppliedScore};
 pub use statistics::{
     BINS_MAX, CLASSES_MAX, Extra, GROUPS_MAX, PIXELS_DEFAULT, PIXELS_RANGE, Statistics, TARGET_MICRO_MAX,
@@ -36,7 +36,7 @@ pub const PROTOCOL_VERSION: u32 = 1;
 pub const TASK_VERSION_MAX: u32 = 6;
 /// Version from which a task scores every prediction as local evaluation does: free text by normalised exact match, and a tie
 /// between classes in favour of the model's first. It also brings external models, prompts, supplied scores, limits on a record's
-/// size and the failure rate. Only tasks for which any of this can make a difference carry it.
+/// size, the failure rate, and feedback series with several models or slices. Only tasks for which any of this can make a difference carry it.
 pub const SCORER_VERSION: u32 = 6;
 /// Fewest aggregators: with one there is no privacy.
 pub const COMMITTEE_MIN: usize = 2;
@@ -386,6 +386,10 @@ impl Task {
         let length = self.closes_at_ms.saturating_sub(self.opens_at_ms);
         if let Some(recurrence) = &self.recurrence {
             recurrence.check(self.window, length)?;
+            if recurrence.label_delay_ms != 0 || recurrence.follows_releases {
+                let (least, most) = (SCORER_VERSION.into(), TASK_VERSION_MAX.into());
+                range("the protocol version", least, most, self.version.into())?;
+            }
         }
         if let Some(training) = &self.training {
             training.check(self)?;

@@ -55,8 +55,7 @@ impl TrustPolicy {
     pub fn trusts_models(&self, task: &Task, operator: &PublicKey, authors: &[Option<PublicKey>]) -> bool {
         let extra = &task.statistics.extra;
         let is_trusted = |author: &Option<PublicKey>| author.is_some_and(|key| self.models_by.contains(&key));
-        let is_challenge = task.recurrence.is_none() && task.training.is_none();
-        is_challenge
+        task.training.is_none()
             && extra.external.is_empty()
             && extra.supplied.is_none()
             && authors.iter().all(is_trusted)

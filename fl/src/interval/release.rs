@@ -137,14 +137,15 @@ impl Release {
         showable(&self.records())
     }
 
-    /// Records without a view in the slice: of served predictions those that were drawn and never
-    /// labelled. Nothing unless the layout lets views be missing.
-    pub fn lacking(&self, slice: u16) -> Option<Estimate> {
-        let views = self.count(EntryKind::Views { slice })?;
-        let records = self.records();
-        Some(Estimate {
-            value: records.value - views.value,
-            variance: records.variance + views.variance,
+    /// Records without a view in any of these disjoint slices: of served predictions, those that were sampled and never
+    /// labelled. `None` unless the layout lets views be missing.
+    pub fn lacking(&self, slices: &[u16]) -> Option<Estimate> {
+        slices.iter().try_fold(self.records(), |rest, &slice| {
+            let views = self.count(EntryKind::Views { slice })?;
+            Some(Estimate {
+                value: rest.value - views.value,
+                variance: rest.variance + views.variance,
+            })
         })
     }
 

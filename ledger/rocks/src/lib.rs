@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fieldmark_protocol::machine::{Batch, Column, Entry, Read, Store, StoreError};
-use rocksdb::{ColumnFamily, DB, Direction, IteratorMode, ReadOptions, WriteBatch, WriteOptions};
+use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, Direction, IteratorMode, ReadOptions, WriteBatch, WriteOptions};
 
 pub use open::OpenError;
 pub use owner::owner;
@@ -145,6 +145,33 @@ impl RocksReader {
         RocksSnapshot {
             reader: self,
             snapshot: self.db.snapshot(),
+        }
+    }
+
+    /// Rewrites the served traffic, so that no file holds a deleted value any more. It takes seconds for each gigabyte. Only one
+    /// call may run at a time.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the engine fails.
+    pub fn purge_served(&self) -> Result<(), StoreError> {
+        let failed = |error| engine("rewrite the served traffic", &self.dir, error);
+        // The write-ahead log is deleted once every column is flushed.
+        for column in Column::ALL {
+            self.db.flush_cf(family(&self.db, column)?).map_err(failed)?;
+        }
+        let served = family(&self.db, Column::Served)?;
+        let collect = |cutoff: f64| {
+            let options = [("blob_garbage_collection_age_cutoff", &*cutoff.to_string())];
+            self.db.set_options_cf(served, &options).map_err(failed)
+        };
+        let mut whole = CompactOptions::default();
+        whole.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        collect(1.0)?;
+        self.db.compact_range_cf_opt(served, None::<&[u8]>, None::<&[u8]>, &whole);
+        collect(tuning::SERVED_GC_CUTOFF)?;
+        match self.db.property_int_value("rocksdb.background-errors").map_err(failed)? {
+            None | Some(0) => Ok(()),
+            Some(_) => self.db.flush_cf(served).map_err(failed),
         }
     }
 

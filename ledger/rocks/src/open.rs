@@ -152,7 +152,7 @@ fn families(stored: Vec<String>) -> impl Iterator<Item = ColumnFamilyDescriptor>
     let cache = tuning::cache();
     names
         .into_iter()
-        .map(move |name| ColumnFamilyDescriptor::new(name, tuning::column(&cache)))
+        .map(move |name| ColumnFamilyDescriptor::new(&name, tuning::column(&name, &cache)))
 }
 
 fn writable(dir: &Path, format: &Format) -> Result<DB, OpenError> {

@@ -1,6 +1,7 @@
 //! What the engine may take: memory, threads, files. Chosen for a node that idles in little memory and
 //! opens quickly, and whose writes are small and synced.
 
+use fieldmark_protocol::machine::Column;
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, LogLevel, Options};
 
 /// Cache of decompressed blocks, indexes and filters, shared by all columns. 8 MiB.
@@ -51,8 +52,16 @@ pub(crate) fn database() -> Options {
     options
 }
 
+/// Served inputs from this size on are kept in files of their own. They are deleted oldest first, so those files empty by
+/// themselves, and a stream of traffic is written once.
+const SERVED_BLOB_BYTES_MIN: u64 = 1 << 10;
+/// The size of the first sorted level of served traffic, all of which every compaction of new writes rewrites.
+const SERVED_LEVEL_BYTES: u64 = 32 << 20;
+/// The oldest fraction of those files, from which compactions move the values that remain.
+pub(crate) const SERVED_GC_CUTOFF: f64 = 0.05;
+
 /// Options of one column family.
-pub(crate) fn column(cache: &Cache) -> Options {
+pub(crate) fn column(name: &str, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_cache_index_and_filter_blocks(true);
@@ -66,6 +75,14 @@ pub(crate) fn column(cache: &Cache) -> Options {
     options.set_enable_blob_files(true);
     options.set_min_blob_size(BLOB_BYTES_MIN);
     options.set_blob_file_size(BLOB_FILE_BYTES);
+    if name == Column::Served.name() {
+        options.set_min_blob_size(SERVED_BLOB_BYTES_MIN);
+        options.set_max_bytes_for_level_base(SERVED_LEVEL_BYTES);
+        options.set_target_file_size_base(SERVED_LEVEL_BYTES / 4);
+        options.set_level_zero_file_num_compaction_trigger(8);
+        options.set_enable_blob_gc(true);
+        options.set_blob_gc_age_cutoff(SERVED_GC_CUTOFF);
+    }
     options
 }
 

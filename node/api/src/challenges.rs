@@ -21,7 +21,7 @@ pub use preview::{
     JoinPreview, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
 };
 pub use receipt::{Included, Proof, ShownReceipt};
-pub use spec::{ChallengeMistakes, ChallengeSpec, FeedbackSpec, Mistake, PinSpec, SliceSpec};
+pub use spec::{ChallengeMistakes, ChallengeSpec, FeedbackSpec, Mistake, PinSpec, SliceSpec, Span};
 pub use speed::{ModelSpeed, ModelSpeeds, Speed};
 
 /// The challenges known to a node.
@@ -247,6 +247,12 @@ pub struct Recurring {
     pub windows: u32,
     /// Fraction of served predictions that is sampled.
     pub rate: f64,
+    /// A window covers the requests served up to this many seconds before it opens.
+    #[serde(default)]
+    pub label_delay_seconds: f64,
+    /// Whether new releases of the models enter the next window by themselves.
+    #[serde(default)]
+    pub follows_releases: bool,
 }
 
 /// Why a challenge was aborted.
@@ -269,6 +275,9 @@ pub struct CreatedChallenge {
     pub task: RecordId,
     /// Expected precision of the results.
     pub plan: Plan,
+    /// For a feedback series, what to expect if every report is full.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forecast: Option<crate::feedback::Forecast>,
     /// Warnings for the operator, such as an unreachable aggregator.
     #[serde(default)]
     pub notes: Vec<String>,

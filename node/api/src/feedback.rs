@@ -1,9 +1,12 @@
 //! Feedback from real use: what models answered, the truth about it, and the windows that it enters.
 
 use fieldmark_protocol::{PublicKey, RecordId, ServedId};
+pub use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ServedModel};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
+
+use crate::challenges::{Mode, RunTime};
 
 /// The order in which predictions are labelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
@@ -78,6 +81,12 @@ pub struct ServedPrediction {
     pub enters: Option<EntersWindow>,
     /// The ground truth, once provided.
     pub truth: Option<Truth>,
+    /// The caller's id of the request, for traffic that a server recorded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub id: Option<String>,
+    /// The slice that the caller named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slice: Option<String>,
 }
 
 /// The feedback window that includes a prediction.
@@ -177,6 +186,31 @@ pub struct ForgetServed {
     pub before_ms: u64,
 }
 
+/// Labels and ratings for recorded requests.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct GiveFeedback {
+    /// They are applied in this order.
+    pub items: Vec<Feedback>,
+}
+
+/// Request to erase recorded requests.
+#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct EraseRequests {
+    /// Their ids. Every row and every model of a request is erased.
+    pub ids: Vec<String>,
+}
+
+/// Result of erasing requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ErasedRequests {
+    /// Number of predictions erased, with their inputs, labels and ratings.
+    pub forgotten: u64,
+    /// The ids of which nothing was stored.
+    pub unknown_ids: Vec<String>,
+}
+
 /// Result of deleting stored predictions.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ForgottenServed {
@@ -185,20 +219,67 @@ pub struct ForgottenServed {
 }
 
 /// The privacy budget for a release's served predictions.
-#[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnrolRelease {
     /// Upper bound on ε for everything that is ever released.
     pub epsilon: Option<f64>,
     /// δ of that guarantee.
     pub delta: Option<f64>,
+    /// How the windows are scored. Default: isolated, unless the trust policy lists the authors of all models.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<Mode>,
+    /// Names of the served models whose traffic is reported. Default: the names of the series' models.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub traffic: Vec<String>,
+    /// Only return the forecast.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+    /// Join even if no window can be expected to show a score.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
+}
+
+/// What to expect of a series, from its public parameters.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Forecast {
+    /// Number of reports assumed: those expected or eligible, or else the minimum.
+    pub reports: u32,
+    /// Whether a window can have more reports than that.
+    pub may_have_more: bool,
+    /// Number of labelled requests assumed in each report.
+    pub records: u32,
+    /// Half-width of the 95% confidence interval of a slice's score at an accuracy of 0.8. Absent if the leaderboard would show
+    /// "too few records".
+    pub half_width: Option<f64>,
+    /// The fewest labelled requests, in all reports of a window together, with which every slice shows a score.
+    pub records_needed: u64,
+    /// ε that the whole series costs a request. It is charged once, because a request enters only one window.
+    pub epsilon: f64,
+    /// Number of windows that are still to come, all of which that charge pays for.
+    pub windows: u32,
 }
 
 /// A release whose production results are now reported.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct EnrolledRelease {
     /// ID of the Task record of the window used for enrolment.
     pub enrolled: RecordId,
+    /// How the windows are scored.
+    #[serde(default)]
+    pub mode: Mode,
+    /// Names of the served models whose traffic is reported.
+    #[serde(default)]
+    pub traffic: Vec<String>,
+    /// What to expect if every report is full.
+    pub forecast: Option<Forecast>,
+    /// How long a window takes on this machine in isolated mode, if its models are here.
+    pub run_time: Option<RunTime>,
+    /// When the first window that this node reports to opens, in Unix milliseconds.
+    pub first_window_at_ms: Option<u64>,
+    /// What the owner should know.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// A node's feedback series and windows.
@@ -218,12 +299,21 @@ pub struct Enrolment {
     pub operator: PublicKey,
     /// Name of the windows' tasks.
     pub name: String,
-    /// The release.
+    /// The first release of the series; all zeros if its model is external.
     pub release: RecordId,
     /// The dataset that represents the release's served predictions.
     pub dataset: String,
     /// Predictions served from this time on are included, in Unix milliseconds.
     pub since_ms: u64,
+    /// Names of the served models whose traffic is reported; empty if it is that of `release` alone.
+    #[serde(default)]
+    pub traffic: Vec<String>,
+    /// How the windows are scored.
+    #[serde(default)]
+    pub mode: Mode,
+    /// ID of the Task record that the owner agreed to. Later windows must not differ from it.
+    #[serde(default)]
+    pub task: Option<RecordId>,
 }
 
 /// The predictions included in one window.
@@ -239,6 +329,9 @@ pub struct FilledWindow {
     pub records: usize,
     /// Number of those with a label; the rest are reported as unlabelled.
     pub labelled: usize,
-    /// Status of the report.
+    /// Status of the report; `skipped` if there is none.
     pub state: String,
+    /// More about the status, such as the reason for a failure.
+    #[serde(default)]
+    pub detail: String,
 }

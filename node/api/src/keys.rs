@@ -11,6 +11,8 @@ pub enum Kind {
     /// A non-negative integer.
     Whole,
     Switch,
+    /// Seconds, or a text with a unit.
+    Span,
     /// `[key]` with these keys below it.
     Section(&'static [Key]),
     /// `[[key]]` with these keys below it, any number of times.
@@ -86,6 +88,7 @@ kinds! {
     u32: Whole,
     u64: Whole,
     bool: Switch,
+    crate::challenges::Span: Span,
 }
 
 impl<T: Value> Value for Option<T> {

@@ -77,11 +77,6 @@ pub enum SpecError {
         text: String,
         found: Vec<String>,
     },
-    /// A feedback window about more than one model in use.
-    #[error(
-        "a feedback window must have exactly one model and one slice, named 'field', and no `task` or supplied scores"
-    )]
-    Feedback,
     /// The identity has no node that aggregates.
     #[error(
         "'{text}' has no aggregator node; its owner must add \"aggregator\" to `roles` in config.toml in the data directory \
@@ -146,7 +141,6 @@ impl SpecError {
         match self {
             Self::Resolve(_) => "models",
             Self::NoNode { .. } | Self::Several { .. } | Self::NoAggregator { .. } => "committee",
-            Self::Feedback => "feedback",
             Self::Measures(TaskError::Range { what, .. } | TaskError::Order { what }) => {
                 let keys = ["classes", "groups", "bins"];
                 keys.into_iter()
@@ -236,9 +230,10 @@ impl Draft<'_> {
         };
         let metric = statistics.extra.score.name().to_owned();
         let opens_at_ms = now_ms.saturating_add(self.opens_in_seconds.saturating_mul(1_000));
+        let recurrence = self.feedback.as_ref().map(feedback::recurrence);
         let task = Task {
-            version: (self.feedback.as_ref())
-                .map_or(1, |_| EXCHANGE_VERSION)
+            version: recurrence
+                .map_or(1, |series| series.least_version(&statistics).max(EXCHANGE_VERSION))
                 .max(statistics.extra.least_version()),
             name: self.name.clone(),
             committee,
@@ -251,7 +246,7 @@ impl Draft<'_> {
             closes_at_ms: opens_at_ms.saturating_add(self.window_seconds.saturating_mul(1000)),
             window: 0,
             patience_ms: self.patience_seconds.saturating_mul(1_000),
-            recurrence: self.feedback.as_ref().map(feedback::recurrence),
+            recurrence,
             training: None,
             replicate_groups: self.replicate_groups,
         };

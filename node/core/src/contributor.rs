@@ -7,6 +7,7 @@
 //! sums are stored in the same write as the charge.
 
 mod admission;
+mod charge;
 mod inclusion;
 mod measure;
 mod preview;
@@ -36,7 +37,7 @@ use crate::context::{CommandResult, Context, Work};
 use crate::io::{CommandError, Event, Reply};
 use crate::{campaigns, own_log, params};
 
-pub(crate) use admission::{affordable, suited, takes_unlabelled};
+pub(crate) use admission::{affordable, reportable, suited};
 pub use admission::{counts, measurable, supports, target};
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use preview::preview;
@@ -297,7 +298,10 @@ pub fn contributions(store: &dyn Read) -> Result<Vec<Contribution>, StoreError> 
 }
 
 /// This node's contribution to a batch.
-fn kept(store: &dyn Read, batch: BatchId) -> Result<Option<Contribution>, StoreError> {
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn kept(store: &dyn Read, batch: BatchId) -> Result<Option<Contribution>, StoreError> {
     let key = key(batch, STATE);
     let decode = |bytes: Vec<u8>| {
         serde_json::from_slice(&bytes).map_err(|e| StoreError::damaged(Column::Contributions, &key, e))
@@ -344,18 +348,18 @@ impl Contributor {
         task: RecordId,
         dataset: &str,
     ) -> CommandResult {
-        self.join_with(ctx, blobs, (task, dataset), None)
+        self.join_in(ctx, blobs, (task, dataset), (Mode::Isolated, None))
     }
 
-    /// The same, but in trusted mode if the records are already `scored`.
-    pub(crate) fn join_with(
+    /// The same in either mode. In trusted mode, a challenge's records are already `scored`, and the trial scores those of a
+    /// feedback window.
+    pub(crate) fn join_in(
         &mut self,
         ctx: &mut Context<'_>,
         blobs: &mut Blobs,
         (task, dataset): (RecordId, &str),
-        scored: Option<ScoredSums>,
+        (mode, scored): (Mode, Option<ScoredSums>),
     ) -> CommandResult {
-        let mode = scored.as_ref().map_or(Mode::Isolated, |_| Mode::Trusted);
         let Some(view) = tasks::task(&ctx.view, &task)? else {
             let message = format!("task {} not found on this node", task.short());
             return Ok(Err(CommandError::new("not-found", message)));
@@ -473,7 +477,7 @@ impl Contributor {
             }
             // What is charged waits for the end of the batch: only aborts give it back.
             State::Charged { .. } if late => Ok(()),
-            State::Joined => self.try_models(ctx, blobs, &view.task, &contribution),
+            State::Joined => self.try_models(ctx, blobs, &view, &contribution),
             State::Reserved => measure::evaluate(ctx, &view.task, &contribution),
             State::Charged { values } => shard(ctx, &view.task, batch, values.clone()),
             State::Outbox => self.upload(ctx, &view.task, batch),

@@ -1,47 +1,48 @@
-//! Recurring feedback windows: the operator's node opens them, companies' nodes fill them with served predictions.
+//! Feedback series: the operator's node opens their windows, and companies' nodes fill them with served requests.
 //!
-//! The operator's node signs the task of each window when it is time, as a new record with the next number
-//! and everything else unchanged. A company enrols a release once: from then on its served predictions are
-//! drawn at the series' rate, and each window takes the counted ones that were served since the window before
-//! it opened, as many as a report may hold ([`crate::served::entry`]). They enter it in one durable write,
-//! before anything is measured, and no other, whatever becomes of the report. Most of the window passes first,
-//! so that truths can still be given. A window for which nothing was served is reported like any other, or
-//! the report would tell that something was.
+//! The operator's node signs the task of each window when it is time. It differs from the last one only in its number, its times
+//! and, if the series follows releases, its releases. A company joins once. From then on its sampled requests are assigned to
+//! windows as they are stored ([`crate::served::entry`]). When the labels have had their time, a window's members become final in
+//! one durable write, before anything is measured. A window without requests is reported like any other, or a report would reveal
+//! that there were some.
 //!
-//! A series is its operator and the name of its tasks. Enrolments are in `Column::Served` under
-//! `w` ‖ operator ‖ name, what entered a window under `b` ‖ batch.
+//! A series is identified by its operator and the name of its tasks. Layout in `Column::Served`: `w` ‖ operator ‖ name → enrolment,
+//! `b` ‖ batch → members, `f` ‖ batch → why the window was skipped.
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::challenges::Mode;
 pub use fieldmark_api::feedback::Enrolment;
+use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+pub use fieldmark_protocol::task::FIELD_SLICE;
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_protocol::{Kind, PublicKey, RecordId, ServedId};
 
 use crate::blobs::Blobs;
-use crate::context::{CommandResult, Context};
+use crate::context::{CommandResult, Context, refuse};
 use crate::contributor::{self, Contributor};
 use crate::io::{CommandError, Dataset, DatasetSketch, Event, Reply, SourceBudget};
-use crate::served::draw::Rate;
-use crate::served::entry::{self, Filling};
-use crate::served::{self, NewPrediction, view};
-use crate::{author, datasets};
+use crate::served::entry::{self, Windows};
+use crate::served::{self, view};
+use crate::{author, budgets, datasets, params};
 
+mod following;
+mod forecast;
 mod series;
 
-use series::Series;
-
-/// Slice of a feedback task: what was asked in real use.
-pub const FIELD_SLICE: &str = "field";
-/// How much of a window passes before its reports are made, in hundredths.
-const LABELLING_PERCENT: u64 = 75;
+pub(crate) use following::agreed;
+pub use forecast::forecast;
+pub(crate) use series::Series;
+pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, reports_at_ms};
 
 const ENROLMENT: u8 = b'w';
 const MEMBERS: u8 = b'b';
+const SKIPPED: u8 = b'f';
 
 fn enrolment_key(operator: &PublicKey, name: &str) -> Vec<u8> {
     served::key(ENROLMENT, &[operator.as_bytes(), name.as_bytes()])
@@ -57,6 +58,35 @@ pub fn enrolments(store: &dyn Read) -> Result<Vec<Enrolment>, StoreError> {
     };
     let all = store.scan_all(Column::Served, &[ENROLMENT])?;
     all.into_iter().map(decode).collect()
+}
+
+/// This node's enrolment in the series of a task.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn enrolment(store: &dyn Read, view: &TaskView) -> Result<Option<Enrolment>, StoreError> {
+    let known = served::read(store, &enrolment_key(&view.author, &view.task.name))?;
+    Ok(known.filter(|_| view.task.recurrence.is_some()))
+}
+
+/// Why this node sent no report to a window, if it decided so.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn skipped(store: &dyn Read, batch: BatchId) -> Result<Option<String>, StoreError> {
+    served::read(store, &served::key(SKIPPED, &[&batch.key()]))
+}
+
+/// How a company joins a series.
+#[derive(Debug, Clone, Default)]
+pub struct Joining {
+    /// The budget for the served requests.
+    pub budget: SourceBudget,
+    pub mode: Mode,
+    /// Names of the models whose traffic is reported; empty for those of the series.
+    pub traffic: Vec<String>,
+    /// Only check, and store nothing.
+    pub is_dry_run: bool,
 }
 
 /// The predictions that entered a window, in the order in which they were served; nothing for a batch that is no
@@ -75,8 +105,10 @@ pub(crate) struct Feedback {
     opened: BTreeMap<String, TaskView>,
     /// Windows to take part in, with the time of it.
     due: BTreeMap<BatchId, u64>,
-    /// Series that this node reports to, by the dataset that stands for them.
-    series: BTreeMap<String, Series>,
+    /// Series that this node reports to, in the order of their datasets.
+    series: Vec<Series>,
+    /// Whether windows wait for requests and labels that were spooled while this node was stopped.
+    is_behind: bool,
     /// When inputs that were kept for a window are to be dropped.
     drop_at_ms: u64,
 }
@@ -84,10 +116,23 @@ pub(crate) struct Feedback {
 impl Feedback {
     /// Takes up the series that the ledger and the enrolments know.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        for task in tasks::tasks(&ctx.view)? {
-            self.task(ctx, &task)?;
-        }
-        Ok(())
+        self.is_behind = ctx.shared.policy.keeping.has_spool;
+        self.review(ctx)
+    }
+
+    fn review(&mut self, ctx: &Context<'_>) -> Result<(), StoreError> {
+        tasks::tasks(&ctx.view)?.iter().try_for_each(|task| self.task(ctx, task))
+    }
+
+    /// The shell has read the spool to its end.
+    pub(crate) fn caught_up(&mut self) -> Reply {
+        self.is_behind = false;
+        Reply::Recorded(Vec::new())
+    }
+
+    /// The windows that requests can enter now.
+    pub(crate) fn windows(&mut self, now: u64) -> Windows<'_> {
+        Windows::new(&self.series, now, &mut self.drop_at_ms)
     }
 
     /// Looks at a task that is new or known from before a restart.
@@ -105,41 +150,21 @@ impl Feedback {
                 self.opened.insert(name.clone(), view.clone());
             }
         }
-        let enrolment: Option<Enrolment> = served::read(&ctx.view, &enrolment_key(&view.author, name))?;
-        let Some(enrolment) = enrolment else {
+        let Some(enrolment) = enrolment(&ctx.view, view)? else {
             return Ok(());
         };
-        // What was served before the enrolment was not drawn at the rate of the series.
-        let since = view.task.opens_at_ms > enrolment.since_ms;
-        if since && ctx.now.saturating_add(SKEW_MS) < view.task.closes_at_ms {
-            self.due.insert(view.batch(), join_at_ms(&view.task));
+        // Requests from before the enrolment are in no window.
+        let is_covered = covers_until_ms(&view.task) > enrolment.since_ms;
+        if is_covered && ctx.now.saturating_add(SKEW_MS) < view.task.closes_at_ms {
+            self.due.insert(view.batch(), reports_at_ms(&view.task));
         }
-        if let Some(series) = Series::of(&view.task, &enrolment) {
-            self.series.insert(enrolment.dataset, series);
+        let is_agreed = enrolment.task.is_none_or(|task| task == view.id);
+        if let Some(series) = Series::of(&view.task, &enrolment).filter(|_| is_agreed) {
+            self.series.retain(|known| known.dataset != series.dataset);
+            self.series.push(series);
+            self.series.sort_by(|one, other| one.dataset.cmp(&other.dataset));
         }
         Ok(())
-    }
-
-    /// Keeps what a release answered, for the window that fills.
-    pub(crate) fn serve(
-        &mut self,
-        ctx: &mut Context<'_>,
-        release: RecordId,
-        answers: Vec<NewPrediction>,
-    ) -> CommandResult {
-        let rate = served::rate(&ctx.view, &release, &ctx.shared.policy.keeping)?;
-        let fits = |series: &&Series| series.release == release && series.rate_ppm == rate.ppm();
-        let next = self.series.values().filter(fits);
-        let next = next.filter_map(|series| Some((series.next(ctx.now)?, series.records_max)));
-        // Of two series about one release, the window that closes first: a prediction enters one alone.
-        let filling = match next.min_by_key(|(entry, _)| entry.closes_at_ms) {
-            Some((entry, records_max)) => {
-                self.drop_at_ms = self.drop_at_ms.min(entry.closes_at_ms);
-                Some(Filling::new(&ctx.view, entry, records_max)?)
-            }
-            None => None,
-        };
-        served::serve(ctx, release, answers, filling)
     }
 
     /// Opens windows whose time has come, and takes part in those that are due.
@@ -154,7 +179,7 @@ impl Feedback {
                 self.open_next(ctx, &view)?;
             }
         }
-        let due = |(_, at): &(&BatchId, &u64)| **at <= ctx.now;
+        let due = |(_, at): &(&BatchId, &u64)| **at <= ctx.now && !self.is_behind;
         let ready: Vec<BatchId> = self.due.iter().filter(due).map(|(batch, _)| *batch).collect();
         for batch in ready {
             self.due.remove(&batch);
@@ -177,12 +202,15 @@ impl Feedback {
         let window = last.task.window.saturating_add(steps);
         // Beyond the last number the series is over.
         let shift = steps.saturating_mul(recurrence.period_ms);
-        let next = Task {
+        let mut next = Task {
             window,
             opens_at_ms: last.task.opens_at_ms.saturating_add(shift),
             closes_at_ms: last.task.closes_at_ms.saturating_add(shift),
             ..last.task.clone()
         };
+        if recurrence.follows_releases {
+            next = following::with_new_releases(&ctx.view, next)?;
+        }
         let challenge = tasks::challenges(&ctx.view)?
             .into_iter()
             .find(|c| c.challenge.task == last.id);
@@ -211,58 +239,106 @@ impl Feedback {
             .opened
             .values()
             .filter_map(|view| next_opens_at_ms(&view.task));
-        let joins = self.due.values().copied();
+        let joins = self.due.values().copied().filter(|_| !self.is_behind);
         opens.chain(joins).min().unwrap_or(u64::MAX).min(self.drop_at_ms)
     }
 
-    /// Enrols a release in the series of a task, with a budget for what it serves.
-    pub(crate) fn enrol(
-        &mut self,
-        ctx: &mut Context<'_>,
-        task: RecordId,
-        budget: &SourceBudget,
-    ) -> CommandResult {
+    /// Joins the series of a task, once everything that would refuse its windows has been checked.
+    pub(crate) fn enrol(&mut self, ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> CommandResult {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
-            let message = format!("task {} not found on this node", task.short());
-            return Ok(Err(CommandError::new("not-found", message)));
+            return refuse("not-found", format!("task {} not found on this node", task.short()));
         };
-        let (Some(recurrence), [release]) = (view.task.recurrence, view.task.statistics.releases.as_slice())
-        else {
-            let message = format!(
-                "'{}' is not a feedback window: a feedback window recurs and has exactly one model",
-                view.task.name
-            );
-            return Ok(Err(CommandError::new("invalid", message)));
-        };
-        if let Err(error) = contributor::takes_unlabelled(&view.task) {
-            return Ok(Err(error));
-        }
-        let dataset = format!("served.{}", view.task.name);
-        let stand_in = stand_in(&view, &dataset);
-        if let Err(error) = datasets::add(ctx, &stand_in, &DatasetSketch::default(), budget)? {
-            return Ok(Err(error));
-        }
+        let (name, before) = (&view.task.name, enrolment(&ctx.view, &view)?);
         let enrolment = Enrolment {
             operator: view.author,
-            name: view.task.name.clone(),
-            release: *release,
-            dataset,
-            since_ms: ctx.now,
+            name: name.clone(),
+            release: (view.task.statistics.releases.first().copied()).unwrap_or(RecordId::new([0; 32])),
+            dataset: format!("served.{name}"),
+            since_ms: before.map_or(ctx.now, |before| before.since_ms),
+            traffic: traffic(&ctx.view, &view.task, joining.traffic)?,
+            mode: joining.mode,
+            task: Some(task),
         };
-        let mut writes = Batch::new();
-        served::write(
-            &mut writes,
-            enrolment_key(&view.author, &view.task.name),
-            &enrolment,
-        );
-        let rate = Rate::from_ppm(recurrence.rate_ppm).unwrap_or(Rate::ALL);
-        served::declare(&mut writes, release, rate);
-        ctx.persist(writes);
-        for task in tasks::tasks(&ctx.view)? {
-            self.task(ctx, &task)?;
+        let Some(series) = Series::of(&view.task, &enrolment) else {
+            return refuse("invalid", format!("'{name}' is not a feedback series; join it with `fieldmark challenge join`"));
+        };
+        let Some((_, opens_at_ms)) = series.next(ctx.now) else {
+            return refuse("refused", format!("the series '{name}' has no further window for requests that are served now"));
+        };
+        if let Err(error) = joinable(ctx, &view, &enrolment, &joining.budget)? {
+            return Ok(Err(error));
         }
-        Ok(Ok(Reply::Joined))
+        if !joining.is_dry_run {
+            let stand_in = stand_in(&view, &enrolment.dataset);
+            if let Err(error) = datasets::add(ctx, &stand_in, &DatasetSketch::default(), &joining.budget)? {
+                return Ok(Err(error));
+            }
+            let mut writes = Batch::new();
+            served::write(&mut writes, enrolment_key(&view.author, name), &enrolment);
+            ctx.persist(writes);
+            self.review(ctx)?;
+        }
+        Ok(Ok(Reply::Enrolled {
+            enrolment: Box::new(enrolment),
+            opens_at_ms,
+        }))
     }
+}
+
+/// The names of the models whose traffic a series takes. Ratings belong to exactly the model that responded.
+fn traffic(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<Vec<String>, StoreError> {
+    let statistics = &task.statistics;
+    if task.reports_ratings() {
+        let external = statistics.extra.external.iter().map(|model| model.name.trim_end_matches(":latest"));
+        return Ok(external.map(str::to_owned).collect());
+    }
+    let mut names = chosen;
+    if names.is_empty() {
+        for id in &statistics.releases {
+            names.extend(catalogue::release(store, id)?.map(|view| view.release.name));
+        }
+    }
+    names.sort_unstable();
+    names.dedup();
+    Ok(names)
+}
+
+/// Checks the owner's policy and budget against a series.
+fn joinable(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    enrolment: &Enrolment,
+    budget: &SourceBudget,
+) -> Result<Result<(), CommandError>, StoreError> {
+    let refused = |code, message: String| Ok(Err(CommandError::new(code, message)));
+    if let Err(error) = contributor::reportable(ctx, &view.task, enrolment.mode)? {
+        return Ok(Err(error));
+    }
+    let is_others = |other: &&Enrolment| other.dataset == enrolment.dataset && other.operator != view.author;
+    if let Some(other) = enrolments(&ctx.view)?.iter().find(is_others) {
+        let operator = other.operator.short();
+        return refused("conflict", format!("this node already reports to a series of this name, by the operator {operator}"));
+    }
+    let (filter, cost) = match (budgets::of_source(&ctx.view, &enrolment.dataset, budget)?, params::check(&view.task)) {
+        (Ok((filter, _)), Ok(cost)) => (filter, cost),
+        (Err(error), _) => return Ok(Err(error)),
+        (_, Err(error)) => return refused("refused", format!("invalid task parameters: {error}")),
+    };
+    if filter.cost_under(params::relation(&view.task), cost).is_ok_and(|cost| cost <= filter.limit()) {
+        return Ok(Ok(()));
+    }
+    let (asked, limit) = (&view.task.privacy, (filter.epsilon().value(), filter.delta().value()));
+    refused(
+        "budget",
+        format!(
+            "a budget of epsilon {} at delta {:e} pays for no window of this series, which declares epsilon {} at delta {:e}; \
+             pass a larger --epsilon",
+            limit.0,
+            limit.1,
+            asked.epsilon(),
+            asked.delta()
+        ),
+    )
 }
 
 /// What the machines of datasets and budgets know of a release's served predictions.
@@ -283,15 +359,7 @@ fn next_opens_at_ms(task: &Task) -> Option<u64> {
     more.then(|| task.opens_at_ms.saturating_add(recurrence.period_ms))
 }
 
-/// When a company makes its report: late enough for truths, early enough to be taken.
-fn join_at_ms(task: &Task) -> u64 {
-    let length = task.closes_at_ms.saturating_sub(task.opens_at_ms);
-    let labelling = (length / 100).saturating_mul(LABELLING_PERCENT);
-    let latest = length.saturating_sub(3 * SKEW_MS);
-    task.opens_at_ms.saturating_add(labelling.min(latest))
-}
-
-/// Enters what was served into the window, in one durable write, and joins with it.
+/// Makes the members of a window final, in one durable write, and joins with them.
 fn take_part(
     ctx: &mut Context<'_>,
     contributor: &mut Contributor,
@@ -301,36 +369,39 @@ fn take_part(
     let Some(view) = tasks::task(&ctx.view, &batch.task)? else {
         return Ok(());
     };
-    let enrolled = enrolment_key(&view.author, &view.task.name);
-    let Some(enrolment) = served::read::<Enrolment>(&ctx.view, &enrolled)? else {
+    let Some(enrolment) = enrolment(&ctx.view, &view)? else {
         return Ok(());
     };
     if ctx.shared.policy.keeping.inputs_max == 0 {
         let detail = "this node does not store served predictions (`serving.keep` is 0), so there is nothing to report";
-        ctx.event(Event::Contribution {
-            task: batch.task,
-            state: "skipped".to_owned(),
-            detail: detail.to_owned(),
-        });
+        skip(ctx, batch, "skipped", detail.to_owned());
         return Ok(());
     }
     if members(&ctx.view, batch)?.is_none() {
-        let chosen = entry::of_window(&ctx.view, &enrolment.dataset, &view.task)?;
         let mut writes = Batch::new();
+        let chosen = entry::finalise(&ctx.view, &mut writes, &enrolment.dataset, &view.task)?;
         for id in &chosen {
             writes.put(Column::Served, view::entered_key(id), batch.key());
         }
         served::write(&mut writes, served::key(MEMBERS, &[&batch.key()]), &chosen);
         ctx.persist(writes);
     }
-    if let Err(error) = contributor.join(ctx, blobs, batch.task, &enrolment.dataset)? {
-        ctx.event(Event::Contribution {
-            task: batch.task,
-            state: "refused".to_owned(),
-            detail: error.message,
-        });
+    if let Err(error) = contributor.join_in(ctx, blobs, (batch.task, &enrolment.dataset), (enrolment.mode, None))? {
+        skip(ctx, batch, "refused", error.message);
     }
     Ok(())
+}
+
+/// Stores and announces why a window gets no report.
+fn skip(ctx: &mut Context<'_>, batch: BatchId, state: &str, detail: String) {
+    let mut writes = Batch::new();
+    served::write(&mut writes, served::key(SKIPPED, &[&batch.key()]), &detail);
+    ctx.persist(writes);
+    ctx.event(Event::Contribution {
+        task: batch.task,
+        state: state.to_owned(),
+        detail,
+    });
 }
 
 #[cfg(test)]

@@ -7,6 +7,9 @@ use std::collections::BTreeSet;
 use fieldmark_api::challenges::{Mode, ScoredSums};
 pub use fieldmark_api::datasets::Dataset;
 pub use fieldmark_api::node::Event;
+use fieldmark_api::feedback::ErasedRequests;
+use fieldmark_results::traffic::{FeedbackOutcome, Recorded};
+use crate::feedback;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 pub use fieldmark_ledger::frontier::Holdings;
 use fieldmark_protocol::aggregation::BatchId;
@@ -24,7 +27,8 @@ pub use fieldmark_results::CommandError;
 use crate::campaigns;
 use crate::compute::{Job, JobResult};
 use crate::contributor::{Contribution, Preview};
-use crate::served::prediction::{NewPrediction, Prediction};
+use crate::served::labels::{Given, Prefix};
+use crate::served::prediction::{NewRequest, Prediction};
 use crate::subscriptions::subscription::Channel;
 
 mod phase;
@@ -307,17 +311,24 @@ pub enum Command {
         subscription: ContentHash,
         items: Vec<ContentHash>,
     },
-    /// Keep what a release answered.
+    /// Store records that this node is about to pass to a release.
     Serve {
         release: RecordId,
-        answers: Vec<NewPrediction>,
+        requests: Vec<NewRequest>,
     },
-    /// Report the real use of a feedback window's release in this window's series, from the next one on.
+    /// Store what a server recorded, or responses to served records, and delete traffic that is beyond its limits.
+    Record(Recorded),
+    /// Everything that was spooled while this node was stopped has been stored.
+    CaughtUp,
+    /// Store labels and ratings.
+    Feedback(Given),
+    /// Delete everything that is stored of these requests.
+    Erase(Vec<(Prefix, String)>),
+    /// Report served requests to a feedback series, from its next window on.
     Enrol {
         /// The Task record of any window of the series.
         task: RecordId,
-        /// The budget for what the release serves.
-        budget: SourceBudget,
+        joining: feedback::Joining,
     },
     /// About a campaign.
     Campaign(campaigns::Request),
@@ -401,8 +412,22 @@ pub enum Reply {
     Served(Vec<ServedId>),
     /// The prediction as it is kept now.
     Labelled(Box<Prediction>),
-    /// This many predictions were forgotten.
-    Forgotten(u64),
+    /// Predictions were deleted.
+    Forgotten {
+        count: u64,
+        /// Whether the same command would delete more.
+        has_more: bool,
+    },
+    /// What became of labels and ratings.
+    Feedback(Box<FeedbackOutcome>),
+    /// Requests were erased.
+    Erased(ErasedRequests),
+    /// The node reports to a series.
+    Enrolled {
+        enrolment: Box<feedback::Enrolment>,
+        /// When the window opens that covers the present.
+        opens_at_ms: u64,
+    },
     /// The node takes part.
     Joined,
     /// The node took part before.

@@ -8,13 +8,14 @@ use fieldmark_protocol::machine::Store as _;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Aggregator;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, SecretKey, ServedId};
+use fieldmark_results::traffic::{Recorded, Response};
 use serde_json::json;
 
 use crate::context::{Keys, Policy};
 use crate::driver::Driver;
 use crate::io::{Command, CommandError, Input, Output, Reply};
 use crate::served::draw::Rate;
-use crate::served::{Keeping, NewPrediction};
+use crate::served::{Keeping, NewRequest, Prediction, view};
 use crate::{NodeCore, NodeOptions};
 
 /// A node with one release, on a memory store.
@@ -35,6 +36,7 @@ impl Node {
         let keeping = Keeping {
             inputs_max,
             rate: Rate::from_ppm(ppm).unwrap(),
+            ..Keeping::default()
         };
         let options = NodeOptions {
             keys: Keys {
@@ -86,21 +88,45 @@ impl Node {
 
     /// Serves an answer about an input of so many bytes.
     pub(crate) fn serve_input(&mut self, probabilities: &[f32], bytes: usize) -> ServedId {
-        let answer = NewPrediction {
+        let is_cat = probabilities.first() >= probabilities.last();
+        let (release, answer) = (self.release, if is_cat { "cat" } else { "dog" });
+        self.serve_with(release, bytes, (answer, probabilities))
+    }
+
+    /// Stores a request to a release, and then its response.
+    pub(crate) fn serve_with(&mut self, release: RecordId, bytes: usize, (answer, probabilities): (&str, &[f32])) -> ServedId {
+        let requests = vec![NewRequest {
             input: json!({ "x": [[1.0, 2.0]] }),
             exact: vec![7; bytes],
-            probabilities: probabilities.to_vec(),
-            text: None,
             outlying: None,
+        }];
+        let Reply::Served(ids) = self.command(Command::Serve { release, requests }).unwrap() else {
+            panic!("requests are stored")
         };
-        let served = self.command(Command::Serve {
-            release: self.release,
-            answers: vec![answer],
-        });
-        match served.unwrap() {
-            Reply::Served(ids) => ids[0],
-            other => panic!("{other:?}"),
-        }
+        let response = Response {
+            id: ids[0],
+            answer: answer.to_owned(),
+            probabilities: probabilities.to_vec(),
+        };
+        let recorded = Recorded {
+            responses: vec![response],
+            ..Recorded::default()
+        };
+        self.now -= 1;
+        self.command(Command::Record(recorded)).unwrap();
+        ids[0]
+    }
+
+    /// Every stored prediction.
+    pub(crate) fn predictions(&self) -> Vec<Prediction> {
+        view::first(self.store(), usize::MAX, |kept| Ok(Some(kept.at_ms))).unwrap()
+    }
+
+    pub(crate) fn tally(&self, release: RecordId) -> view::Tally {
+        let mut tally = view::Tally::default();
+        let of_release = self.predictions().into_iter().filter(|kept| kept.release == release);
+        of_release.for_each(|kept| view::count(&mut tally, &kept));
+        tally
     }
 
     pub(crate) fn label(
@@ -139,7 +165,7 @@ impl Node {
         record.id()
     }
 
-    fn start_from(&mut self, store: MemoryStore) {
+    pub(crate) fn start_from(&mut self, store: MemoryStore) {
         let core = NodeCore::new(NodeOptions {
             seed: [10; 32],
             ..self.options.clone()

@@ -1,5 +1,6 @@
 //! One node: its machines put together, and who gets which input.
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::aggregation::BatchId;
@@ -33,6 +34,7 @@ use crate::peers::{self, Calls, Connections, Peers};
 use crate::reveal::Reveal;
 use crate::rpc::{self, RefusalCode};
 use crate::seat::{self, Concluded};
+use crate::served::{self, labels};
 use crate::subscriptions::Subscriptions;
 use crate::sync::Sync;
 
@@ -391,7 +393,8 @@ impl Machines {
             Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, task, &dataset)?,
             Command::Leave { task } => self.contributor.leave(ctx, task)?,
             Command::JoinScored { dataset, scored } => {
-                (self.contributor).join_with(ctx, &mut self.blobs, (scored.task, &dataset), Some(scored))?
+                let joined = (scored.task, dataset.as_str());
+                (self.contributor).join_in(ctx, &mut self.blobs, joined, (Mode::Trusted, Some(scored)))?
             }
             Command::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode)?,
             Command::OpenIssue(issue) => issues::open(ctx, &issue)?,
@@ -411,14 +414,18 @@ impl Machines {
             Command::ConfirmNews { subscription, items } => {
                 self.subscriptions.confirm(ctx, subscription, &items)?
             }
-            Command::Serve { release, answers } => self.feedback.serve(ctx, release, answers)?,
+            Command::Serve { release, requests } => served::serve(ctx, release, requests, self.feedback.windows(ctx.now))?,
+            Command::Record(recorded) => served::traffic::record(ctx, recorded, self.feedback.windows(ctx.now))?,
+            Command::CaughtUp => Ok(self.feedback.caught_up()),
+            Command::Feedback(given) => labels::give(ctx, given)?,
             Command::Label {
                 request_id,
                 label,
                 local,
-            } => crate::served::label(ctx, request_id, label, local)?,
-            Command::Forget { before_ms } => crate::served::forget(ctx, before_ms)?,
-            Command::Enrol { task, budget } => self.feedback.enrol(ctx, task, &budget)?,
+            } => labels::label(ctx, request_id, label, local)?,
+            Command::Erase(requests) => labels::erase(ctx, requests)?,
+            Command::Forget { before_ms } => served::forget(ctx, before_ms)?,
+            Command::Enrol { task, joining } => self.feedback.enrol(ctx, task, joining)?,
             Command::Campaign(request) => self.campaigns.request(ctx, request)?,
             // Handled as if this step had found it; once that is done, the command comes again.
             Command::SetAside(damage) if mend::is_open(&ctx.view, &damage, ctx.now)? => {

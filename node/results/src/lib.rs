@@ -8,6 +8,7 @@ mod evaluation;
 pub mod number;
 mod prediction;
 mod profile;
+pub mod traffic;
 mod trial;
 
 pub use error::CommandError;

@@ -4,7 +4,7 @@ use fieldmark_fl::seal;
 use fieldmark_node_core::NodeOptions;
 use fieldmark_node_core::context::{Keys, Policy};
 use fieldmark_node_core::io::{Command, Reply};
-use fieldmark_node_core::served::NewPrediction;
+use fieldmark_node_core::served::NewRequest;
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{RecordId, SecretKey, ServedId};
@@ -49,15 +49,13 @@ fn drawn() -> Vec<ServedId> {
         panic!("a release is a record")
     };
     let release: RecordId = ids[0];
-    let answer = NewPrediction {
+    let answer = NewRequest {
         input: serde_json::json!({ "x": [[1.0, 2.0]] }),
         exact: Vec::new(),
-        probabilities: vec![0.9, 0.1],
-        text: None,
         outlying: None,
     };
-    let answers = vec![answer; 3];
-    let Reply::Served(ids) = ask(&inputs, &mut outputs, Command::Serve { release, answers }) else {
+    let requests = vec![answer; 3];
+    let Reply::Served(ids) = ask(&inputs, &mut outputs, Command::Serve { release, requests }) else {
         panic!("answers are served")
     };
     drop((inputs, outputs));

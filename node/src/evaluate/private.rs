@@ -14,16 +14,15 @@ use fieldmark_node_core::served::text::TEXT_BYTES_MAX;
 use fieldmark_node_data::{Source, Target, View};
 use fieldmark_pipeline::{Fit, Output, Reading};
 use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Request};
-use fieldmark_protocol::ServedId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{ExternalModel, Task};
 use fieldmark_serving::{Kind, Model};
 
-use super::declared::{self, Declared};
+use super::declared;
 use super::judge::Question;
 use super::sums::Sums;
-use super::trial::{Prepared, prepare};
-use super::{file_within, fit, interrupted, invalid, joined, rounds, served, task_of};
+use super::trial::{Prepared, prepare_batch};
+use super::{file_within, fit, joined, rounds, served, task_of};
 use crate::handle::NodeHandle;
 
 /// A release that is asked about private records.
@@ -98,19 +97,21 @@ pub(crate) async fn measure(
     let task = task_of(node, batch)?;
     let members = served::members(&node.store, batch)?;
     let data = members.is_none().then(|| joined(node, dataset)).transpose()?;
-    // After a restart of this node, the models of the trial are gone.
+    // After a restart of this node, the trial is repeated.
     let prepared = match node.tried.take(&batch) {
         Some(prepared) => prepared,
-        None => prepare(node, &task, data.as_ref().map(Declared::of).as_ref()).await?,
+        None => Box::pin(prepare_batch(node, (batch, &task), data.as_ref())).await?,
+    };
+    let Some(data) = data else {
+        let models: Vec<Model> = prepared.models.iter().map(|timed| timed.model.clone()).collect();
+        return match prepared.scored {
+            Some(sums) => sums.finish(),
+            None => served::window(node, &task, (&models, false), &members.unwrap_or_default()).await?.finish(),
+        };
     };
     let mut sums = empty_sums(node, &task)?;
-    match data {
-        Some(data) => {
-            let watched = node.evaluations.begin(Some(batch.task.to_string()), data.records);
-            add_dataset(node, (&task, &prepared), &data, &mut sums, || watched.advance(1)).await?;
-        }
-        None => window(node, &task, &prepared, &members.unwrap_or_default(), &mut sums).await?,
-    }
+    let watched = node.evaluations.begin(Some(batch.task.to_string()), data.records);
+    add_dataset(node, (&task, &prepared), &data, &mut sums, || watched.advance(1)).await?;
     sums.finish()
 }
 
@@ -203,46 +204,11 @@ fn truncate(source: &mut Source, columns: &[String], text_bytes_max: u32) -> boo
     texts.fold(false, |any, text| cut(text, most) | any)
 }
 
-/// Adds the predictions of a feedback window, whose one release is asked again about each that can be judged.
-async fn window(
-    node: &NodeHandle,
-    task: &Task,
-    prepared: &Prepared,
-    members: &[ServedId],
-    sums: &mut Sums,
-) -> Result<(), CommandError> {
-    let statistics = &task.statistics;
-    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
-    let (id, timed) = (statistics.releases.first().zip(prepared.models.first())).ok_or_else(interrupted)?;
-    let decoder = question
-        .decoder(&*node.runners.signature(*id)?)
-        .map_err(invalid)?;
-    for id in members {
-        let Some(kept) = served::labelled(&node.store, id)? else {
-            sums.add_outcome(&served::outcome(&question, None), std::iter::empty());
-            continue;
-        };
-        let said = ask(&timed.model, &decoder, kept.request)
-            .await?
-            .into_iter()
-            .flatten()
-            .next();
-        let view = said.and_then(|said| question.read(&decoder, &kept.source.target, &said).ok());
-        let view = ViewOutcome {
-            outlying: kept.outlying,
-            ..view.unwrap_or_else(|| question.unanswered(&kept.source))
-        };
-        let outcome = served::outcome(&question, Some((&kept.source, view)));
-        sums.add_outcome(&outcome, [[Some(view)].as_slice()].into_iter());
-    }
-    Ok(())
-}
-
 /// A model's answers about one record; nothing where it gave none.
 ///
 /// # Errors
 /// When the process has ended whose forks answer.
-async fn ask(
+pub(super) async fn ask(
     model: &Model,
     decoder: &Decoder,
     mut request: Request,

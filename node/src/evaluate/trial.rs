@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use fieldmark_api::challenges::{Allowance, RunTime};
-use fieldmark_node_core::contributor::available_ms;
+use fieldmark_api::challenges::{Allowance, Mode, RunTime};
+use fieldmark_node_core::contributor::{self, available_ms};
+use fieldmark_node_core::feedback;
 use fieldmark_node_core::datasets::Pinned;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataKind, Picture, View};
@@ -20,7 +21,8 @@ use fieldmark_tensors::Tensor;
 use super::declared::Declared;
 use super::judge::Question;
 use super::pace::{self, Images, Largest};
-use super::{fit, invalid, joined, task_of};
+use super::sums::Sums;
+use super::{fit, invalid, joined, served, storage, task_of};
 use crate::core_thread::now_ms;
 use crate::handle::NodeHandle;
 
@@ -31,12 +33,17 @@ const KEPT: Duration = Duration::from_secs(60);
 const SCORING_SHORT: Duration = Duration::from_millis(5);
 const SCORING_LONG: Duration = Duration::from_secs(1);
 
+/// Longer than timing the models takes.
+const TIMING_MS: u64 = 3_600_000;
+
 /// The models of a task, ready for its records.
 #[derive(Debug)]
 pub(super) struct Prepared {
     pub(super) models: Vec<Timed>,
     /// How encoded images are decoded.
     pub(super) images: Option<Images>,
+    /// The sums of a feedback window in trusted mode, which is scored before it is charged.
+    pub(super) scored: Option<Sums>,
     /// Milliseconds that a report takes at most.
     work_ms: u64,
 }
@@ -75,15 +82,30 @@ impl Tried {
 
 /// The `Trial` port. Returns the milliseconds that a report takes at most.
 pub(crate) async fn trial(node: &NodeHandle, batch: BatchId, dataset: &Pinned) -> Result<u64, CommandError> {
-    let prepared = prepare(
-        node,
-        &task_of(node, batch)?,
-        Some(&Declared::of(&joined(node, dataset)?)),
-    )
-    .await?;
+    let (task, data) = (task_of(node, batch)?, joined(node, dataset)?);
+    let prepared = Box::pin(prepare_batch(node, (batch, &task), Some(&data))).await?;
     let work_ms = prepared.work_ms;
     node.tried.keep(batch, prepared);
     Ok(work_ms)
+}
+
+/// Prepares the models of a batch. A feedback window in trusted mode needs no padding, so it is scored here instead.
+pub(super) async fn prepare_batch(
+    node: &NodeHandle,
+    (batch, task): (BatchId, &Task),
+    data: Option<&Dataset>,
+) -> Result<Prepared, CommandError> {
+    let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
+    let is_trusted = contribution.is_some_and(|contribution| contribution.mode == Mode::Trusted);
+    match served::members(&node.store, batch)?.filter(|_| is_trusted) {
+        Some(members) => Ok(Prepared {
+            models: Vec::new(),
+            images: None,
+            scored: Some(served::trusted(node, task, &members).await?),
+            work_ms: 0,
+        }),
+        None => prepare(node, task, data.map(Declared::of).as_ref()).await,
+    }
 }
 
 /// How long a task would take on this machine. Without a dataset, the time for decoding images is left out.
@@ -92,6 +114,14 @@ pub(crate) async fn run_time(
     task: &Task,
     data: Option<&Dataset>,
 ) -> Result<RunTime, CommandError> {
+    let mut task = task.clone();
+    if task.recurrence.is_some() {
+        // Every window leaves the same time, once its labels have had theirs.
+        let span_ms = task.closes_at_ms.saturating_sub(feedback::reports_at_ms(&task));
+        task.opens_at_ms = now_ms() + TIMING_MS;
+        task.closes_at_ms = task.opens_at_ms + span_ms;
+    }
+    let task = &task;
     let prepared = prepare(node, task, data.map(Declared::of).as_ref()).await?;
     let available = available_ms(task, now_ms());
     let allowance = |(id, timed): (&RecordId, &Timed)| {
@@ -149,7 +179,9 @@ pub(super) async fn prepare(
     } else {
         SCORING_SHORT
     };
-    let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
+    // A served request has one input, whatever its slices.
+    let view_count = if task.recurrence.is_some() { 1 } else { statistics.slices.len() };
+    let views = u32::try_from(view_count).unwrap_or(u32::MAX);
     let mut models = Vec::new();
     for (id, preparation) in releases.zip(preparations) {
         let signature = node.runners.signature(*id)?;
@@ -163,7 +195,7 @@ pub(super) async fn prepare(
             .map(|(images, preparation)| preprocess(images, &preparation));
         let (preprocessing, pixels_max, image) = image.unwrap_or((Duration::ZERO, usize::MAX, None));
         let largest = Largest {
-            views: statistics.slices.len(),
+            views: view_count,
             text_bytes: statistics.extra.text_bytes_max,
             image,
         };
@@ -187,6 +219,7 @@ pub(super) async fn prepare(
     Ok(Prepared {
         models,
         images,
+        scored: None,
         work_ms,
     })
 }

@@ -120,11 +120,17 @@ pub struct MachinePolicy {
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Serving {
-    /// Most predictions kept with their inputs; older inputs are dropped. 0 keeps nothing. Default: 10000.
+    /// Most predictions of `infer` kept with their inputs; older inputs are dropped. 0 keeps nothing, of servers either. Default: 10000.
     pub keep: u64,
     /// Which share of them counts for the field score, 0 to 1, where no feedback window declares another.
     /// Default: 1.
     pub rate: f64,
+    /// Days for which the traffic of `serve --feedback` is kept. Default: 30.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub days: Option<u32>,
+    /// The most bytes of that traffic; the oldest requests are deleted first. Default: 1 GiB.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub bytes_max: Option<u64>,
 }
 
 impl Default for Serving {
@@ -132,6 +138,8 @@ impl Default for Serving {
         Self {
             keep: Keeping::default().inputs_max,
             rate: 1.0,
+            days: None,
+            bytes_max: None,
         }
     }
 }
@@ -146,7 +154,11 @@ impl Serving {
             reason = "clamped to 0 to 1000000; what is no number becomes 0"
         )]
         let ppm = (self.rate.clamp(0.0, 1.0) * 1e6).round() as u32;
+        let defaults = Keeping::default();
         Keeping {
+            age_ms_max: self.days.map_or(defaults.age_ms_max, |days| u64::from(days) * 86_400_000),
+            bytes_max: self.bytes_max.unwrap_or(defaults.bytes_max),
+            has_spool: true,
             inputs_max: self.keep,
             rate: Rate::from_ppm(ppm).unwrap_or(Rate::ALL),
         }
@@ -281,6 +293,9 @@ impl Config {
                 "serving.rate = {} must be between 0 and 1",
                 self.serving.rate
             ));
+        }
+        if self.serving.days == Some(0) || self.serving.bytes_max == Some(0) {
+            return invalid("serving.days and serving.bytes_max must be at least 1; to store nothing, set serving.keep = 0".to_owned());
         }
         if !(0.01..=20.0).contains(&self.epsilon_max) {
             return invalid(format!(

@@ -102,7 +102,9 @@ pub(super) async fn create(
         Ok((task, challenge, plan))
     })
     .await?;
-    let notes = committee::for_operator(&handle, &task).await?;
+    let mut notes = committee::for_operator(&handle, &task).await?;
+    let forecast = fieldmark_node_core::feedback::forecast(&task, task.statistics.records_max, now_ms);
+    notes.extend(forecast.iter().filter(|forecast| forecast.half_width.is_none()).map(super::windows::too_few));
     let reply = handle
         .command(Command::CreateChallenge { task, challenge })
         .await?;
@@ -113,6 +115,7 @@ pub(super) async fn create(
         challenge,
         task: view.challenge.task,
         plan,
+        forecast,
         notes,
     }))
 }
@@ -265,7 +268,7 @@ fn aborts(batch: &BatchView) -> Vec<ChallengeAbort> {
     aborts.collect()
 }
 
-fn detail(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<ChallengeDetail, Failure> {
+pub(super) fn detail(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<ChallengeDetail, Failure> {
     let task = &found.task.task;
     let (entries, mode) = entries(store, &found.task, trust)?;
     let extra = &task.statistics.extra;
@@ -319,6 +322,8 @@ fn detail(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<Challe
             period_seconds: recurrence.period_ms as f64 / 1e3,
             windows: recurrence.windows,
             rate: f64::from(recurrence.rate_ppm) / 1e6,
+            label_delay_seconds: recurrence.label_delay_ms as f64 / 1e3,
+            follows_releases: recurrence.follows_releases,
         }),
         protected: trust.protects(task),
         aborts: aborts(&found.batch),

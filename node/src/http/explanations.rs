@@ -53,17 +53,17 @@ fn inputs(store: &dyn Read, id: &ServedId) -> Result<(RecordId, Value, Vec<Value
             "served prediction {id} not found on this node; it may have been pruned"
         ))
     };
-    let Prediction { release, input, .. } = served::prediction(store, id)?.ok_or_else(missing)?;
-    let input = match input {
-        Some(input) => Some(input),
-        None => super::served::kept_for_window(store, id)?,
-    };
+    let kept = served::prediction(store, id)?.ok_or_else(missing)?;
+    let (release, input) = (kept.release, super::served::shown_input(store, &kept)?);
     let gone = || {
         Failure::not_found(format!(
             "the input of prediction {id} was pruned, or was too large to store"
         ))
     };
-    let others = view::predictions(store, Some(&release))?.into_iter().rev();
-    let others = others.filter_map(|other| other.input).take(OTHERS_MAX);
-    Ok((release, input.ok_or_else(gone)?, others.collect()))
+    let newest = |other: &Prediction| Ok((other.release == release).then_some(std::cmp::Reverse(other.at_ms)));
+    let mut others = Vec::new();
+    for other in view::first(store, OTHERS_MAX, newest)? {
+        others.extend(super::served::shown_input(store, &other)?);
+    }
+    Ok((release, input.ok_or_else(gone)?, others))
 }

@@ -8,12 +8,14 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use fieldmark_api::failure::Refusal;
 use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
 use fieldmark_ledger::catalogue;
+use fieldmark_node_core::io::Command;
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_pipeline::{Entrant, Run, compare};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::RELEASES_MAX;
 use fieldmark_results::Evaluated;
+use fieldmark_results::traffic::Recorded;
 use fieldmark_tensors::{Tensor, values};
 use futures::{Stream, StreamExt as _};
 use serde_json::{Map, Value};
@@ -41,7 +43,7 @@ pub(super) async fn infer(
 
 /// Sends one prompt to a language model and streams the response as server-sent events.
 ///
-/// Each event's data is one JSON object. Closing the connection stops the model, and nothing is stored.
+/// Each event's data is one JSON object. Closing the connection stops the model, and no response is stored.
 #[utoipa::path(
     post, path = "/infer/stream", responses((status = OK, body = Writing, content_type = "text/event-stream"), Failure)
 )]
@@ -76,6 +78,8 @@ struct Asked {
     inputs: Vec<Tensor>,
     /// How many of the records count.
     records: usize,
+    /// The caller's id and slice, if it gave one of them.
+    caller: Option<(Option<String>, Option<String>)>,
 }
 
 impl Asked {
@@ -91,6 +95,7 @@ impl Asked {
                 name: view.label(),
                 inputs: values::read(&infer.inputs, &view.release.inputs)?,
                 records: infer.records.unwrap_or(usize::MAX),
+                caller: (infer.id.is_some() || infer.slice.is_some()).then_some((infer.id, infer.slice)),
             })
         })
         .await
@@ -102,10 +107,24 @@ impl Asked {
         handle: &NodeHandle,
         pieces: Option<mpsc::Sender<String>>,
     ) -> Result<Inferred, Failure> {
-        let (id, asked) = (self.id, (self.inputs.as_slice(), self.records));
+        let id = self.id;
+        // Nothing is stored for a model that does not load.
+        handle.runners.model(id).await?;
+        let recordable = handle.runners.recordable(id)?;
+        let asked = (self.inputs.as_slice(), self.records);
+        let rows = match &recordable {
+            Some(model) => super::served::keep(handle, model, asked, self.caller).await?,
+            None => Vec::new(),
+        };
         let inferred = handle.runners.answer(id, self.inputs.clone(), pieces).await?;
-        let signature = handle.runners.signature(id)?;
-        let request_ids = super::served::keep(handle, (id, &signature), asked, &inferred).await?;
+        if let Some(model) = recordable.filter(|_| !rows.is_empty()) {
+            let recorded = Recorded {
+                responses: model.responses(&rows, &inferred.outputs),
+                ..Recorded::default()
+            };
+            handle.command(Command::Record(recorded)).await?;
+        }
+        let (signature, request_ids) = (handle.runners.signature(id)?, rows.iter().map(|(_, id)| *id).collect());
         let mut predictions = predictions(&signature, &inferred.outputs);
         predictions.truncate(self.records);
         Ok(Inferred {

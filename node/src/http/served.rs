@@ -1,94 +1,86 @@
 //! Feedback from real use: keeps what models answered, takes the truth, and serves the labelling page.
 
+use std::collections::BTreeMap;
+
 use axum::extract::State;
 use axum::http::HeaderValue;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::feedback::{
-    AskServed, EntersWindow, ForgetServed, ForgottenServed, GiveTruth, ReleaseTally, Served,
-    ServedPrediction, Truth, WaitingPrediction,
+    AskServed, EntersWindow, EraseRequests, ErasedRequests, FeedbackOutcome, ForgetServed, ForgottenServed, GiveFeedback,
+    GiveTruth, ReleaseTally, Served, ServedPrediction, Tally, Truth, WaitingPrediction,
 };
+use fieldmark_fl::drift::Calibration;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{Command, Reply};
-use fieldmark_node_core::served::view;
-use fieldmark_node_core::served::{self, INPUT_BYTES_MAX, NewPrediction, Prediction};
+use fieldmark_node_core::served::{self, INPUT_BYTES_MAX, NewRequest, Prediction, view};
 use fieldmark_pages as pages;
-use fieldmark_prediction::{Decoder, Signature};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_results::traffic::{ID_BYTES_MAX, Recorded};
+use fieldmark_spool::Keys;
 use fieldmark_tensors::{Datatype, Tensor, packed};
 use serde_json::{Value, json};
 
 use super::extract::{Json, Query};
 use super::failure::Failure;
+use crate::core_thread::now_ms;
+use crate::drift;
 use crate::handle::NodeHandle;
-use crate::runners::Inferred;
-use crate::{drift, evaluate};
+use crate::traffic::{self, Recordable, Request};
 
 /// Predictions of one answer, when none is asked for.
 const LIMIT: usize = 50;
 /// Most predictions of one answer.
 const LIMIT_MAX: usize = 1_000;
 
-/// Keeps the answers of a classifier or a language model about the first `records` rows and returns their ids; none for other
-/// models.
+/// Stores the first `records` rows of a request before the model is asked, and returns their rows and ids. With the caller's id or
+/// slice they are stored as a server's are.
 pub(super) async fn keep(
     handle: &NodeHandle,
-    (id, signature): (RecordId, &Signature),
+    model: &Recordable,
     (inputs, records): (&[Tensor], usize),
-    inferred: &Inferred,
-) -> Result<Vec<ServedId>, Failure> {
-    let mut answers = answers(signature, inputs, inferred).unwrap_or_default();
-    answers.truncate(records);
-    if answers.is_empty() {
-        return Ok(Vec::new());
+    caller: Option<(Option<String>, Option<String>)>,
+) -> Result<Vec<(u16, ServedId)>, Failure> {
+    let (rows, keeping) = (model.rows(inputs), handle.home.config.serving.keeping());
+    let Some((id, slice)) = caller.filter(|_| keeping.inputs_max > 0) else {
+        let request = |row| {
+            let tensors = Recordable::row(inputs, row, rows);
+            NewRequest {
+                input: input_of(&tensors, 0, 1),
+                exact: packed::encode(&tensors).unwrap_or_default(),
+                outlying: model.bin(&tensors),
+            }
+        };
+        let (release, requests) = (model.model().id, (0..rows.min(records)).map(request).collect());
+        return match handle.command(Command::Serve { release, requests }).await? {
+            Reply::Served(ids) => Ok((0..=u16::MAX).zip(ids).collect()),
+            _ => Err(super::models::unexpected()),
+        };
+    };
+    if [&id, &slice].into_iter().flatten().any(|text| text.is_empty() || text.len() > ID_BYTES_MAX) {
+        return Err(Failure::invalid(format!("an id or slice must have 1 to {ID_BYTES_MAX} bytes")));
     }
-    let command = Command::Serve { release: id, answers };
-    match handle.command(command).await? {
-        Reply::Served(ids) => Ok(ids),
-        _ => Err(super::models::unexpected()),
-    }
-}
-
-/// One answer for each row; `None` when the model gave neither words nor a probability for each of its labels.
-fn answers(signature: &Signature, inputs: &[Tensor], inferred: &Inferred) -> Option<Vec<NewPrediction>> {
-    let decoder = if signature.answers_in_words() {
-        Decoder::Text
-    } else {
-        Decoder::of(signature)
+    let id = id.map_or_else(fieldmark_spool::new_id, Ok).map_err(|error| Failure::internal(error.to_string()))?;
+    let request = Request {
+        id: &id,
+        slice: slice.as_deref(),
+        at_ms: now_ms(),
+        rate_ppm: keeping.rate.ppm(),
     };
-    if decoder != Decoder::Text && (signature.labels.is_empty() || !decoder.has_probabilities()) {
-        return None;
-    }
-    let kept = |prediction| match prediction {
-        fieldmark_prediction::Prediction::Text(text) => Some((Vec::new(), Some(text))),
-        fieldmark_prediction::Prediction::Class(_, scores) => Some((scores.probabilities()?, None)),
-        _ => None,
+    let mut samples = model.samples(&Keys::new(&handle.home.dataset_secret), request, inputs);
+    // The other rows pad a fixed batch size.
+    let real = u16::try_from(rows.min(records)).unwrap_or(u16::MAX);
+    samples.retain(|sample| sample.row < real);
+    samples.iter_mut().for_each(|sample| sample.rows = real);
+    let stored = samples.iter().map(|sample| (sample.row, sample.id)).collect();
+    let recorded = Recorded {
+        models: vec![model.model().clone()],
+        samples,
+        ..Recorded::default()
     };
-    let decoded = decoder.decode(&inferred.outputs, 1).ok()?;
-    let said: Vec<(Vec<f32>, Option<String>)> = decoded.into_iter().map(kept).collect::<Option<_>>()?;
-    let rows = said.len();
-    let answer = |(row, (probabilities, text))| NewPrediction {
-        input: input_of(inputs, row, rows),
-        exact: packed::encode(&record(inputs, row, rows)).unwrap_or_default(),
-        probabilities,
-        text,
-        outlying: inferred.bins.get(row).copied().flatten(),
-    };
-    Some(said.into_iter().enumerate().map(answer).collect())
-}
-
-/// The inputs of one record: its row of those that have one for each.
-fn record(inputs: &[Tensor], row: usize, rows: usize) -> Vec<Tensor> {
-    let of = |tensor: &Tensor| {
-        let is_apart = tensor
-            .shape
-            .first()
-            .is_some_and(|first| usize::try_from(*first) == Ok(rows));
-        let part = is_apart.then(|| tensor.rows(row, row + 1)).flatten();
-        part.unwrap_or_else(|| tensor.clone())
-    };
-    inputs.iter().map(of).collect()
+    handle.command(Command::Record(recorded)).await?;
+    Ok(stored)
 }
 
 /// The numbers or texts of one row, by input name.
@@ -130,7 +122,7 @@ pub(super) async fn feedback(
 ) -> Result<Json<ServedPrediction>, Failure> {
     let request_id = feedback.request_id;
     let label = match (feedback.right, feedback.truth.is_empty()) {
-        (None, false) => feedback.truth,
+        (None, false) => super::read(&handle, move |store| spelled(store, &request_id, feedback.truth)).await?,
         (Some(right), true) => super::read(&handle, move |store| judged(store, &request_id, right)).await?,
         _ => {
             return Err(Failure::invalid(
@@ -149,9 +141,38 @@ pub(super) async fn feedback(
     }
 }
 
+/// A label as the model of a prediction spells it.
+fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<String, Failure> {
+    let model = served::prediction(store, id)?.map(|kept| served::model(store, &kept.release));
+    let labels = model.transpose()?.flatten().map(|model| model.labels);
+    Ok(labels.and_then(|labels| traffic::matching_class(&label, &labels)).unwrap_or(label))
+}
+
+/// Records labels and ratings for requests, by the ids that their callers gave them. It can be repeated, and later feedback replaces
+/// earlier feedback.
+#[utoipa::path(post, path = "/served/labels", responses((status = OK, body = FeedbackOutcome), Failure))]
+pub(super) async fn labels(
+    State(handle): State<NodeHandle>,
+    Json(GiveFeedback { items }): Json<GiveFeedback>,
+) -> Result<Json<FeedbackOutcome>, Failure> {
+    Ok(Json(traffic::give(&handle, items).await?))
+}
+
+/// Erases requests with their inputs, responses, labels and ratings, also from the files of the store.
+#[utoipa::path(post, path = "/served/erase", responses((status = OK, body = ErasedRequests), Failure))]
+pub(super) async fn erase(
+    State(handle): State<NodeHandle>,
+    Json(EraseRequests { ids }): Json<EraseRequests>,
+) -> Result<Json<ErasedRequests>, Failure> {
+    Ok(Json(traffic::erase(&handle, ids).await?))
+}
+
 /// The truth that stands for an answer being right or wrong.
 fn judged(store: &dyn Read, id: &ServedId, is_right: bool) -> Result<String, Failure> {
     match served::prediction(store, id)? {
+        Some(kept) if is_right && kept.is_unanswered => Err(Failure::invalid(format!(
+            "the model did not respond to request {id}; provide the correct label"
+        ))),
         Some(kept) if is_right => Ok(kept.answer),
         Some(kept) if !kept.is_free_text => Err(Failure::invalid(format!(
             "the model of prediction {id} has class labels; provide the correct label"
@@ -184,6 +205,8 @@ fn shown(kept: Prediction) -> ServedPrediction {
             at_ms: truth.at_ms,
             local: truth.local,
         }),
+        id: kept.origin.map(|origin| origin.id),
+        slice: kept.slice,
     }
 }
 
@@ -195,6 +218,7 @@ pub(super) async fn list(
 ) -> Result<Json<Served>, Failure> {
     let limit = ask.limit.unwrap_or(LIMIT).min(LIMIT_MAX);
     let runners = std::sync::Arc::clone(&handle.runners);
+    traffic::catch_up(&handle).await?;
     super::read(&handle, move |store| {
         let release = ask
             .release
@@ -202,9 +226,7 @@ pub(super) async fn list(
             .transpose()?;
         let mut waiting = Vec::new();
         for mut kept in view::waiting(store, release.as_ref(), ask.order, limit)? {
-            if kept.input.is_none() {
-                kept.input = kept_for_window(store, &kept.request_id)?;
-            }
+            kept.input = shown_input(store, &kept)?;
             let (name, labels) = about(store, &kept.release)?;
             waiting.push(WaitingPrediction {
                 prediction: shown(kept),
@@ -212,19 +234,25 @@ pub(super) async fn list(
                 labels,
             });
         }
+        let mut counted: BTreeMap<RecordId, (Tally, Calibration)> = BTreeMap::new();
+        view::each(store, |kept| {
+            let (tally, calibration) = counted.entry(kept.release).or_default();
+            view::count(tally, &kept);
+            drift::add_to_calibration(calibration, &kept);
+            Ok(())
+        })?;
         let mut tallies = Vec::new();
-        for (release, tally) in view::tallies(store)? {
+        for (release, (tally, live)) in counted {
             let (name, _) = about(store, &release)?;
             let reference = runners
                 .release(release)
                 .ok()
                 .and_then(|of| runners.reference(&of));
-            let served = view::predictions(store, Some(&release))?;
             tallies.push(ReleaseTally {
                 release,
                 name,
                 tally,
-                calibration: drift::calibration(&served, reference.as_ref()),
+                calibration: drift::calibration(&live, reference.as_ref()),
             });
         }
         Ok(Json(Served { waiting, tallies }))
@@ -232,10 +260,12 @@ pub(super) async fn list(
     .await
 }
 
-/// The input of a prediction that enters a feedback window, where it is small enough to look at: others that were
-/// served since do not take it from whoever labels.
-pub(super) fn kept_for_window(store: &dyn Read, id: &ServedId) -> Result<Option<Value>, Failure> {
-    let input = evaluate::kept_input(store, id)?;
+/// The input of a prediction, if it is still stored and small enough to show.
+pub(super) fn shown_input(store: &dyn Read, kept: &Prediction) -> Result<Option<Value>, Failure> {
+    if kept.input.is_some() {
+        return Ok(kept.input.clone());
+    }
+    let input = served::traffic::input(store, kept)?.and_then(|bytes| packed::decode(bytes.into()).ok());
     let small = input.filter(|tensors| {
         let bytes = tensors.iter().map(|tensor| tensor.elements.bytes());
         bytes.sum::<usize>() <= INPUT_BYTES_MAX
@@ -246,11 +276,8 @@ pub(super) fn kept_for_window(store: &dyn Read, id: &ServedId) -> Result<Option<
 
 /// Name and labels of a release.
 fn about(store: &dyn Read, release: &RecordId) -> Result<(String, Vec<String>), Failure> {
-    let view = catalogue::release(store, release)?;
-    Ok(view.map_or_else(
-        || (release.short(), Vec::new()),
-        |view| (view.label(), view.release.labels),
-    ))
+    let model = served::model(store, release)?;
+    Ok(model.map_or_else(|| (release.short(), Vec::new()), |model| (model.title(), model.labels)))
 }
 
 /// Deletes the predictions served before a given time.
@@ -259,10 +286,8 @@ pub(super) async fn forget(
     State(handle): State<NodeHandle>,
     Json(ForgetServed { before_ms }): Json<ForgetServed>,
 ) -> Result<Json<ForgottenServed>, Failure> {
-    match handle.command(Command::Forget { before_ms }).await? {
-        Reply::Forgotten(count) => Ok(Json(ForgottenServed { forgotten: count })),
-        _ => Err(super::models::unexpected()),
-    }
+    let forgotten = traffic::prune(&handle, before_ms).await?;
+    Ok(Json(ForgottenServed { forgotten }))
 }
 
 /// `GET /label`: the page, without any data.

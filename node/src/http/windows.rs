@@ -1,79 +1,208 @@
-//! Recurring feedback windows: taking part, and what entered each.
+//! Feedback series: joining one, and what became of each window.
 
 use axum::extract::State;
-use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Windows};
-use fieldmark_node_core::contributor;
-use fieldmark_node_core::feedback;
-use fieldmark_node_core::io::{Command, SourceBudget};
-use fieldmark_node_core::served;
+use fieldmark_api::challenges::{Mode, RunTime};
+use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, Windows};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_node_core::feedback::{self, Joining};
+use fieldmark_node_core::io::{Command, CommandError, Reply, SourceBudget};
+use fieldmark_node_core::served::{self, view};
+use fieldmark_node_core::{blobs, contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::{SKEW_MS, Task};
 
-use super::challenges;
+use super::challenges::{self, now_ms};
 use super::extract::{Json, Path};
 use super::failure::Failure;
+use crate::evaluate;
 use crate::handle::NodeHandle;
 
-/// Enrols this node to report a model's production use in the recurring windows of a challenge.
+/// Joins a feedback series: from now on, this node reports sampled production requests to its windows. What would fail is refused
+/// here, before anything is charged.
 #[utoipa::path(
     post, path = "/challenges/{reference}/enrol", responses((status = OK, body = EnrolledRelease), Failure)
 )]
 pub(super) async fn enrol(
     State(handle): State<NodeHandle>,
     Path(reference): Path<String>,
-    Json(EnrolRelease { epsilon, delta }): Json<EnrolRelease>,
+    Json(asked): Json<EnrolRelease>,
 ) -> Result<Json<EnrolledRelease>, Failure> {
     handle.refresh_trust().await?;
-    let task = super::read(&handle, move |store| {
-        Ok(challenges::find(store, &reference)?.task.id)
+    let trust = handle.home.trust_now()?;
+    let (view, standing) = super::read(&handle, move |store| {
+        let found = challenges::find_to_join(store, &reference)?;
+        let mode = challenges::detail(store, &found, &trust)?.mode;
+        Ok((found.task, mode))
     })
     .await?;
-    let budget = SourceBudget {
-        epsilon,
-        delta,
-        order: None,
+    let joining = Joining {
+        budget: SourceBudget {
+            epsilon: asked.epsilon,
+            delta: asked.delta,
+            order: None,
+        },
+        mode: asked.mode.unwrap_or(standing),
+        traffic: asked.traffic,
+        is_dry_run: true,
     };
-    let command = Command::Enrol { task, budget };
-    handle.command(command).await?;
-    Ok(Json(EnrolledRelease { enrolled: task }))
+    let enrol = |joining| handle.command(Command::Enrol { task: view.id, joining });
+    let Reply::Enrolled { enrolment, opens_at_ms } = enrol(joining.clone()).await? else {
+        return Err(super::models::unexpected());
+    };
+    let (node, task, traffic) = (handle.clone(), view.task.clone(), enrolment.traffic.clone());
+    let forecast = feedback::forecast(&task, task.statistics.records_max, now_ms());
+    let expected = forecast.clone();
+    let mut warnings = super::read(&handle, move |store| {
+        evaluate::replayable(&node, &task, &traffic)?;
+        Ok(outlook(store, &task, &traffic, expected.as_ref())?)
+    })
+    .await?;
+    let hopeless = forecast.as_ref().filter(|forecast| forecast.half_width.is_none() && !forecast.may_have_more);
+    if let Some(forecast) = hopeless.filter(|_| !asked.force && !asked.dry_run) {
+        let message = format!("{}; nothing was charged. To join anyway, pass --force", too_few(forecast));
+        return Err(CommandError::new("refused", message).into());
+    }
+    let run_time = match run_time(&handle, &view.task, joining.mode).await {
+        Err(failure) if failure.code == "conflict" => {
+            warnings.push(failure.message);
+            None
+        }
+        timed => timed?,
+    };
+    if let Some(time) = run_time.as_ref().filter(|time| !time.fits && !asked.force && !asked.dry_run) {
+        let message = format!(
+            "in isolated mode a report takes {:.0} s on this machine, but a window leaves {:.0} s for it; nothing was charged. If \
+             you trust the models, join with --trust-models; otherwise the series needs longer windows or a smaller `records_max`",
+            time.seconds.ceil(),
+            time.available_seconds.floor()
+        );
+        return Err(CommandError::new("refused", message).into());
+    }
+    if !asked.dry_run {
+        enrol(Joining { is_dry_run: false, ..joining }).await?;
+    }
+    Ok(Json(EnrolledRelease {
+        enrolled: view.id,
+        mode: enrolment.mode,
+        traffic: enrolment.traffic,
+        forecast,
+        run_time,
+        first_window_at_ms: Some(opens_at_ms),
+        warnings,
+    }))
 }
 
-/// Lists the series that this node reports to, and what it contributed to each window.
+/// How long a window takes in isolated mode, if its models are here.
+async fn run_time(
+    handle: &NodeHandle,
+    task: &Task,
+    mode: Mode,
+) -> Result<Option<RunTime>, Failure> {
+    let is_here = |release| blobs::is_complete(&handle.store, release).is_ok_and(|is_here| is_here);
+    if mode == Mode::Trusted || !task.statistics.releases.iter().all(is_here) {
+        return Ok(None);
+    }
+    Ok(Some(Box::pin(super::joining::timed(handle, task, None)).await?.0))
+}
+
+/// Why full windows would show no score.
+pub(super) fn too_few(forecast: &Forecast) -> String {
+    format!(
+        "even with {} reports of {} labelled requests each, a window would show \"too few records\": it needs about {} in all, so \
+         the series needs a larger `records_max` or `epsilon`, more contributors, or fewer models and slices",
+        forecast.reports, forecast.records, forecast.records_needed
+    )
+}
+
+/// What the owner should know about the stored traffic. It warns, and never decides whether a report is sent.
+fn outlook(
+    store: &dyn Read,
+    task: &Task,
+    traffic: &[String],
+    forecast: Option<&Forecast>,
+) -> Result<Vec<String>, StoreError> {
+    let (Some(series), Some(forecast)) = (task.recurrence, forecast) else {
+        return Ok(Vec::new());
+    };
+    let mut warnings = Vec::from_iter(forecast.half_width.is_none().then(|| too_few(forecast)));
+    let mut models = served::traffic::models(store)?;
+    models.retain(|model| traffic.contains(&model.name));
+    let is_taken = |id| models.iter().any(|model| model.id == id) || task.statistics.releases.contains(&id);
+    let until_ms = now_ms().saturating_sub(series.label_delay_ms);
+    let (mut stored, mut in_slices, mut recent, mut labelled) = (0u64, 0u64, 0u64, 0u64);
+    view::each(store, |kept| {
+        if is_taken(kept.release) {
+            let is_in = task.statistics.slices.iter().any(|slice| feedback::is_in(slice, kept.slice.as_deref()));
+            let is_recent = is_in && (until_ms.saturating_sub(series.period_ms)..until_ms).contains(&kept.at_ms);
+            let has_feedback = if task.reports_ratings() { kept.rating.is_some() } else { kept.truth.is_some() };
+            stored += 1;
+            in_slices += u64::from(is_in);
+            recent += u64::from(is_recent);
+            labelled += u64::from(is_recent && has_feedback);
+        }
+        Ok(())
+    })?;
+    let sampled = (recent * u64::from(series.rate_ppm) / 1_000_000).min(task.statistics.records_max.into());
+    let own = (sampled * labelled).checked_div(recent);
+    if stored == 0 {
+        warnings.push("no requests to the series' models are stored yet; record them with `fieldmark serve MODEL --feedback`, or name the model that you serve with --model".to_owned());
+    } else if in_slices == 0 {
+        let slices = task.statistics.slices.join(", ");
+        warnings.push(format!("none of your stored requests is in a slice of the series ({slices}); send the header X-Fieldmark-Slice"));
+    } else if let Some(own) = own.filter(|own| own * u64::from(forecast.reports) < forecast.records_needed) {
+        warnings.push(format!(
+            "your last period would have contributed about {own} labelled requests; with {} such reports a window shows \"too few \
+             records\", because it needs about {} in all",
+            forecast.reports, forecast.records_needed
+        ));
+    }
+    Ok(warnings)
+}
+
+/// Lists the series that this node reports to, and what it contributed to each window, or why it did not.
 #[utoipa::path(get, path = "/windows", responses((status = OK, body = Windows), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Windows>, Failure> {
     super::read(&handle, |store| {
-        let series = feedback::enrolments(store)?;
-        let mut filled = Vec::new();
-        for contribution in contributor::contributions(store)? {
-            let of = |enrolment: &&Enrolment| enrolment.dataset == contribution.dataset;
-            if let Some(enrolment) = series.iter().find(of) {
-                filled.push(window(store, &contribution, enrolment)?);
+        let mut windows = Vec::new();
+        for view in tasks::tasks(store)? {
+            if let Some(enrolment) = feedback::enrolment(store, &view)? {
+                windows.extend(window(store, &view, &enrolment)?);
             }
         }
+        windows.sort_by(|one, other| (&one.series, one.window).cmp(&(&other.series, other.window)));
         Ok(Json(Windows {
-            series,
-            windows: filled,
+            series: feedback::enrolments(store)?,
+            windows,
         }))
     })
     .await
 }
 
-fn window(
-    store: &dyn Read,
-    contribution: &contributor::Contribution,
-    enrolment: &Enrolment,
-) -> Result<FilledWindow, StoreError> {
-    let members = feedback::members(store, contribution.batch())?.unwrap_or_default();
+/// `None` for a window from before the enrolment, and for one whose report is not due yet.
+fn window(store: &dyn Read, view: &TaskView, enrolment: &Enrolment) -> Result<Option<FilledWindow>, StoreError> {
+    let (task, batch) = (&view.task, view.batch());
+    let is_missed = feedback::covers_until_ms(task) > enrolment.since_ms && now_ms() + SKEW_MS >= task.closes_at_ms;
+    let (state, detail) = match (contributor::kept(store, batch)?, feedback::skipped(store, batch)?) {
+        (Some(contribution), _) => (contribution.name(), contribution.explained()),
+        (None, Some(reason)) => ("skipped", reason),
+        (None, None) if is_missed => ("skipped", "this node was stopped or disconnected until the window closed; nothing was charged".to_owned()),
+        (None, None) => return Ok(None),
+    };
+    let members = feedback::members(store, batch)?.unwrap_or_default();
     let mut labelled = 0;
     for id in &members {
-        let kept = served::prediction(store, id)?;
-        labelled += usize::from(kept.is_some_and(|kept| kept.reported_truth().is_some()));
+        labelled += usize::from(served::prediction(store, id)?.is_some_and(|kept| match task.reports_ratings() {
+            true => kept.rating.is_some(),
+            false => kept.reported_truth().is_some(),
+        }));
     }
-    Ok(FilledWindow {
+    Ok(Some(FilledWindow {
         series: enrolment.name.clone(),
-        task: contribution.task,
-        window: contribution.window,
+        task: view.id,
+        window: task.window,
         records: members.len(),
         labelled,
-        state: contribution.name().to_owned(),
-    })
+        state: state.to_owned(),
+        detail,
+    }))
 }

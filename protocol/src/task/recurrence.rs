@@ -1,7 +1,7 @@
 //! Recurring windows: a feedback window repeats a task with the same name, author and parameters, each time
 //! as a task record of its own with the next number.
 
-use super::{Task, TaskError, range};
+use super::{SCORER_VERSION, Statistics, Task, TaskError, range};
 use crate::wire;
 
 /// Shortest and longest time from the opening of one window to that of the next: a second to a year.
@@ -13,6 +13,9 @@ pub const WINDOWS_MAX: u32 = 10_000;
 /// served than a report may count, one that is removed makes room for the next.
 pub const EXCHANGE_VERSION: u32 = 3;
 
+/// The slice that takes every request of a feedback window.
+pub const FIELD_SLICE: &str = "field";
+
 /// How a task comes again, and which served predictions its reports count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Recurrence {
@@ -22,6 +25,10 @@ pub struct Recurrence {
     pub windows: u32,
     /// The rate, in millionths, at which served predictions are drawn for the field score.
     pub rate_ppm: u32,
+    /// A window covers the requests served up to this long before it opens, so that their labels can arrive.
+    pub label_delay_ms: u64,
+    /// Whether later windows may measure newer releases of the same models.
+    pub follows_releases: bool,
 }
 
 impl Task {
@@ -31,9 +38,26 @@ impl Task {
     pub const fn counts_unlabelled(&self) -> bool {
         self.recurrence.is_none() || self.statistics.extra.missing_views
     }
+
+    /// Whether it is a feedback window that reports the users' ratings of served responses. Those are its supplied scores.
+    #[must_use]
+    pub const fn reports_ratings(&self) -> bool {
+        self.recurrence.is_some() && self.statistics.extra.supplied.is_some()
+    }
 }
 
 impl Recurrence {
+    /// The lowest task version that can express a series. Earlier nodes measure one release in the slice `field`, without a delay.
+    #[must_use]
+    pub fn least_version(&self, statistics: &Statistics) -> u32 {
+        let is_single = statistics.releases.len() == 1 && statistics.slices == [FIELD_SLICE];
+        if is_single && self.label_delay_ms == 0 && !self.follows_releases {
+            1
+        } else {
+            SCORER_VERSION
+        }
+    }
+
     /// Checks every bound against the task it stands in.
     pub(super) fn check(&self, window: u64, length_ms: u64) -> Result<(), TaskError> {
         let least = PERIOD_MS.0.max(length_ms);
@@ -49,6 +73,7 @@ impl Recurrence {
             u64::from(WINDOWS_MAX),
             u64::from(self.windows),
         )?;
+        range("the label delay in milliseconds", 0, PERIOD_MS.1, self.label_delay_ms)?;
         range("the window's number", 0, u64::from(self.windows) - 1, window)?;
         range(
             "the sampling rate (in millionths)",
@@ -63,6 +88,8 @@ impl Recurrence {
             period_ms: wire.period_ms,
             windows: wire.windows,
             rate_ppm: wire.rate_ppm,
+            label_delay_ms: wire.label_delay_ms,
+            follows_releases: wire.follows_releases,
         }
     }
 
@@ -71,6 +98,8 @@ impl Recurrence {
             period_ms: self.period_ms,
             windows: self.windows,
             rate_ppm: self.rate_ppm,
+            label_delay_ms: self.label_delay_ms,
+            follows_releases: self.follows_releases,
         }
     }
 }

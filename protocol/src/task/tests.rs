@@ -301,6 +301,8 @@ fn a_feedback_window_says_whether_its_noise_covers_an_exchange() {
             period_ms: 60_000,
             windows: 2,
             rate_ppm: 1_000_000,
+            label_delay_ms: 0,
+            follows_releases: false,
         }),
         ..sample()
     };

@@ -52,8 +52,8 @@ section! {
         /// Time allowed for the committee after the window closes, in seconds. Default: ten minutes.
         #[serde(default)]
         pub patience_seconds: u64,
-        /// Scoring metric: `accuracy` (default), `brier-score`, `closeness`, `win-rate`, `preference` or `supplied`. A `task`
-        /// sets the metric itself.
+        /// Scoring metric: `accuracy` (default), `brier-score`, `closeness`, `win-rate`, `preference`, `supplied` or, in a
+        /// feedback series, `rating`. A `task` sets the metric itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub metric: Option<String>,
         /// The prompt, parameters and scorer for language models: the path of a task file, relative to this file. In the API, the
@@ -103,7 +103,7 @@ section! {
         /// Whether to collect confidence sums for calibration. Default: true for classification with no missing views.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub calibration: Option<bool>,
-        /// Makes the challenge a recurring feedback window, with one model and one slice named `field`.
+        /// Makes the challenge a series of feedback windows on production traffic.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub feedback: Option<FeedbackSpec>,
         /// What the weights of external models must be.
@@ -143,7 +143,7 @@ section! {
 }
 
 section! {
-    /// Recurrence of a feedback window (`[feedback]`).
+    /// A series of feedback windows (`[feedback]`).
     pub struct FeedbackSpec {
         /// Seconds between window openings; at least the window length.
         pub period_seconds: u64 => "86400",
@@ -151,6 +151,44 @@ section! {
         pub windows: u32 => "30",
         /// Fraction of served predictions sampled for the field score, greater than 0 and at most 1.
         pub rate: f64 => "0.1",
+        /// How long a window waits for labels, such as `"3d"`: it covers the requests served up to this long before it opens.
+        /// Default: it covers those up to its opening, and waits for three quarters of its length.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub label_delay: Option<Span>,
+        /// Whether new releases of the models enter the next window by themselves. Default: false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub follow_releases: bool,
+    }
+}
+
+/// A duration: seconds, or a number with the unit `s`, `m`, `h`, `d` or `w`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(untagged)]
+pub enum Span {
+    /// Seconds.
+    Seconds(u64),
+    /// Such as `3d`.
+    Text(String),
+}
+
+impl Span {
+    /// Its length in seconds; `None` for a text that is not a duration.
+    #[must_use]
+    pub fn seconds(&self) -> Option<u64> {
+        let text = match self {
+            Self::Seconds(seconds) => return Some(*seconds),
+            Self::Text(text) => text.trim(),
+        };
+        let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+        let unit = match unit.trim() {
+            "" | "s" | "second" | "seconds" => 1,
+            "m" | "min" | "minute" | "minutes" => 60,
+            "h" | "hour" | "hours" => 3_600,
+            "d" | "day" | "days" => 86_400,
+            "w" | "week" | "weeks" => 604_800,
+            _ => return None,
+        };
+        number.parse::<u64>().ok()?.checked_mul(unit)
     }
 }
 

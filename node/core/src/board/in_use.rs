@@ -13,15 +13,13 @@ use crate::feedback::FIELD_SLICE;
 pub(super) fn of_task(task: &Task, schema: &Schema, sum: Option<&[i128]>) -> Option<InUse> {
     let recurrence = task.recurrence?;
     let aggregators = crate::params::noises(task);
-    let field = task
-        .statistics
-        .slices
-        .iter()
-        .position(|slice| slice == FIELD_SLICE);
+    let slices = || task.statistics.slices.iter().zip(0u16..);
+    // Every request is in `field`. Without that slice, each is in one of the others.
+    let field = slices().find(|(name, _)| *name == FIELD_SLICE);
+    let covering: Vec<u16> = field.map_or_else(|| slices().map(|(_, at)| at).collect(), |(_, at)| vec![at]);
     let unlabelled = || {
-        let slice = u16::try_from(field?).ok()?;
         let release = Release::new(schema, sum?, task.privacy.sigma_squared, aggregators).ok()?;
-        let lacking = count(&release.lacking(slice)?);
+        let lacking = count(&release.lacking(&covering)?);
         Some(estimate(lacking.value, lacking.interval))
     };
     Some(InUse {

@@ -164,10 +164,10 @@ impl Draft<'_> {
         let mut errors: Vec<SpecError> = keys.into_iter().flatten().collect();
         // Limits outside their range are reported by their own keys.
         let is_limit = |error: &SpecError| matches!(error, SpecError::Measures(TaskError::Range { what, .. }) if what.ends_with("_max"));
+        errors.extend(feedback::check(self).err());
         if errors.is_empty() {
             errors.extend(self.extra().err().filter(|error| !is_limit(error)));
         }
-        errors.extend(feedback::check(self).err());
         errors
     }
 

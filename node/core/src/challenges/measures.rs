@@ -89,6 +89,9 @@ impl Draft<'_> {
         if let Some((_, kind)) = self.prompt()? {
             return Ok(kind);
         }
+        if super::feedback::ratings(self).is_some() {
+            return Ok(ScoreKind::Supplied);
+        }
         let Some(name) = &self.metric else {
             return Ok(if self.target_range.is_some() {
                 ScoreKind::Closeness

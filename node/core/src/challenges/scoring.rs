@@ -81,6 +81,9 @@ impl Draft<'_> {
 
     /// The score that contributors compute.
     pub(super) fn supplied(&self) -> Result<Option<SuppliedScore>, SpecError> {
+        if let Some(ratings) = super::feedback::ratings(self) {
+            return Ok(Some(ratings));
+        }
         let is_supplied = self.metric.as_deref() == Some(ScoreKind::Supplied.name());
         let (worst, best, description) = match (is_supplied, self.score_range, &self.scoring) {
             (false, None, None) => return Ok(None),
@@ -159,7 +162,7 @@ impl Draft<'_> {
         let is_run_isolated = [None, Some(ScoreKind::Preference), Some(ScoreKind::Supplied)]
             .iter()
             .all(|kind| *kind != self.score().ok());
-        if !is_run_isolated || self.task.is_some() || self.feedback.is_some() {
+        if !is_run_isolated || self.task.is_some() || super::feedback::is_single(self) {
             return Ok(spec);
         }
         for id in self

@@ -9,10 +9,10 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Eligibility, Extra, Privacy, SKEW_MS, ScoreKind, Task};
 
-use super::{available_ms, charge_id, contributions, free_at};
+use super::{available_ms, contributions, free_at};
 use crate::context::Context;
 use crate::io::{CommandError, Dataset, phase_name};
-use crate::{budgets, campaigns, datasets, params, seat};
+use crate::{campaigns, datasets, feedback, seat};
 
 type Verdict<T> = Result<T, CommandError>;
 
@@ -83,20 +83,49 @@ pub(crate) fn suited(
             format!("dataset '{dataset}' not found; register it with `fieldmark data add`"),
         ));
     };
+    // The requests of a feedback window stand in no file.
+    let is_window = feedback::members(&ctx.view, view.batch())?.is_some() && data.path.is_empty();
     let fits = allowed(ctx, &view.task).and_then(|()| takes_unlabelled(&view.task));
-    let fits = fits.and_then(|()| supports(&view.task, mode));
+    let fits = fits.and_then(|()| match is_window {
+        true => supports_window(&view.task, mode),
+        false => supports(&view.task, mode),
+    });
     if let Err(error) = fits.and_then(|()| fitting(&view.task, &data, mode)) {
         return Ok(Err(error));
     }
-    if let Err(error) = eligible(ctx, &view.task)? {
-        return Ok(Err(error));
+    Ok(admitted(ctx, &view.task, mode)?.map(|()| data))
+}
+
+/// Whether this node may report to the windows of a series in this mode.
+pub(crate) fn reportable(ctx: &Context<'_>, task: &Task, mode: Mode) -> Result<Verdict<()>, StoreError> {
+    let fits = takes_unlabelled(task).and_then(|()| allowed(ctx, task));
+    match fits.and_then(|()| supports_window(task, mode)) {
+        Ok(()) => admitted(ctx, task, mode),
+        refused => Ok(refused),
     }
-    if mode == Mode::Isolated
-        && let Err(error) = checkable(ctx, &view.task)?
-    {
-        return Ok(Err(error));
+}
+
+/// Whether the task admits this identity, and this mode its models.
+fn admitted(ctx: &Context<'_>, task: &Task, mode: Mode) -> Result<Verdict<()>, StoreError> {
+    match eligible(ctx, task)? {
+        Ok(()) if mode == Mode::Isolated => checkable(ctx, task),
+        verdict => Ok(verdict),
     }
-    Ok(Ok(data))
+}
+
+/// Whether a feedback window can be evaluated in this mode.
+fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
+    let (releases, extra) = (&task.statistics.releases, &task.statistics.extra);
+    let why = match (task.reports_ratings(), releases.len(), extra.external.len()) {
+        (true, 1, 0) | (true, 0, 1) if mode == Mode::Isolated => {
+            "this series reports ratings, which belong to the responses that were served, so the served model must be trusted; \
+             if you trust it, join with --trust-models"
+        }
+        (true, 1, 0) | (true, 0, 1) => return Ok(()),
+        (false, _, 0) if extra.prompt.is_none() && extra.score != ScoreKind::Preference => return Ok(()),
+        _ => "a feedback series must measure releases against labels, or the ratings of one model",
+    };
+    no("refused", why)
 }
 
 /// Whether a task can be evaluated in this mode.
@@ -106,8 +135,11 @@ pub(crate) fn suited(
 pub fn supports(task: &Task, mode: Mode) -> Result<(), CommandError> {
     let extra = &task.statistics.extra;
     let why = match mode {
-        Mode::Trusted if task.recurrence.is_some() || task.training.is_some() => {
-            "feedback windows and campaigns are evaluated in isolated mode only; remove --trust-models and --scores"
+        Mode::Trusted if task.recurrence.is_some() => {
+            "this is a feedback series; join it with `fieldmark feedback join`, which takes --trust-models"
+        }
+        Mode::Trusted if task.training.is_some() => {
+            "campaigns are evaluated in isolated mode only; remove --trust-models and --scores"
         }
         Mode::Isolated if extra.supplied.is_some() => {
             "contributors compute this challenge's scores themselves; score each record as `fieldmark challenge show` describes, \
@@ -160,7 +192,7 @@ fn allowed(ctx: &Context<'_>, task: &Task) -> Verdict<()> {
 
 /// Whether a feedback window has a place for predictions without a truth. Where it has none, they would be missing from its
 /// count.
-pub(crate) fn takes_unlabelled(task: &Task) -> Verdict<()> {
+fn takes_unlabelled(task: &Task) -> Verdict<()> {
     if task.counts_unlabelled() {
         return Ok(());
     }
@@ -252,11 +284,13 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
 /// a task after people joined it must give it another name.
 fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreError> {
     let campaign = |task: &Task| task.training.as_ref().map(|training| training.campaign);
-    for joined in contributions(&ctx.view)? {
-        if joined.task == view.id {
-            continue;
-        }
-        let Some(before) = tasks::task(&ctx.view, &joined.task)? else {
+    // For a series, what counts is the window that the owner agreed to last.
+    let joined = match feedback::enrolment(&ctx.view, view)?.and_then(|enrolment| enrolment.task) {
+        Some(agreed) => vec![agreed],
+        None => contributions(&ctx.view)?.iter().map(|joined| joined.task).collect(),
+    };
+    for joined in joined.iter().filter(|joined| **joined != view.id) {
+        let Some(before) = tasks::task(&ctx.view, joined)? else {
             continue;
         };
         // A campaign that is over may leave its name to another, which is joined anew.
@@ -284,8 +318,15 @@ fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreErr
 
 /// How two tasks of one name differ, but for their windows.
 fn difference(before: &Task, now: &Task) -> Option<String> {
-    let (a, b) = (&before.privacy, &now.privacy);
     let promise = |privacy: &Privacy| (privacy.epsilon_micro, privacy.delta_pico);
+    let mut now = now.clone();
+    // New releases change the noise too. `feedback::agreed` checks them.
+    let follows = before.recurrence.is_some_and(|recurrence| recurrence.follows_releases);
+    if follows && promise(&before.privacy) == promise(&now.privacy) {
+        now.statistics.releases.clone_from(&before.statistics.releases);
+        now.privacy = before.privacy;
+    }
+    let (a, b, now) = (&before.privacy, &now.privacy, &now);
     if a != b && promise(a) == promise(b) {
         return Some("the same epsilon with different noise".to_owned());
     }
@@ -432,15 +473,7 @@ pub(crate) fn affordable(
     view: &TaskView,
     data: &Dataset,
 ) -> Result<Verdict<()>, StoreError> {
-    let cost = match params::check(&view.task) {
-        Ok(cost) => cost,
-        Err(error) => {
-            return Ok(no("refused", format!("invalid task parameters: {error}")));
-        }
-    };
-    let (id, relation) = (charge_id(view.batch()), params::relation(&view.task));
-    let charged = budgets::charged(&ctx.view, &data.source, id, relation, cost)?;
-    Ok(charged.map(|_| ()))
+    Ok(super::charge::reserved(&ctx.view, view, &data.source)?.map(drop))
 }
 
 #[cfg(test)]

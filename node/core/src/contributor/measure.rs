@@ -1,7 +1,8 @@
 //! From models to a measurement. Whatever can fail without a record's doing fails before the budget is reserved, and
 //! costs nothing; from then on there is a report, whatever the records do to the models.
 
-use fieldmark_api::challenges::{LocalCounts, ScoredSums};
+use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
+use fieldmark_fl::budget::ChargeState;
 use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
@@ -17,7 +18,7 @@ use crate::compute::Job;
 use crate::context::{CommandResult, Context, Work};
 use crate::datasets::{self, Pinned};
 use crate::io::{CommandError, Reply};
-use crate::{budgets, params};
+use crate::{budgets, feedback, params};
 
 impl Contribution {
     /// The dataset as it was joined with.
@@ -36,10 +37,10 @@ impl Contributor {
         &mut self,
         ctx: &mut Context<'_>,
         blobs: &mut Blobs,
-        task: &Task,
+        view: &TaskView,
         contribution: &Contribution,
     ) -> Result<(), StoreError> {
-        let batch = contribution.batch();
+        let (batch, task) = (contribution.batch(), &view.task);
         let mut complete = true;
         for release in &task.statistics.releases {
             if !blobs::is_complete(&ctx.view, release)? {
@@ -53,7 +54,11 @@ impl Contributor {
         if !complete || is_taken {
             return Ok(());
         }
-        if let Err(error) = admission::checkable(ctx, task)? {
+        let permitted = match feedback::agreed(&ctx.view, view)? {
+            Ok(()) if contribution.mode == Mode::Isolated => admission::checkable(ctx, task)?,
+            verdict => verdict,
+        };
+        if let Err(error) = permitted {
             self.fail(ctx, batch, error.message);
             return Ok(());
         }
@@ -235,6 +240,8 @@ impl Contributor {
         // One that has only joined holds no charge of its own.
         if contribution.schedule.held_back
             && let Ok(Some(mut filter)) = budgets::closed(budgets::filter(&ctx.view, &contribution.source))?
+            // A later window of its series may rely on it.
+            && filter.charge(&charge_id(contribution.batch())).is_some_and(|charge| charge.state == ChargeState::Reserved)
             && filter.refund(&charge_id(contribution.batch())).is_ok()
         {
             if may_join_again {
@@ -258,10 +265,6 @@ fn charge(
     view: &TaskView,
     contribution: &Contribution,
 ) -> Result<Result<Batch, CommandError>, StoreError> {
-    let cost = match params::check(&view.task) {
-        Ok(cost) => cost,
-        Err(error) => return Ok(Err(CommandError::new("refused", error.to_string()))),
-    };
     if let Err(error) = datasets::pinned(&ctx.view, &contribution.pinned())? {
         return Ok(Err(error));
     }
@@ -270,8 +273,7 @@ fn charge(
     if let Err(detail) = campaigns::pays(ctx, view, allowed)? {
         return Ok(Err(CommandError::new("refused", detail)));
     }
-    let (id, relation) = (charge_id(contribution.batch()), params::relation(&view.task));
-    let filter = budgets::charged(&ctx.view, &contribution.source, id, relation, cost)?;
+    let filter = super::charge::reserved(&ctx.view, view, &contribution.source)?;
     Ok(filter.map(|filter| {
         let mut writes = Batch::new();
         budgets::put_filter(&mut writes, &contribution.source, &filter);

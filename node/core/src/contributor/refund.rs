@@ -134,7 +134,8 @@ impl Contributor {
         detail: String,
     ) -> Result<(), StoreError> {
         let mut writes = Batch::new();
-        if let Ok(Some((mut filter, _))) = charged(ctx, contribution)?
+        // A charge that a later window of its series relies on is final.
+        if let Ok(Some((mut filter, ChargeState::Reserved))) = charged(ctx, contribution)?
             && filter.refund(&charge_id(contribution.batch())).is_ok()
         {
             budgets::put_filter(&mut writes, &contribution.source, &filter);

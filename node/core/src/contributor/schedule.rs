@@ -28,8 +28,7 @@ impl Schedule {
     pub(super) fn new(now: u64, work_ms: u64, task: &Task) -> Result<Self, String> {
         let leaves_at_ms = now.saturating_add(work_ms);
         if leaves_at_ms > latest(task) {
-            let is_challenge = task.recurrence.is_none() && task.training.is_none();
-            let other_mode = if is_challenge {
+            let other_mode = if task.training.is_none() {
                 "If you trust the models, join with --trust-models, which needs no padding and can use a GPU. Otherwise the"
             } else {
                 "The"

@@ -9,8 +9,8 @@ use fieldmark_protocol::machine::{Batch, StoreError};
 use super::inclusion::Found;
 use super::refund;
 use super::{Contribution, Contributor, State, because, charge_id};
-use crate::budgets;
 use crate::context::Context;
+use crate::{budgets, feedback};
 
 /// How a contribution begins its account of an abort that came too late.
 pub(super) const ABORTED_LATE: &str = "aborted after a share was public";
@@ -106,7 +106,10 @@ impl Contributor {
         let any = |ending| guardians.iter().any(|one| one.ending == ending);
         if (charge.is_some() && !reserved) || any(Ending::Published) {
             commit(ctx, contribution)?;
-            let detail = format!("{ABORTED_LATE}, so the charge stays: {}", abort.detail);
+            let detail = match any(Ending::Published) || feedback::members(&ctx.view, contribution.batch())?.is_none() {
+                true => format!("{ABORTED_LATE}, so the charge stays: {}", abort.detail),
+                false => format!("aborted; its charge pays for the later windows: {}", abort.detail),
+            };
             self.end(ctx, contribution, State::Failed, detail, Batch::new());
         } else if reserved && any(Ending::Open) && !ctx.shared.policy.refunds_at_first_abort {
             let detail = refund::waiting(ctx, contribution, &guardians)?;

@@ -15,6 +15,8 @@ use crate::lone_node::{Node, committee};
 use crate::params;
 
 mod neighbours;
+mod series;
+mod traffic;
 
 /// A feedback window of 40 s every minute, its first from second 100 on, that draws half of what is served.
 fn posed(node: &Node) -> (Task, Challenge) {
@@ -28,6 +30,8 @@ fn posed(node: &Node) -> (Task, Challenge) {
         period_ms: 60_000,
         windows: 3,
         rate_ppm: 500_000,
+        label_delay_ms: 0,
+        follows_releases: false,
     });
     calibrate(&mut task);
     let challenge = Challenge {
@@ -60,9 +64,15 @@ fn enrolled() -> Node {
 /// The same for a task that was changed.
 fn enrolled_in(change: impl Fn(&mut Task)) -> Node {
     let mut node = Node::keeping(1_000, 1_000_000);
-    let (mut task, challenge) = posed(&node);
+    let (mut task, mut challenge) = posed(&node);
     change(&mut task);
     calibrate(&mut task);
+    let slice = |name: &String| Slice {
+        name: name.clone(),
+        description: String::new(),
+    };
+    challenge.slices = task.statistics.slices.iter().map(slice).collect();
+    challenge.clean_slice.clone_from(&task.statistics.slices[0]);
     node.command(Command::CreateChallenge { task, challenge })
         .unwrap();
     let trust = TrustPolicy {
@@ -77,8 +87,16 @@ fn enrolled_in(change: impl Fn(&mut Task)) -> Node {
         epsilon: Some(8.0),
         ..SourceBudget::default()
     };
-    node.command(Command::Enrol { task, budget }).unwrap();
+    node.command(enrol(task, budget)).unwrap();
     node
+}
+
+fn enrol(task: RecordId, budget: SourceBudget) -> Command {
+    let joining = Joining {
+        budget,
+        ..Joining::default()
+    };
+    Command::Enrol { task, joining }
 }
 
 /// Passes time up to `until`, a second at a time; returns the windows that were asked to be evaluated.
@@ -111,7 +129,7 @@ fn each_counted_prediction_enters_one_window_whatever_crashes() {
         node.serve(&[0.9, 0.1]);
     }
     let counted = |node: &Node| -> BTreeSet<ServedId> {
-        let all = view::predictions(node.store(), None).unwrap();
+        let all = node.predictions();
         all.iter()
             .filter(|kept| kept.counted)
             .map(|kept| kept.request_id)
@@ -186,10 +204,10 @@ fn only_feedback_windows_are_enrolled_in() {
         .unwrap();
     let budget = SourceBudget::default();
     let task = tasks::tasks(node.store()).unwrap()[0].id;
-    let error = node.command(Command::Enrol { task, budget }).unwrap_err();
+    let error = node.command(enrol(task, budget)).unwrap_err();
     assert_eq!(error.code, "invalid");
     let task = RecordId::new([3; 32]);
-    let error = node.command(Command::Enrol { task, budget }).unwrap_err();
+    let error = node.command(enrol(task, budget)).unwrap_err();
     assert_eq!(error.code, "not-found");
 }
 
@@ -212,7 +230,7 @@ fn windows_without_a_place_for_unlabelled_predictions_are_neither_opened_nor_joi
     let id = node.learn(&SecretKey::from_seed(&[77; 32]), Kind::Task, task.encode());
     assert_eq!(tasks::task(node.store(), &id).unwrap().unwrap().task, task);
     let budget = SourceBudget::default();
-    let error = node.command(Command::Enrol { task: id, budget }).unwrap_err();
+    let error = node.command(enrol(id, budget)).unwrap_err();
     assert!(
         error.code == "refused" && error.message.contains("unlabelled predictions"),
         "{error:?}"
@@ -230,15 +248,8 @@ fn spent(node: &Node) -> (f64, usize) {
     })
 }
 
-#[test]
-fn a_clock_that_jumps_charges_nothing_twice() {
-    let mut node = enrolled();
-    for _ in 0..40 {
-        node.serve(&[0.9, 0.1]);
-    }
-    node.now = 131_000;
-    // Evaluates whatever is asked for, as a shell does: one record, nothing right.
-    let tell = |node: &mut Node| {
+/// Evaluates whatever is asked for, as a shell does: one record, nothing right.
+fn tell(node: &mut Node) {
         let mut inputs = vec![Input::Timer];
         while let Some(input) = inputs.pop() {
             for output in node.driver.step([(node.now, input)]).unwrap() {
@@ -258,7 +269,15 @@ fn a_clock_that_jumps_charges_nothing_twice() {
                 inputs.push(Input::Done { job, result });
             }
         }
-    };
+    }
+
+#[test]
+fn a_clock_that_jumps_charges_nothing_twice() {
+    let mut node = enrolled();
+    for _ in 0..40 {
+        node.serve(&[0.9, 0.1]);
+    }
+    node.now = 131_000;
     tell(&mut node);
     let (cost, charges) = spent(&node);
     assert!(cost > 0.0 && charges == 1, "{cost} {charges}");
@@ -283,11 +302,11 @@ fn what_a_window_has_no_room_for_enters_no_other() {
         task.statistics.records_max = 3;
         task.recurrence.as_mut().unwrap().rate_ppm = 1_000_000;
     });
-    let first: Vec<ServedId> = (0..5).map(|_| node.serve(&[0.9, 0.1])).collect();
+    let mut first: BTreeSet<ServedId> = (0..5).map(|_| node.serve(&[0.9, 0.1])).collect();
     node = node.restart();
-    node.serve(&[0.9, 0.1]);
+    first.insert(node.serve(&[0.9, 0.1]));
     pass(&mut node, 131_000);
-    assert_eq!(entered(&node, 0), first[..3].iter().copied().collect());
+    assert!(entered(&node, 0).len() == 3 && entered(&node, 0).is_subset(&first));
     let second = node.serve(&[0.9, 0.1]);
     pass(&mut node, 200_000);
     assert_eq!(entered(&node, 1), [second].into());
@@ -301,10 +320,11 @@ fn an_input_stays_until_its_window_closes_whatever_else_is_served() {
     });
     node.options.policy.keeping.inputs_max = 1;
     node = node.restart();
-    let entering = [node.serve(&[0.9, 0.1]), node.serve(&[0.9, 0.1])];
-    for _ in 0..30 {
+    for _ in 0..32 {
         node.serve(&[0.5, 0.5]);
     }
+    let entering = node.predictions().into_iter().filter(|kept| kept.enters.is_some());
+    let entering: [ServedId; 2] = Vec::from_iter(entering.map(|kept| kept.request_id)).try_into().unwrap();
     let kept = |node: &Node| entering.map(|id| entry::input(node.store(), &id).unwrap().is_some());
     assert_eq!(kept(&node), [true; 2]);
     pass(&mut node, 139_000);
@@ -321,7 +341,7 @@ fn an_input_beyond_its_part_of_the_window_counts_as_unlabelled() {
         task.statistics.records_max = 1_000_000;
         task.recurrence.as_mut().unwrap().rate_ppm = 1_000_000;
     });
-    let most = usize::try_from(entry::WINDOW_BYTES_MAX / 1_000_000).unwrap();
+    let most = usize::try_from(SERIES_BYTES_MAX / 2 / 1_000_000).unwrap();
     for (bytes, fits) in [(most, true), (most + 1, false), (0, false)] {
         let id = node.serve_input(&[0.9, 0.1], bytes);
         node.label(id, "cat", false).unwrap();

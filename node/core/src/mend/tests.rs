@@ -118,12 +118,9 @@ fn command(node: &Node, (text, more, n, number): (&str, &str, usize, f64)) -> Ve
         },
         Command::Serve {
             release: node.release,
-            answers: vec![served::NewPrediction {
+            requests: vec![served::NewRequest {
                 input: serde_json::json!({ "x": more, "y": number }),
                 exact: more.as_bytes().to_vec(),
-                #[expect(clippy::cast_possible_truncation, reason = "any number will do")]
-                probabilities: vec![number as f32, 0.5],
-                text: None,
                 outlying: None,
             }],
         },

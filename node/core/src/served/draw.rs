@@ -52,35 +52,24 @@ impl From<Rate> for u32 {
     }
 }
 
-/// Whether a prediction counts at this rate.
+/// The draw of a prediction with a random id.
 #[must_use]
-pub fn counts(secret: &[u8; 32], id: &ServedId, rate: Rate) -> bool {
+pub fn of(secret: &[u8; 32], id: &ServedId) -> u64 {
     let hash = blake3::keyed_hash(
         secret,
         &[b"fieldmark field draw\0".as_slice(), id.as_bytes()].concat(),
     );
-    let drawn = hash
-        .as_bytes()
-        .iter()
-        .take(8)
-        .fold(0u64, |sum, byte| sum << 8 | u64::from(*byte));
-    u128::from(drawn) * 1_000_000 < u128::from(rate.0) << 64
-}
-
-/// Index of the largest probability (the first of equals); `None` if there is none or one is NaN.
-#[must_use]
-pub fn best(probabilities: &[f32]) -> Option<usize> {
-    if probabilities.iter().any(|p| p.is_nan()) {
-        return None;
-    }
-    let better = |best: (usize, f32), next: (usize, f32)| if next.1 > best.1 { next } else { best };
-    let indexed = probabilities.iter().copied().enumerate();
-    indexed.reduce(better).map(|(at, _)| at)
+    let bytes = hash.as_bytes().iter().take(8);
+    bytes.fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn counts(secret: &[u8; 32], id: &ServedId, rate: Rate) -> bool {
+        fieldmark_results::traffic::is_sampled(of(secret, id), rate.ppm())
+    }
 
     fn id(number: u64) -> ServedId {
         let mut bytes = [0; 16];
@@ -110,12 +99,5 @@ mod tests {
         let same = (0..2_000).filter(|n| counts(&[1; 32], &id(*n), half) == counts(&[2; 32], &id(*n), half));
         assert!((900..1_100).contains(&same.count()));
         assert!(Rate::from_ppm(1_000_001).is_err());
-    }
-
-    #[test]
-    fn the_first_best_label_answers_and_nan_answers_nothing() {
-        assert_eq!(best(&[0.1, 0.6, 0.6]), Some(1));
-        assert_eq!(best(&[]), None);
-        assert_eq!(best(&[0.1, f32::NAN]), None);
     }
 }

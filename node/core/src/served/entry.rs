@@ -1,32 +1,36 @@
-//! Which feedback window a served prediction enters, and its input until that window closes.
+//! Which feedback window a request enters, and its input until that window closes.
 //!
-//! Both are settled when the prediction is served. It can enter the next window to open in its series and no other, so
-//! what is removed from the predictions of a node changes one window only. A window takes the first that count, up to
-//! what a report may hold: there one that is removed makes room for one other, which is what its noise is made for.
+//! The series and the window follow from the request's own model, slice, time and draw, so a request can change only that window.
+//! A full window keeps the requests with the smallest draws. That is a uniform sample of its period, whatever the order of
+//! arrival, and removing one request makes room for exactly one other, which is what the noise is calibrated for.
 //!
-//! The input stays until the window closes, whatever else is served. Whether there is room for it is a question of its
-//! own size alone: a window has [`WINDOW_BYTES_MAX`], and each of its places the same part of them. Two windows of a
-//! series can hold inputs at a time, the one that fills and the one that is labelled.
+//! Whether an input is stored depends on its own size alone: each place in a window has an equal share of the series' disk space.
 //!
-//! Byte layout in `Column::Served`: `t` ‖ time of the window's close in ms (8 bytes, big endian) ‖ id → nothing,
-//! `x` ‖ id → input, `n` ‖ dataset of the series → the window that fills and how many it has.
+//! Layout in `Column::Served`: `x` ‖ id → input. Under `t` ‖ the window's closing time in ms (8 bytes, big endian): id → nothing;
+//! `n` ‖ series (8 bytes) → [`Filling`]; `d` ‖ series ‖ the complement of the draw ‖ id → nothing.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry as Slot;
 
 use fieldmark_protocol::ServedId;
+use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
+use fieldmark_results::traffic::{ServedModel, is_sampled};
 use serde::{Deserialize, Serialize};
 
-use super::{Prediction, key, prediction, read, view, write};
+use super::draw::Rate;
+use super::{Prediction, key, key_of, prediction, put, read, view, write};
 use crate::context::Context;
+use crate::feedback::Series;
 
-/// Most bytes of all inputs that are kept for one window.
-pub const WINDOW_BYTES_MAX: u64 = 1 << 30;
 /// Inputs dropped in one step, so that no step takes long.
 const DROPPED_AT_ONCE: usize = 1_024;
 
 const CLOSES: u8 = b't';
 const INPUT: u8 = b'x';
 const FILLING: u8 = b'n';
+const DRAWS: u8 = b'd';
 
 /// The feedback window that a prediction enters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,44 +46,153 @@ pub struct Entry {
     pub too_large: bool,
 }
 
-/// The window that fills, and how many places it has left.
-#[derive(Debug)]
-pub(crate) struct Filling {
-    entry: Entry,
+/// How full a window is.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+struct Filling {
     taken: u32,
-    records_max: u32,
+    /// The complement of a draw that no member exceeds.
+    bound: u64,
+    /// Whether its members are final, because its report is being made.
+    is_final: bool,
 }
 
 impl Filling {
-    pub(crate) fn new(store: &dyn Read, entry: Entry, records_max: u32) -> Result<Self, StoreError> {
-        let held: Option<(u64, u32)> = read(store, &key(FILLING, &[entry.dataset.as_bytes()]))?;
-        let taken = held.filter(|(window, _)| *window == entry.window);
+    fn read(store: &dyn Read, entry: &Entry) -> Result<Self, StoreError> {
+        if let Some(filling) = read(store, &window_key(FILLING, &entry.dataset, entry.closes_at_ms))? {
+            return Ok(filling);
+        }
+        // Release 0.2.0 counted one window for each series.
+        let counted: Option<(u64, u32)> = read(store, &key(FILLING, &[entry.dataset.as_bytes()]))?;
+        let taken = counted.filter(|(window, _)| *window == entry.window);
         Ok(Self {
-            entry,
             taken: taken.map_or(0, |(_, taken)| taken),
-            records_max,
+            ..Self::default()
         })
     }
+}
 
-    /// Takes a prediction that counts, with its input if that fits; nothing if the window is full.
-    pub(super) fn take(&mut self, writes: &mut Batch, id: &ServedId, input: Vec<u8>) -> Option<Entry> {
-        if self.taken >= self.records_max {
-            return None;
+fn window_key(tag: u8, dataset: &str, closes_at_ms: u64) -> Vec<u8> {
+    let hash = ContentHash::of(dataset.as_bytes());
+    let series = hash.as_bytes().get(..8).unwrap_or_default();
+    key(CLOSES, &[&closes_at_ms.to_be_bytes(), &[tag], series])
+}
+
+/// The windows that requests can enter now.
+#[derive(Debug)]
+pub(crate) struct Windows<'a> {
+    series: &'a [Series],
+    now: u64,
+    /// When the next window with members closes.
+    drop_at_ms: &'a mut u64,
+    /// What this command has read of them.
+    filling: BTreeMap<Vec<u8>, Filling>,
+}
+
+impl<'a> Windows<'a> {
+    pub(crate) fn new(series: &'a [Series], now: u64, drop_at_ms: &'a mut u64) -> Self {
+        Self {
+            series,
+            now,
+            drop_at_ms,
+            filling: BTreeMap::new(),
         }
-        self.taken += 1;
-        writes.put(Column::Served, closes_key(self.entry.closes_at_ms, id), []);
-        let most = WINDOW_BYTES_MAX / u64::from(self.records_max);
-        let fits = !input.is_empty() && u64::try_from(input.len()).is_ok_and(|bytes| bytes <= most);
+    }
+
+    /// Decides whether a new request counts, and which window it enters. The caller persists `writes` before the next request.
+    pub(super) fn admit(
+        &mut self,
+        store: &dyn Read,
+        writes: &mut Batch,
+        (kept, model): (&mut Prediction, &ServedModel),
+        (draw, input): (u64, &[u8]),
+    ) -> Result<(), StoreError> {
+        let next = |series: &'a Series| Some((series, series.window_of(model, kept)?));
+        let mut candidates: Vec<(&Series, Entry)> = self.series.iter().filter_map(next).collect();
+        // Each series has its own budget, so a request enters only one. The lowest bits of its draw choose.
+        let chosen = draw.checked_rem(candidates.len() as u64);
+        let chosen = chosen.map(|at| candidates.swap_remove(usize::try_from(at).unwrap_or(0)));
+        if let Some(rate) = chosen.as_ref().and_then(|(series, _)| Rate::from_ppm(series.rate_ppm).ok()) {
+            // A server has already dropped what is beyond its own rate.
+            kept.rate = if kept.origin.is_some() { rate.min(kept.rate) } else { rate };
+        }
+        kept.counted = is_sampled(draw, kept.rate.ppm());
+        let Some((series, entry)) = chosen.filter(|(_, entry)| kept.counted && self.now < entry.closes_at_ms) else {
+            return Ok(());
+        };
+        let id = kept.request_id;
+        if !self.has_room(store, writes, (&entry, series.records_max), (draw, &id))? {
+            return Ok(());
+        }
+        *self.drop_at_ms = entry.closes_at_ms.min(*self.drop_at_ms);
+        writes.put(Column::Served, closes_key(entry.closes_at_ms, &id), []);
+        let fits = !input.is_empty() && input.len() as u64 <= series.input_bytes_max;
         if fits {
             writes.put(Column::Served, key(INPUT, &[id.as_bytes()]), input);
         }
-        let at = key(FILLING, &[self.entry.dataset.as_bytes()]);
-        write(writes, at, &(self.entry.window, self.taken));
-        Some(Entry {
+        kept.enters = Some(Entry {
             too_large: !fits,
-            ..self.entry.clone()
-        })
+            ..entry
+        });
+        Ok(())
     }
+
+    /// Takes a free place in a window, or that of the member with the largest draw if this one's is smaller.
+    fn has_room(
+        &mut self,
+        store: &dyn Read,
+        writes: &mut Batch,
+        (entry, records_max): (&Entry, u32),
+        (draw, id): (u64, &ServedId),
+    ) -> Result<bool, StoreError> {
+        let at = window_key(FILLING, &entry.dataset, entry.closes_at_ms);
+        let filling = match self.filling.entry(at.clone()) {
+            Slot::Occupied(known) => known.into_mut(),
+            Slot::Vacant(new) => new.insert(Filling::read(store, entry)?),
+        };
+        if filling.is_final || !draw < filling.bound {
+            return Ok(false);
+        }
+        let draws = window_key(DRAWS, &entry.dataset, entry.closes_at_ms);
+        let own = [&draws, &(!draw).to_be_bytes()[..], id.as_bytes()].concat();
+        if filling.taken < records_max {
+            filling.taken += 1;
+        } else {
+            let from = [&draws, &filling.bound.to_be_bytes()[..]].concat();
+            let Some((largest, _)) = store.scan(Column::Served, &draws, &from, 1)?.pop() else {
+                return Ok(false);
+            };
+            let (bound, member) = largest.get(draws.len()..).and_then(<[u8]>::split_first_chunk).unzip();
+            filling.bound = bound.map_or(0, |bound| u64::from_be_bytes(*bound));
+            if own <= largest {
+                return Ok(false);
+            }
+            // An erased member keeps its draw until now, so that erasing it admits no other.
+            if let Some(member) = member.and_then(|member| ServedId::from_slice(member).ok()) {
+                release(store, writes, &member, true)?;
+            }
+            writes.delete(Column::Served, largest);
+        }
+        writes.put(Column::Served, own, []);
+        write(writes, at, filling);
+        Ok(true)
+    }
+}
+
+/// Takes a prediction out of its window, which has closed or found a smaller draw. One that has expired meanwhile is deleted.
+fn release(store: &dyn Read, writes: &mut Batch, id: &ServedId, is_displaced: bool) -> Result<(), StoreError> {
+    let Some(mut kept) = prediction(store, id)? else {
+        return Ok(());
+    };
+    let has_expired = kept.origin.as_ref().is_some_and(|origin| origin.bytes == 0);
+    if has_expired {
+        remove(writes, &kept);
+        writes.delete(Column::Served, key_of(&kept));
+    } else if is_displaced {
+        remove(writes, &kept);
+        kept.enters = None;
+        put(writes, &kept);
+    }
+    Ok(())
 }
 
 fn closes_key(closes_at_ms: u64, id: &ServedId) -> Vec<u8> {
@@ -95,8 +208,18 @@ pub fn input(store: &dyn Read, id: &ServedId) -> Result<Option<Vec<u8>>, StoreEr
     store.get(Column::Served, &key(INPUT, &[id.as_bytes()]))
 }
 
-/// What was served for a window, in the order in which it was, and has entered no report.
-pub(crate) fn of_window(store: &dyn Read, dataset: &str, task: &Task) -> Result<Vec<ServedId>, StoreError> {
+/// Makes the members of a window final, and returns them in the order in which they were served.
+pub(crate) fn finalise(
+    store: &dyn Read,
+    writes: &mut Batch,
+    dataset: &str,
+    task: &Task,
+) -> Result<Vec<ServedId>, StoreError> {
+    let filling = Filling {
+        is_final: true,
+        ..Filling::default()
+    };
+    write(writes, window_key(FILLING, dataset, task.closes_at_ms), &filling);
     let mut found = Vec::new();
     let closing = key(CLOSES, &[&task.closes_at_ms.to_be_bytes()]);
     for (at, _) in store.scan_all(Column::Served, &closing)? {
@@ -137,6 +260,7 @@ pub(crate) fn drop_closed(ctx: &mut Context<'_>) -> Result<u64, StoreError> {
         }
         if let Some(id) = closing_id(&at) {
             writes.delete(Column::Served, key(INPUT, &[id.as_bytes()]));
+            release(&ctx.view, &mut writes, &id, false)?;
         }
         writes.delete(Column::Served, at);
         if dropped + 1 == DROPPED_AT_ONCE {
@@ -155,6 +279,7 @@ pub(super) fn remove(writes: &mut Batch, kept: &Prediction) {
     if let Some(entry) = &kept.enters {
         let id = &kept.request_id;
         writes.delete(Column::Served, closes_key(entry.closes_at_ms, id));
+        writes.delete(Column::Served, view::entered_key(id));
         writes.delete(Column::Served, key(INPUT, &[id.as_bytes()]));
     }
 }

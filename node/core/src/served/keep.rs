@@ -1,10 +1,10 @@
-//! How long served predictions are kept: the newest, within the owner's limits, and those that enter a feedback window
+//! How long the predictions of `fieldmark infer` are kept: the newest, within the owner's limits, and those that enter a feedback window
 //! until it closes.
 
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-use super::{COUNTS, Keeping, PLACE, PREDICTION, Prediction, entry, key, read, write};
+use super::{COUNTS, Keeping, PLACE, PREDICTION, Prediction, decode, entry, key, read, traffic, write};
 use crate::context::{CommandResult, Context};
 use crate::io::Reply;
 
@@ -33,7 +33,7 @@ impl Counts {
         write(writes, vec![COUNTS], self);
     }
 
-    fn remove(&mut self, writes: &mut Batch, at: Vec<u8>, kept: &Prediction) {
+    pub(super) fn remove(&mut self, writes: &mut Batch, at: Vec<u8>, kept: &Prediction) {
         self.all = self.all.saturating_sub(1);
         self.with_input = self.with_input.saturating_sub(u64::from(kept.input.is_some()));
         writes.delete(Column::Served, at);
@@ -42,18 +42,11 @@ impl Counts {
     }
 }
 
-fn decode(at: &[u8], value: &[u8]) -> Result<Prediction, StoreError> {
-    serde_json::from_slice(value).map_err(|e| StoreError::damaged(Column::Served, at, e))
-}
-
 /// Drops the oldest inputs beyond the owner's limit, and the oldest predictions beyond [`PREDICTIONS_MAX`], some at a
 /// time.
 pub(super) fn prune(ctx: &mut Context<'_>, mut counts: Counts, keeping: &Keeping) -> Result<(), StoreError> {
     let (now, inputs) = (ctx.now, counts.with_input.saturating_sub(keeping.inputs_max));
     let whole = counts.all.saturating_sub(PREDICTIONS_MAX);
-    if inputs == 0 && whole == 0 {
-        return Ok(());
-    }
     let waits = |kept: &Prediction| kept.enters.as_ref().is_some_and(|entry| entry.closes_at_ms > now);
     look(ctx, INPUTS, inputs, |writes, at, mut kept| {
         // Free text is as large as its input and may repeat it, so both go together.
@@ -119,7 +112,7 @@ pub(super) fn look_again(writes: &mut Batch) {
     writes.delete(Column::Served, [COUNTS, WHOLE]);
 }
 
-/// Forgets what was served before a time.
+/// Forgets what was served before a time. The traffic of servers takes several calls.
 pub(crate) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> CommandResult {
     let mut counts = Counts::read(&ctx.view)?;
     let (mut writes, mut forgotten) = (Batch::new(), 0);
@@ -133,5 +126,9 @@ pub(crate) fn forget(ctx: &mut Context<'_>, before_ms: u64) -> CommandResult {
     }
     counts.write(&mut writes);
     ctx.persist(writes);
-    Ok(Ok(Reply::Forgotten(forgotten)))
+    let (traffic, has_more) = traffic::forget(ctx, before_ms)?;
+    Ok(Ok(Reply::Forgotten {
+        count: forgotten + traffic,
+        has_more,
+    }))
 }

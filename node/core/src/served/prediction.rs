@@ -1,6 +1,7 @@
 //! What is kept of real use: an answer as it was given, whether it counts, and the truth about it.
 
 use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_results::traffic::{Response, ServedModel};
 use serde::{Deserialize, Serialize};
 
 use super::draw::Rate;
@@ -15,6 +16,12 @@ pub struct Keeping {
     pub inputs_max: u64,
     /// Rate of releases for which none is declared.
     pub rate: Rate,
+    /// How long the traffic of servers is kept, in milliseconds.
+    pub age_ms_max: u64,
+    /// The most bytes of that traffic; the oldest requests are deleted first.
+    pub bytes_max: u64,
+    /// Whether a shell reads a spool, so that windows must wait after a start until it has caught up.
+    pub has_spool: bool,
 }
 
 impl Default for Keeping {
@@ -22,22 +29,21 @@ impl Default for Keeping {
         Self {
             inputs_max: 10_000,
             rate: Rate::ALL,
+            age_ms_max: 30 * 24 * 3_600_000,
+            bytes_max: 1 << 30,
+            has_spool: false,
         }
     }
 }
 
-/// A prediction that a model has just served, as the shell reports it.
+/// A record that this node is about to pass to a model. Its response follows separately.
 #[derive(Debug, Clone, PartialEq)]
-pub struct NewPrediction {
+pub struct NewRequest {
     /// What was asked, for people to look at.
     pub input: serde_json::Value,
     /// The same as the model got it, encoded by the shell: what a feedback window runs the model on again. Nothing if
     /// it has no such form.
     pub exact: Vec<u8>,
-    /// Probability of each label of the release, in its order.
-    pub probabilities: Vec<f32>,
-    /// What a language model answered, in the place of probabilities: a label, or free text.
-    pub text: Option<String>,
     /// The bin of the release's reference that the outlyingness of the input falls into, where there is one.
     pub outlying: Option<u16>,
 }
@@ -53,12 +59,32 @@ pub struct Truth {
     pub local: bool,
 }
 
+/// A user's rating of a served response.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Rating {
+    /// From 0 (worst) to 1 (best).
+    pub satisfaction: f64,
+    /// When it was given, in Unix milliseconds.
+    pub at_ms: u64,
+}
+
+/// The request of a prediction that a server recorded.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// The caller's id.
+    pub id: String,
+    pub row: u16,
+    pub rows: u16,
+    /// What the prediction counts towards the disk limit; 0 once it has expired and only waits for its window to close.
+    pub bytes: u64,
+}
+
 /// A served prediction as it is kept.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Prediction {
     /// Its id, which the caller got with the answer.
     pub request_id: ServedId,
-    /// The release that answered.
+    /// The release that answered, or the id of another [`ServedModel`].
     pub release: RecordId,
     /// When, in milliseconds since 1970.
     pub at_ms: u64,
@@ -83,9 +109,51 @@ pub struct Prediction {
     pub enters: Option<Entry>,
     /// The truth, once given.
     pub truth: Option<Truth>,
+    /// Whether the model has not responded: it failed, or is still working.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unanswered: bool,
+    /// Its request, if a server recorded it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
+    /// The slice that the caller named.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slice: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rating: Option<Rating>,
 }
 
 impl Prediction {
+    /// A request that has no response yet, and counts at the full rate.
+    #[must_use]
+    pub fn unanswered(request_id: ServedId, model: &ServedModel, at_ms: u64) -> Self {
+        Self {
+            request_id,
+            release: model.id,
+            at_ms,
+            answer: String::new(),
+            is_free_text: model.labels.is_empty(),
+            probabilities: Vec::new(),
+            input: None,
+            outlying: None,
+            rate: Rate::ALL,
+            counted: true,
+            enters: None,
+            truth: None,
+            is_unanswered: true,
+            origin: None,
+            slice: None,
+            rating: None,
+        }
+    }
+
+    /// Adds the model's response.
+    pub(super) fn respond(&mut self, response: Response) {
+        // JSON, in which it is stored, has no NaN.
+        let finite = |probability: f32| if probability.is_finite() { probability } else { 0.0 };
+        self.probabilities = response.probabilities.into_iter().map(finite).collect();
+        (self.answer, self.is_unanswered) = (text::kept(response.answer), false);
+    }
+
     /// The truth, if it may enter a report.
     #[must_use]
     pub fn reported_truth(&self) -> Option<&Truth> {
@@ -104,7 +172,7 @@ impl Prediction {
     pub fn correct(&self) -> Option<bool> {
         self.truth.as_ref().map(|truth| match self.is_free_text {
             true => text::is_right(&self.answer, &truth.label),
-            false => truth.label == self.answer,
+            false => !self.is_unanswered && truth.label == self.answer,
         })
     }
 }

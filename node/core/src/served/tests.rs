@@ -2,8 +2,9 @@
 
 use serde_json::json;
 
-use super::view::{LabelOrder, tallies, waiting};
+use super::view::{LabelOrder, waiting};
 use super::*;
+use fieldmark_protocol::release::Release;
 use crate::io::Command;
 use crate::lone_node::Node;
 
@@ -18,7 +19,7 @@ fn a_truth_is_kept_over_a_crash_and_tallied() {
     node.label(right, "cat", false).unwrap();
     node.label(wrong, "dog", false).unwrap();
     let node = node.restart();
-    let tally = tallies(node.store()).unwrap()[&node.release];
+    let tally = node.tally(node.release);
     assert_eq!(
         (tally.counted, tally.labelled, tally.correct, tally.unlabelled),
         (3, 2, 1, 1)
@@ -45,7 +46,7 @@ fn counted_predictions_come_first_and_uncertain_ones_only_locally() {
     // A counted prediction labelled in that order stays unlabelled for the report.
     let counted = uncertain.iter().find(|kept| kept.counted).unwrap().request_id;
     node.label(counted, "cat", true).unwrap();
-    let tally = tallies(node.store()).unwrap()[&node.release];
+    let tally = node.tally(node.release);
     assert_eq!(
         (tally.local, tally.labelled, tally.unlabelled),
         (1, 0, tally.counted)
@@ -67,7 +68,7 @@ fn what_is_kept_is_bounded_and_can_be_off() {
     );
     // Without its input a prediction still counts, and its truth can be given by id.
     node.label(ids[0], "cat", false).unwrap();
-    let Reply::Forgotten(18) = node
+    let Reply::Forgotten { count: 18, .. } = node
         .command(Command::Forget {
             before_ms: node.now - 2,
         })
@@ -76,17 +77,13 @@ fn what_is_kept_is_bounded_and_can_be_off() {
         panic!("all but the last two were served before")
     };
     let mut off = Node::keeping(0, 1_000_000);
-    let answer = NewPrediction {
+    let requests = vec![NewRequest {
         input: json!(1),
         exact: Vec::new(),
-        probabilities: vec![0.9, 0.1],
-        text: None,
         outlying: None,
-    };
-    let served = off.command(Command::Serve {
-        release: off.release,
-        answers: vec![answer],
-    });
+    }];
+    let release = off.release;
+    let served = off.command(Command::Serve { release, requests });
     assert_eq!(served.unwrap(), Reply::Served(Vec::new()));
 }
 
@@ -99,21 +96,6 @@ fn bad_feedback_is_refused_by_name() {
         node.label(ServedId::new([7; 16]), "cat", false).unwrap_err().code,
         "not-found"
     );
-    for probabilities in [vec![], vec![f32::NAN, 0.5], vec![0.0, 0.0, 1.0]] {
-        let answer = NewPrediction {
-            input: json!(null),
-            exact: Vec::new(),
-            probabilities,
-            text: None,
-            outlying: None,
-        };
-        let release = node.release;
-        let refused = node.command(Command::Serve {
-            release,
-            answers: vec![answer],
-        });
-        assert_eq!(refused.unwrap_err().code, "invalid");
-    }
     node.label(id, "dog", false).unwrap();
     node.label(id, "cat", false).unwrap();
     assert_eq!(node.label(id, "cat", true).unwrap_err().code, "conflict");
@@ -130,28 +112,16 @@ fn free_text_is_right_wrong_or_corrected_and_goes_with_its_input() {
         panic!("a release is a record")
     };
     let release = records[0];
-    let serve = |node: &mut Node| {
-        let answers = vec![NewPrediction {
-            input: json!({ "text": "The capital of France?" }),
-            exact: Vec::new(),
-            probabilities: Vec::new(),
-            text: Some("Paris".to_owned()),
-            outlying: None,
-        }];
-        match node.command(Command::Serve { release, answers }).unwrap() {
-            Reply::Served(ids) => ids[0],
-            other => panic!("{other:?}"),
-        }
-    };
+    let serve = |node: &mut Node| node.serve_with(release, 0, ("Paris", &[]));
     let ids = [(); 3].map(|()| serve(&mut node));
     for (id, truth) in ids.into_iter().zip(["Paris\n", "", "Lyon"]) {
         node.label(id, truth, false).unwrap();
     }
-    let tally = tallies(node.store()).unwrap()[&release];
+    let tally = node.tally(release);
     assert_eq!((tally.labelled, tally.correct), (3, 1));
     let long = "a".repeat(text::TEXT_BYTES_MAX + 1);
     assert_eq!(node.label(ids[0], &long, false).unwrap_err().code, "invalid");
     serve(&mut node);
     assert_eq!(prediction(node.store(), &ids[0]).unwrap(), None);
-    assert_eq!(tallies(node.store()).unwrap()[&release].served, 3);
+    assert_eq!(node.tally(release).served, 3);
 }

@@ -5,10 +5,8 @@
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Extra, ScoreKind, Statistic};
+pub use fieldmark_results::traffic::TEXT_BYTES_MAX;
 use fieldmark_scorers::EXACT_MATCH;
-
-/// Most bytes of an answer or a truth that are kept.
-pub const TEXT_BYTES_MAX: usize = 64 * 1024;
 
 /// What a task asks for, and answers in free text do not have.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -19,6 +19,7 @@ pub(super) fn fits(kind: Kind, value: &DeValue<'_>) -> bool {
             whole.is_some_and(|whole| !whole.as_str().starts_with('-'))
         }
         Kind::Switch => value.is_bool(),
+        Kind::Span => value.is_str() || fits(Kind::Whole, value),
         Kind::Section(_) => value.is_table(),
         Kind::Sections(_) => each(|one| one.is_table()),
     }
@@ -38,6 +39,7 @@ pub(super) fn misfit(key: &Key, value: &DeValue<'_>) -> String {
             let whole = number.filter(|number| number.parse::<u64>().is_ok());
             ("a non-negative integer", whole.map(str::to_owned))
         }
+        Kind::Span => ("a number of seconds, or a duration such as \"3d\"", None),
         Kind::Switch => (
             "true or false without quotes",
             text.map(str::to_lowercase)

@@ -60,12 +60,9 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
         served(&mut store, release, Some("dog"), &[]),
         served(&mut store, release, Some("dog"), &input),
     ];
-    let kept = super::input(&store, &members[0]).unwrap();
-    assert_eq!(kept.as_deref(), Some(&input[..]));
-    assert_eq!(super::input(&store, &members[2]).unwrap(), None);
-
-    let judged = members.map(|id| labelled(&store, &id).unwrap());
-    let truths = judged.map(|kept| kept.map(|kept| kept.source.target.to_string()));
+    let judged = members.map(|id| labelled(&store, &member(&store, &id).unwrap().unwrap()).unwrap());
+    assert_eq!(judged[1].as_ref().unwrap().1, input);
+    let truths = judged.map(|kept| kept.map(|(source, _)| source.target.to_string()));
     assert_eq!(truths, [None, Some("cat".into()), None, Some("dog".into())]);
 
     let (extra, slices) = (
@@ -78,7 +75,7 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
         ["field".to_owned()],
     );
     let question = Question::new(&slices, &extra, 1);
-    let unlabelled = outcome(&question, None).details.unwrap();
+    let unlabelled = outcome(&question, None, &[None]).details.unwrap();
     assert_eq!((unlabelled.class, unlabelled.views), (None, vec![vec![None]]));
 }
 
@@ -98,7 +95,7 @@ fn no_prediction_keeps_others_from_counting() {
     store.commit(&batch).unwrap();
     let slices = ["field".to_owned()];
     // Released nodes may have joined windows that have no place for unlabelled predictions.
-    for (missing_views, counted) in [(true, 3), (false, 1)] {
+    for (missing_views, counted) in [(true, 2), (false, 1)] {
         let extra = Extra {
             missing_views,
             ..Extra::default()
@@ -115,16 +112,56 @@ fn no_prediction_keeps_others_from_counting() {
         })
         .unwrap();
         let mut sums = vec![0; schema.len()];
-        for id in &members {
-            let kept = labelled(&store, id).unwrap();
+        for kept in members.iter().filter_map(|id| member(&store, id).unwrap()) {
+            let kept = labelled(&store, &kept).unwrap();
             let right = ViewOutcome {
                 correct: true,
                 ..ViewOutcome::default()
             };
-            let judged = kept.as_ref().map(|kept| (&kept.source, right));
-            let _unfit = schema.add(0, &outcome(&question, judged), &mut sums);
+            let (source, view) = kept.as_ref().map(|(source, _)| (source, right)).unzip();
+            let _unfit = schema.add(0, &outcome(&question, source, &[view]), &mut sums);
         }
         let measured = Measurement::new(&schema, sums).unwrap();
         assert_eq!(measured.records(), counted);
     }
+}
+
+fn signature(title: &str, name: &str, datatype: &str, shape: &[i64]) -> Signature {
+    let mut signature = Signature::new(&Release::example(), None);
+    signature.title = title.to_owned();
+    signature.inputs.truncate(1);
+    let input = signature.inputs.first_mut().unwrap();
+    (input.name, input.datatype, input.shape) = (name.to_owned(), datatype.to_owned(), shape.to_vec());
+    signature
+}
+
+#[test]
+fn a_stored_row_is_replayed_under_other_names_and_shapes_but_never_converted() {
+    let served = signature("served", "x", "FP32", &[-1, 4]);
+    let stored = [Tensor::fp32("x", [1, 4], &[1.0, 2.0, 3.0, 4.0])];
+    let square = signature("square", "pixels", "FP32", &[-1, 1, 2, 2]);
+    assert_eq!(mismatch(&served, &square), None);
+    assert_eq!(adapted(&stored, &square.inputs).unwrap(), [Tensor::fp32("pixels", [1, 1, 2, 2], &[1.0, 2.0, 3.0, 4.0])]);
+    for (datatype, shape) in [("FP32", [-1, 5]), ("FP64", [-1, 4]), ("BYTES", [-1, 1])] {
+        let why = mismatch(&served, &signature("other", "x", datatype, &shape)).unwrap();
+        assert!(why.contains("cannot be replayed on other") && why.contains(datatype), "{why}");
+    }
+    let (first, last) = (signature("a", "x", "FP32", &[-1, 3, 8, 8]), signature("b", "x", "FP32", &[-1, 8, 8, 3]));
+    assert!(mismatch(&first, &last).is_some(), "the channels would be mixed up");
+}
+
+#[test]
+fn a_request_has_a_view_in_its_own_slice_and_in_field() {
+    let (slices, extra) = (["field", "web", "phone"].map(str::to_owned), Extra::default());
+    let question = Question::new(&slices, &extra, 6);
+    let present = |outcomes: &[ViewOutcome]| Vec::from_iter(views(&question, 2, outcomes, Some("Phone")).iter().map(Option::is_some));
+    assert_eq!(present(&[ViewOutcome::default(); 2]), [true, false, true, true, false, true]);
+    assert_eq!(present(&[]), [false; 6]);
+}
+
+#[test]
+fn texts_are_cut_between_characters() {
+    let mut inputs = [Tensor::texts("text", [1], ["ab€"])];
+    assert!(!truncate(&mut inputs, 5) && truncate(&mut inputs, 4));
+    assert_eq!(inputs, [Tensor::texts("text", [1], ["ab"])]);
 }

@@ -13,6 +13,7 @@ const STEP_S: u64 = 5;
 struct Said {
     /// When it is served, in seconds.
     at_s: u64,
+    draw: u64,
     cat: f32,
     truth: Option<bool>,
 }
@@ -30,7 +31,9 @@ fn released(stream: &[Option<Said>], records_max: u32) -> (Schema, Vec<Vec<i128>
             };
             // Whoever is missing moves nobody else's time.
             node.now = said.at_s * 1_000 + 4 * place;
-            let id = node.serve(&[said.cat, 1.0 - said.cat]);
+            let sample = traffic::sample(&node, &format!("r{place}"), said.draw);
+            let id = sample.id;
+            traffic::record(&mut node, vec![sample], &[said.cat, 1.0 - said.cat]);
             if let Some(is_cat) = said.truth {
                 node.label(id, if is_cat { "cat" } else { "dog" }, false).unwrap();
             }
@@ -68,15 +71,16 @@ fn squared_distance(one: &[i128], other: &[i128]) -> u64 {
 
 #[test]
 fn in_a_full_window_a_prediction_hides_another() {
-    let said = |cat| {
+    let said = |draw, cat| {
         Some(Said {
             at_s: 1,
+            draw,
             cat,
             truth: Some(true),
         })
     };
-    let (schema, with) = released(&[said(0.9), said(0.1)], 1);
-    let (_, without) = released(&[None, said(0.1)], 1);
+    let (schema, with) = released(&[said(1, 0.9), said(2, 0.1)], 1);
+    let (_, without) = released(&[None, said(2, 0.1)], 1);
     let distance = squared_distance(&with[0], &without[0]);
     assert!(distance > schema.l2_sensitivity_squared());
     assert_eq!(distance, schema.l2_exchange_squared());
@@ -87,11 +91,11 @@ proptest! {
 
     #[test]
     fn one_prediction_changes_one_window_by_what_is_charged(
-        stream in prop::collection::vec((0u64..260, 0.0f32..1.0, any::<Option<bool>>()), 1..24),
+        stream in prop::collection::vec((0u64..260, any::<u64>(), 0.0f32..1.0, any::<Option<bool>>()), 1..24),
         missing in any::<prop::sample::Index>(),
         records_max in 1u32..5,
     ) {
-        let said = |&(at_s, cat, truth): &(u64, f32, Option<bool>)| Some(Said { at_s: at_s.max(1), cat, truth });
+        let said = |&(at_s, draw, cat, truth): &(u64, u64, f32, Option<bool>)| Some(Said { at_s: at_s.max(1), draw, cat, truth });
         let mut stream: Vec<Option<Said>> = stream.iter().map(said).collect();
         stream.sort_by_key(|said| said.map(|said| said.at_s));
         let (schema, with) = released(&stream, records_max);

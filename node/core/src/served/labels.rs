@@ -1,0 +1,247 @@
+//! Labels and ratings for served predictions, and the erasure of single requests.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use fieldmark_api::feedback::ErasedRequests;
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::{RecordId, ServedId};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, PREFIX_BYTES, ServedModel};
+
+use super::keep::Counts;
+use super::traffic::Totals;
+use super::{Prediction, Rating, TRAFFIC, Truth, decode, key, key_of, model, prediction, put, text, view};
+use crate::context::{CommandResult, Context, refuse};
+use crate::io::Reply;
+
+/// The leading bytes of the ids of a request's predictions: a keyed hash of its id.
+pub type Prefix = [u8; PREFIX_BYTES];
+
+/// Finds the class that a label means. The shell passes the pipeline's rule.
+pub type Matcher = fn(&str, &[String]) -> Option<String>;
+
+/// Feedback on several requests.
+#[derive(Debug, Clone)]
+pub struct Given {
+    pub items: Vec<(Prefix, Feedback)>,
+    pub matcher: Matcher,
+    /// Whether it waited in the spool, so that nobody sees the outcome.
+    pub was_queued: bool,
+}
+
+/// The predictions of a request: those that a server recorded, or else the one of `infer` with this id.
+fn of_request(store: &dyn Read, prefix: &[u8], id: &str) -> Result<Vec<Prediction>, StoreError> {
+    let recorded = store.scan_all(Column::Served, &key(TRAFFIC, &[prefix]))?;
+    match id.parse::<ServedId>() {
+        Ok(id) if recorded.is_empty() => Ok(prediction(store, &id)?.into_iter().collect()),
+        _ => recorded.iter().map(|(at, value)| decode(at, value)).collect(),
+    }
+}
+
+/// The predictions of one row of a request, without decoding those of other rows.
+fn of_row(store: &dyn Read, prefix: &Prefix, row: u16, id: &str) -> Result<Vec<Prediction>, StoreError> {
+    // An id is the prefix, four bytes for the model's name, and the row.
+    let (request, mut found) = (key(TRAFFIC, &[prefix]), Vec::new());
+    let mut from = request.clone();
+    while let Some((first, _)) = store.scan(Column::Served, &request, &from, 1)?.pop() {
+        let of_model = first.get(..first.len().saturating_sub(2)).unwrap_or_default();
+        found.extend(super::read(store, &[of_model, &row.to_be_bytes()].concat())?);
+        from = [of_model, &[u8::MAX; 3]].concat();
+    }
+    if from == request && row == 0 {
+        return of_request(store, prefix, id);
+    }
+    Ok(found)
+}
+
+/// The models of predictions, and the classes that labels mean for them.
+struct Classes {
+    matcher: Matcher,
+    models: BTreeMap<RecordId, Option<ServedModel>>,
+}
+
+impl Classes {
+    fn model(&mut self, store: &dyn Read, id: RecordId) -> Result<Option<&ServedModel>, StoreError> {
+        Ok(match self.models.entry(id) {
+            Entry::Occupied(known) => known.into_mut().as_ref(),
+            Entry::Vacant(new) => new.insert(model(store, &id)?).as_ref(),
+        })
+    }
+
+    /// A label in the spelling of a prediction's model; `None` if it is none of its classes.
+    fn spelled(&mut self, store: &dyn Read, kept: &Prediction, label: &str) -> Result<Option<String>, StoreError> {
+        let matcher = self.matcher;
+        Ok(match self.model(store, kept.release)? {
+            Some(model) if !model.labels.is_empty() => matcher(label.trim(), &model.labels),
+            _ => Some(label.to_owned()),
+        })
+    }
+}
+
+/// Stores labels and ratings. Repeating them changes nothing, and later ones replace earlier ones.
+pub(crate) fn give(ctx: &mut Context<'_>, given: Given) -> CommandResult {
+    let (mut outcome, mut totals) = (FeedbackOutcome::default(), Totals::read(&ctx.view)?);
+    let mut classes = Classes {
+        matcher: given.matcher,
+        models: BTreeMap::new(),
+    };
+    for (prefix, item) in &given.items {
+        match addressed(&ctx.view, (prefix, item), &mut classes)? {
+            Err(reason) => outcome.add_rejected(&item.id, reason),
+            Ok(found) if found.is_empty() => outcome.add_unknown(&item.id),
+            Ok(found) => {
+                let writes = apply(&ctx.view, item, found, (&mut outcome, &mut totals))?;
+                ctx.persist(writes);
+            }
+        }
+    }
+    if given.was_queued {
+        totals.unmatched += outcome.unknown + outcome.rejected;
+    }
+    totals.persist(ctx);
+    Ok(Ok(Reply::Feedback(Box::new(outcome))))
+}
+
+/// A prediction, and a label in the spelling of its model if that has it.
+type Addressed = (Prediction, Option<String>);
+
+/// The predictions that feedback is for, or why it cannot be used.
+fn addressed(
+    store: &dyn Read,
+    (prefix, item): (&Prefix, &Feedback),
+    classes: &mut Classes,
+) -> Result<Result<Vec<Addressed>, String>, StoreError> {
+    if let Err(reason) = item.check() {
+        return Ok(Err(reason));
+    }
+    let stored = match item.row {
+        Some(row) => of_row(store, prefix, row, &item.id)?,
+        None => of_request(store, prefix, &item.id)?,
+    };
+    let mut found = Vec::new();
+    for kept in stored {
+        let model = classes.model(store, kept.release)?;
+        let is_named = |name: &String| model.is_some_and(|model| model.name == *name || model.title() == *name);
+        if !item.model.as_ref().is_none_or(is_named) {
+            continue;
+        }
+        if let Some(origin) = kept.origin.as_ref().filter(|origin| origin.rows > 1 && item.row.is_none()) {
+            return Ok(Err(format!("the request had {} rows; give the row, counted from 0", origin.rows)));
+        }
+        let label = item.label.as_ref().map(|label| classes.spelled(store, &kept, label));
+        found.push((kept, label.transpose()?.flatten()));
+    }
+    if found.len() > 1 && item.satisfaction.is_some() {
+        return Ok(Err("several models responded to this request; name the model that was rated".to_owned()));
+    }
+    // Models with different classes answer different questions about one request.
+    let knows = |(kept, label): &Addressed| label.is_some() && !kept.is_free_text;
+    if found.iter().any(knows) {
+        found.retain(knows);
+    }
+    Ok(Ok(found))
+}
+
+fn apply(
+    store: &dyn Read,
+    item: &Feedback,
+    found: Vec<Addressed>,
+    (outcome, totals): (&mut FeedbackOutcome, &mut Totals),
+) -> Result<Batch, StoreError> {
+    let (mut writes, at_ms) = (Batch::new(), item.at_ms);
+    let (mut is_corrected, mut is_late) = (false, false);
+    if let Some(label) = item.label.as_ref().filter(|_| found.iter().all(|(_, label)| label.is_none())) {
+        outcome.add_unknown_label(label.trim(), 1);
+    }
+    for (mut kept, spelled) in found {
+        let mut is_changed = false;
+        let label = spelled.or_else(|| Some(item.label.as_ref()?.trim().to_owned()));
+        let is_newer = kept.truth.as_ref().is_none_or(|old| old.at_ms <= at_ms || old.local);
+        if let Some(label) = label.filter(|_| is_newer) {
+            let old = kept.truth.take();
+            is_changed |= old.as_ref().is_none_or(|old| old.label != label);
+            is_corrected |= is_changed && old.is_some();
+            totals.grow(&mut kept, label.len().saturating_sub(old.map_or(0, |old| old.label.len())));
+            kept.truth = Some(Truth { label, at_ms, local: false });
+        }
+        if let Some(satisfaction) = item.satisfaction.filter(|_| kept.rating.is_none_or(|old| old.at_ms <= at_ms)) {
+            let old = kept.rating.replace(Rating { satisfaction, at_ms });
+            let differs = old.map(|old| old.satisfaction != satisfaction);
+            is_changed |= differs != Some(false);
+            is_corrected |= differs == Some(true);
+        }
+        is_late |= is_changed && kept.enters.is_some() && view::entered(store, &kept.request_id)?;
+        put(&mut writes, &kept);
+    }
+    outcome.accepted += 1;
+    outcome.corrected += u64::from(is_corrected);
+    outcome.late += u64::from(is_late);
+    Ok(writes)
+}
+
+/// Stores the label that a person gives for one prediction. Unlike [`give`], it refuses what looks like a mistake.
+pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, label: String, local: bool) -> CommandResult {
+    let Some(mut kept) = prediction(&ctx.view, &id)? else {
+        let message = format!("served prediction {id} not found on this node; it may have been pruned");
+        return refuse("not-found", message);
+    };
+    let Some(model) = model(&ctx.view, &kept.release)? else {
+        return refuse(
+            "not-found",
+            format!("release {} is no longer known to this node", kept.release.short()),
+        );
+    };
+    if kept.is_free_text && label.len() > text::TEXT_BYTES_MAX {
+        let (found, most) = (label.len(), text::TEXT_BYTES_MAX);
+        return refuse(
+            "invalid",
+            format!("the label is {found} bytes long; the limit is {most}"),
+        );
+    }
+    if !kept.is_free_text && !model.labels.contains(&label) {
+        let (title, known) = (model.title(), &model.labels);
+        return refuse(
+            "invalid",
+            format!("'{label}' is not a label of {title}; its labels are {known:?}"),
+        );
+    }
+    if view::entered(&ctx.view, &id)? {
+        let message =
+            format!("prediction {id} is already part of a window's report, so its label cannot be changed");
+        return refuse("conflict", message);
+    }
+    // A label that may be reported is not replaced by one that may not.
+    if kept.reported_truth().is_some() && local {
+        return refuse("conflict", format!("prediction {id} already has a label"));
+    }
+    kept.truth = Some(Truth {
+        label,
+        at_ms: ctx.now,
+        local,
+    });
+    let mut writes = Batch::new();
+    put(&mut writes, &kept);
+    ctx.persist(writes);
+    Ok(Ok(Reply::Labelled(Box::new(kept))))
+}
+
+/// Deletes everything that is stored of these requests.
+pub(crate) fn erase(ctx: &mut Context<'_>, requests: Vec<(Prefix, String)>) -> CommandResult {
+    let (mut counts, mut totals) = (Counts::read(&ctx.view)?, Totals::read(&ctx.view)?);
+    let mut erased = ErasedRequests::default();
+    for (prefix, id) in requests {
+        let (found, mut writes) = (of_request(&ctx.view, &prefix, &id)?, Batch::new());
+        for kept in &found {
+            match kept.origin {
+                Some(_) => totals.remove(&mut writes, kept),
+                None => counts.remove(&mut writes, key_of(kept), kept),
+            }
+        }
+        counts.write(&mut writes);
+        ctx.persist(writes);
+        erased.forgotten += found.len() as u64;
+        erased.unknown_ids.extend(found.is_empty().then_some(id));
+    }
+    totals.persist(ctx);
+    Ok(Ok(Reply::Erased(erased)))
+}

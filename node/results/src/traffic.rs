@@ -1,0 +1,266 @@
+//! Production traffic as servers record it and nodes store it: sampled requests, their responses, and feedback on them.
+
+use std::collections::BTreeMap;
+
+use fieldmark_protocol::{RecordId, ServedId};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use utoipa::ToSchema;
+
+/// The longest request id or slice name, in bytes.
+pub const ID_BYTES_MAX: usize = 256;
+/// The longest label or stored response, in bytes.
+pub const TEXT_BYTES_MAX: usize = 64 * 1024;
+/// The most rows of one request that are recorded.
+pub const ROWS_MAX: usize = 4_096;
+/// The largest input that is stored, in bytes. A larger request is recorded without it.
+pub const INPUT_BYTES_MAX: usize = 8 << 20;
+/// The leading bytes of a prediction's id, which depend on the request id alone.
+pub const PREFIX_BYTES: usize = 10;
+/// The most ids, labels or reasons that an outcome lists.
+pub const LISTED_MAX: usize = 1_000;
+
+/// A model whose traffic is recorded.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ServedModel {
+    /// ID of its Release record. For a package directory or an upstream model, a hash of this description.
+    pub id: RecordId,
+    /// The name by which clients call it.
+    pub name: String,
+    /// Its version; empty for an upstream model.
+    pub version: String,
+    /// Its classes, in the order of its probabilities; empty if it responds with free text.
+    pub labels: Vec<String>,
+    /// The text of its `fieldmark.toml`, which describes its inputs. Absent for an upstream model, whose one input is `text`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<String>,
+}
+
+impl ServedModel {
+    /// `name@version`, or the name of an upstream model.
+    #[must_use]
+    pub fn title(&self) -> String {
+        match self.version.as_str() {
+            "" => self.name.clone(),
+            version => format!("{}@{version}", self.name),
+        }
+    }
+}
+
+/// One sampled row of a request. Nothing in it depends on the model's response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Sample {
+    /// A keyed hash of the request id ([`PREFIX_BYTES`]), the model's name and the row.
+    pub id: ServedId,
+    /// [`ServedModel::id`].
+    pub model: RecordId,
+    /// The caller's id of the request, or the generated one.
+    pub request: String,
+    /// Its row in the request, from 0.
+    pub row: u16,
+    /// The number of rows in the request.
+    pub rows: u16,
+    /// When the request arrived, in Unix milliseconds.
+    pub at_ms: u64,
+    pub slice: Option<String>,
+    /// A keyed hash of the id and the input. The row is sampled at every rate above `draw` / 2⁶⁴.
+    pub draw: u64,
+    /// The server's sampling rate, in millionths.
+    pub rate_ppm: u32,
+    /// The bin of the model's drift reference that contains the input.
+    pub outlying: Option<u16>,
+    /// The row's input tensors, packed; empty if they exceed [`INPUT_BYTES_MAX`].
+    pub input: Vec<u8>,
+}
+
+/// What the model predicted for a sample. A request that failed has none.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Response {
+    /// [`Sample::id`].
+    pub id: ServedId,
+    /// The predicted label or the generated text.
+    pub answer: String,
+    /// The probability of each of the model's labels; empty if it gives none.
+    pub probabilities: Vec<f32>,
+}
+
+/// What a server has recorded.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Recorded {
+    /// The models of the samples.
+    pub models: Vec<ServedModel>,
+    pub samples: Vec<Sample>,
+    /// Responses to these samples, or to earlier ones.
+    pub responses: Vec<Response>,
+    /// The number of samples that the server had to drop.
+    pub dropped: u64,
+}
+
+/// A label or rating for a recorded request.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Feedback {
+    /// The id of the request.
+    pub id: String,
+    /// The row, from 0. Required if the request had several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row: Option<u16>,
+    /// The model's name, if several models received this id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub model: Option<String>,
+    /// The correct label or response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    /// Satisfaction with the served response, from 0 (worst) to 1 (best).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub satisfaction: Option<f64>,
+    /// When it was given, in Unix milliseconds. Later feedback replaces earlier feedback.
+    pub at_ms: u64,
+}
+
+impl Feedback {
+    /// Reads an object as applications send it: `id`, with `label`, `rating` or both, and optionally `row`, `model` and `scale`.
+    ///
+    /// # Errors
+    /// What is wrong with it, and what to send instead.
+    pub fn from_json(item: &Value, at_ms: u64) -> Result<Self, String> {
+        const KEYS: [&str; 6] = ["id", "label", "rating", "scale", "row", "model"];
+        let fields = item.as_object().ok_or("expected an object with \"id\", and \"label\" or \"rating\"")?;
+        if let Some(key) = fields.keys().find(|key| !KEYS.contains(&key.as_str())) {
+            let key: String = key.chars().take(40).collect();
+            return Err(format!("unknown key {key:?}; expected {}", KEYS.join(", ")));
+        }
+        let text = |key: &str| match fields.get(key) {
+            None | Some(Value::Null) => Ok(None),
+            Some(Value::String(text)) => Ok(Some(text.clone())),
+            Some(scalar @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(scalar.to_string())),
+            Some(_) => Err(format!("\"{key}\" must be a string or a number")),
+        };
+        let whole = |key: &str| {
+            let parsed = text(key)?.map(|text| text.parse::<u16>()).transpose();
+            parsed.map_err(|_| format!("\"{key}\" must be a whole number"))
+        };
+        let scale = whole("scale")?;
+        let feedback = Self {
+            id: text("id")?.ok_or("\"id\" is missing")?,
+            row: whole("row")?,
+            model: text("model")?,
+            label: text("label")?,
+            satisfaction: text("rating")?.map(|rating| satisfaction(&rating, scale)).transpose()?,
+            at_ms,
+        };
+        feedback.check().map(|()| feedback)
+    }
+
+    /// Checks its limits.
+    ///
+    /// # Errors
+    /// Which one it exceeds.
+    pub fn check(&self) -> Result<(), String> {
+        let label = self.label.as_deref();
+        Err(if self.id.is_empty() || self.id.len() > ID_BYTES_MAX {
+            format!("an id must have 1 to {ID_BYTES_MAX} bytes")
+        } else if label.is_none() && self.satisfaction.is_none() {
+            "there is neither a label nor a rating".to_owned()
+        } else if label.is_some_and(|label| label.trim().is_empty() || label.len() > TEXT_BYTES_MAX) {
+            format!("a label must have 1 to {TEXT_BYTES_MAX} bytes")
+        } else if self.satisfaction.is_some_and(|score| !(0.0..=1.0).contains(&score)) {
+            "satisfaction must be between 0 and 1".to_owned()
+        } else {
+            return Ok(());
+        })
+    }
+}
+
+/// A rating as a satisfaction from 0 to 1. Without a `scale` it is a thumb; with one, it runs from 1 to `scale`. The scale is never
+/// guessed, because 1 is the best thumb and the worst number of stars.
+///
+/// # Errors
+/// The ratings that are expected.
+pub fn satisfaction(rating: &str, scale: Option<u16>) -> Result<f64, String> {
+    let word = rating.trim().to_lowercase();
+    let (number, shown) = (word.parse::<f64>().ok(), word.chars().take(40).collect::<String>());
+    match scale.map(f64::from) {
+        Some(..2.0) => Err("the scale must be at least 2".to_owned()),
+        Some(best) => (number.filter(|number| (1.0..=best).contains(number)))
+            .map(|number| (number - 1.0) / (best - 1.0))
+            .ok_or_else(|| format!("the rating {shown:?} is not between 1 and {best}")),
+        None if number == Some(1.0) || ["up", "true", "yes", "👍"].contains(&word.as_str()) => Ok(1.0),
+        None if matches!(number, Some(0.0 | -1.0)) || ["down", "false", "no", "👎"].contains(&word.as_str()) => Ok(0.0),
+        None => Err(format!(
+            "the rating {shown:?} is not a thumb (1 or up; 0, -1 or down); for ratings from 1 to 5, set the scale to 5"
+        )),
+    }
+}
+
+/// What became of some feedback. Lists have at most 1,000 entries; counts are complete.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FeedbackOutcome {
+    /// Number stored, including those that were already stored.
+    pub accepted: u64,
+    /// Number of those that replaced a different label or rating.
+    pub corrected: u64,
+    /// Number of those that changed a request after its window was reported. They count locally only.
+    pub late: u64,
+    /// Number written to disk for a node that is stopped or busy. The node matches them later.
+    pub queued: u64,
+    /// Number whose request is not stored: it was never served, was not sampled, or has expired.
+    pub unknown: u64,
+    /// Their ids.
+    pub unknown_ids: Vec<String>,
+    /// Number that could not be used.
+    pub rejected: u64,
+    /// Why, by id.
+    pub rejected_ids: BTreeMap<String, String>,
+    /// Accepted labels that are not classes of the model, and how often each occurred. They make a prediction incorrect.
+    pub unknown_labels: BTreeMap<String, u64>,
+}
+
+impl FeedbackOutcome {
+    /// Counts feedback on a request that is not stored.
+    pub fn add_unknown(&mut self, id: &str) {
+        self.unknown += 1;
+        if self.unknown_ids.len() < LISTED_MAX {
+            self.unknown_ids.push(id.to_owned());
+        }
+    }
+
+    /// Counts feedback that cannot be used.
+    pub fn add_rejected(&mut self, id: &str, reason: String) {
+        self.rejected += 1;
+        if self.rejected_ids.len() < LISTED_MAX {
+            self.rejected_ids.insert(id.chars().take(ID_BYTES_MAX).collect(), reason);
+        }
+    }
+
+    /// Counts a label that is not a class of its model.
+    pub fn add_unknown_label(&mut self, label: &str, count: u64) {
+        let label: String = label.chars().take(ID_BYTES_MAX).collect();
+        if self.unknown_labels.len() < LISTED_MAX || self.unknown_labels.contains_key(&label) {
+            *self.unknown_labels.entry(label).or_default() += count;
+        }
+    }
+
+    /// Adds the outcome of further feedback.
+    pub fn merge(&mut self, other: Self) {
+        self.accepted += other.accepted;
+        self.corrected += other.corrected;
+        self.late += other.late;
+        self.queued += other.queued;
+        self.unknown += other.unknown;
+        self.rejected += other.rejected;
+        self.unknown_ids.extend(other.unknown_ids);
+        self.unknown_ids.truncate(LISTED_MAX);
+        let room = LISTED_MAX.saturating_sub(self.rejected_ids.len());
+        self.rejected_ids.extend(other.rejected_ids.into_iter().take(room));
+        for (label, count) in other.unknown_labels {
+            self.add_unknown_label(&label, count);
+        }
+    }
+}
+
+/// Whether a draw is sampled at a rate in millionths.
+#[must_use]
+pub fn is_sampled(draw: u64, rate_ppm: u32) -> bool {
+    u128::from(draw) * 1_000_000 < u128::from(rate_ppm) << 64
+}
