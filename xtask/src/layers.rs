@@ -60,6 +60,7 @@ const PAGES: &str = "fieldmark-pages";
 const LOADGEN: &str = "fieldmark-loadgen";
 const PROVIDERS: &str = "fieldmark-providers";
 const SERVING: &str = "fieldmark-serving";
+const SPOOL: &str = "fieldmark-spool";
 const TENSORS: &str = "fieldmark-tensors";
 const GPUS: &str = "fieldmark-gpus";
 const IMAGES: &str = "fieldmark-images";
@@ -95,7 +96,7 @@ const PURE_NODE: &[&str] = &[API, LEDGER, CORE];
 const DATASETS: &[&str] = &[DATA, IMAGES, TABLES];
 
 /// `node/runtime`, without the runners, which are started and never linked.
-const RUNTIME: &[&str] = &[TENSORS, GPUS, SUPERVISOR, SERVING, LOADGEN];
+const RUNTIME: &[&str] = &[TENSORS, GPUS, SUPERVISOR, SERVING, SPOOL, LOADGEN];
 
 /// `node/models`, without `export`, which is above `node/eval`.
 const MODELS: &[&str] = &[STORE, CARD, PACKAGE, COMPRESS];
@@ -139,6 +140,7 @@ const LAYERS: &[Layer] = &[
     layer(TENSORS, "node/runtime/tensors", &[&[PROTO, PROTOCOL]]),
     layer(GPUS, "node/runtime/gpus", &[]),
     layer(LOADGEN, "node/runtime/loadgen", &[]),
+    layer(SPOOL, "node/runtime/spool", &[&[PROTOCOL, RESULTS]]),
     layer(
         SUPERVISOR,
         "node/runtime/supervisor",
@@ -147,7 +149,7 @@ const LAYERS: &[Layer] = &[
     layer(
         SERVING,
         "node/runtime/serving",
-        &[&[PROTO, PROTOCOL, HTTP, TENSORS, SUPERVISOR]],
+        &[&[PROTO, PROTOCOL, RESULTS, HTTP, TENSORS, SUPERVISOR]],
     ),
     layer(
         SANDBOX,

@@ -1,0 +1,1 @@
+//! Files through which servers pass recorded traffic and labels to a node.
