@@ -21,12 +21,13 @@ const COMMAND_MAX: Duration = Duration::from_secs(1800);
 /// Longest time for a record to reach another node.
 const FOUND_MAX: Duration = Duration::from_secs(120);
 
-/// Four running nodes, and the directory in which their owners type commands.
+/// The running nodes, and the directory in which their owners type commands.
 #[derive(Debug)]
 pub struct Consortium {
     /// Killed before the directory is removed.
     pub nodes: Nodes,
     pub people: People,
+    companies: &'static [&'static str],
     folder: TempDir,
 }
 
@@ -36,13 +37,17 @@ impl Consortium {
     /// # Errors
     /// When a node does not start.
     pub fn start() -> Result<Self> {
+        Self::with_companies(&COMPANIES)
+    }
+
+    /// The same with other companies than [`COMPANIES`].
+    ///
+    /// # Errors
+    /// When a node does not start.
+    pub fn with_companies(companies: &'static [&'static str]) -> Result<Self> {
         let folder = tempfile::tempdir()?;
-        let aggregators = COMMITTEE.map(|name| (name, &["aggregator", "provider"] as &[&str]));
-        let cast = [
-            aggregators,
-            COMPANIES.map(|name| (name, &["contributor"] as &[&str])),
-        ]
-        .concat();
+        let mut cast = Vec::from(COMMITTEE.map(|name| (name, &["aggregator", "provider"] as &[&str])));
+        cast.extend(companies.iter().map(|name| (*name, &["contributor"] as &[&str])));
         let people = People::init(
             &Programs::beside_this_test()?,
             &folder.path().join("nodes"),
@@ -53,8 +58,20 @@ impl Consortium {
         Ok(Self {
             nodes,
             people,
+            companies,
             folder,
         })
+    }
+
+    /// The identities of the committee, and those of the companies.
+    ///
+    /// # Errors
+    /// When a participant is missing.
+    pub fn identities(&self) -> Result<(Vec<String>, Vec<String>)> {
+        Ok((
+            self.people.identities(&COMMITTEE)?,
+            self.people.identities(self.companies)?,
+        ))
     }
 
     /// A file in the working directory of the commands.
@@ -110,26 +127,31 @@ impl Consortium {
         let mut import = self.command(OPERATOR, &format!("import packages/{name} --license apache-2.0"))?;
         import.arg("--from").arg(from);
         answer(self.people.named(OPERATOR)?.programs(), import, COMMAND_MAX)?.success()?;
+        self.publish_package(name)
+    }
+
+    /// Publishes the package `packages/NAME`, and has the companies pull it.
+    ///
+    /// # Errors
+    /// When a command fails.
+    pub fn publish_package(&self, name: &str) -> Result<()> {
         self.ask(OPERATOR, &format!("publish packages/{name}"))?;
-        COMPANIES.iter().try_for_each(|company| {
+        self.companies.iter().try_for_each(|company| {
             self.found(company, &["show", name])?;
             self.ask(company, &format!("pull {name}")).map(drop)
         })
     }
 
-    /// Writes `NAME.toml`, a challenge with one slice that closes with the reports of both companies. `keys` has at least `models`,
+    /// Writes `NAME.toml`, a challenge with one slice that closes with the reports of all companies. `keys` has at least `models`,
     /// `records_max` and `window_seconds`, and may end with sections.
     ///
     /// # Errors
     /// When the file cannot be written.
     pub fn draft(&self, name: &str, keys: &str) -> Result<()> {
-        let (committee, eligible) = (
-            self.people.identities(&COMMITTEE)?,
-            self.people.identities(&COMPANIES)?,
-        );
+        let ((committee, eligible), reports) = (self.identities()?, self.companies.len());
         let text = format!(
             "name = '{name}'\nclean_slice = 'clean'\ncommittee = {committee:?}\neligible = {eligible:?}\nepsilon = 1.0\n\
-             delta = 1e-6\nmin_batch = 2\nreports_expected = 2\n{keys}\n[[slice]]\nname = 'clean'\n"
+             delta = 1e-6\nmin_batch = 2\nreports_expected = {reports}\n{keys}\n[[slice]]\nname = 'clean'\n"
         );
         Ok(fs::write(self.path(&format!("{name}.toml")), text)?)
     }
@@ -140,9 +162,17 @@ impl Consortium {
     /// When it is refused.
     pub fn create(&self, name: &str, keys: &str) -> Result<()> {
         self.draft(name, keys)?;
+        self.create_drafted(name)
+    }
+
+    /// Creates the challenge in `NAME.toml`, and waits until the companies know it.
+    ///
+    /// # Errors
+    /// When it is refused.
+    pub fn create_drafted(&self, name: &str) -> Result<()> {
         let file = self.path(&format!("{name}.toml"));
         self.found(OPERATOR, &["challenge", "create", &file.to_string_lossy()])?;
-        COMPANIES
+        self.companies
             .iter()
             .try_for_each(|company| self.found(company, &["challenge", "show", name]))
     }

@@ -21,4 +21,4 @@ pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL_Q4, TINY, TINY_Q
 pub use models::{MODELS, Packages, packages, user_cache};
 pub use python::python3;
 pub use server::{ProcessUsage, Server, descendants};
-pub use torchscript::torchscript;
+pub use torchscript::{torchscript, torchscript_with_flag};

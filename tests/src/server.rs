@@ -25,7 +25,7 @@ pub struct Server {
     log: PathBuf,
     /// Address of its REST face.
     pub http: String,
-    /// Address of its gRPC face.
+    /// Address of its gRPC face; empty if it has none.
     pub grpc: String,
 }
 
@@ -100,7 +100,7 @@ impl Server {
         };
         let http = address("http")?;
         http.clone_into(&mut server.http);
-        server.grpc = address("grpc")?;
+        server.grpc = address("grpc").unwrap_or_default();
         Ok(server)
     }
 

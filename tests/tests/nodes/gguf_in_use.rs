@@ -243,11 +243,11 @@ fn a_client_that_is_killed_ends_the_answer() -> Result<()> {
         let runner = at(&desk.json(&["status"])?, "/runners/0")?.clone();
         Ok((runner["state"] != "busy").then_some(runner))
     })?;
-    // An answer that was written to its end would be kept.
-    assert_eq!(
-        at(&desk.json(&["label", "--list"])?, "/waiting")?,
-        &json!([]),
-        "{runner}"
+    // The request is stored before the model runs. A response that was generated to its end would be stored with it.
+    let listed = desk.json(&["label", "--list"])?;
+    ensure!(
+        text(&listed, "/waiting/0/answer")?.is_empty() && at(&listed, "/waiting/1").is_err(),
+        "{listed}\n{runner}"
     );
     node.stop()
 }
@@ -528,9 +528,11 @@ fn free_text_that_was_served_is_reported_in_a_window() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let network = Network::start(&desk)?;
     together(network.people.all(), |one| one.ask(&["infer", "writer"]))?;
-    let keys = "records_max = 2\nopens_in_seconds = 8\nwindow_seconds = 60\n[feedback]\nperiod_seconds = 3600\nwindows = 2\nrate = 1.0";
+    // Joining times the model, and the requests must come before the window opens.
+    let keys = "records_max = 2\nopens_in_seconds = 40\nwindow_seconds = 60\n[feedback]\nperiod_seconds = 3600\nwindows = 2\nrate = 1.0";
     network.released(&network.spec(&desk, "field", keys)?, |one| {
-        one.ask(&["feedback", "join", "brief", "--epsilon", "20"])?;
+        // Four records are too few to show a score.
+        one.ask(&["feedback", "join", "brief", "--epsilon", "20", "--force"])?;
         for verdict in ["--right", "--wrong"] {
             let answer = one.ask(&["infer", "writer", QUESTIONS[0]])?;
             one.ask(&["feedback", "give", text(&answer, "/request_ids/0")?, verdict])?;

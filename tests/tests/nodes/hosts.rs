@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 mod challenge;
 mod language;
 mod reach;
-mod released;
+pub(crate) mod released;
 mod routers;
 mod tours;
 mod transfer;
@@ -29,7 +29,7 @@ const FOUND_MAX: Duration = Duration::from_secs(60);
 const ONNX: &[u8] = b"\x08\x08:K\x0a\x15\x0a\x01x\x12\x06scores\x22\x08Identity\x12\x01gZ\x14\x0a\x01x\x12\x0f\x0a\x0d\x08\x01\x12\x09\x0a\x03\x12\x01n\x0a\x02\x08\x02b\x19\x0a\x06scores\x12\x0f\x0a\x0d\x08\x01\x12\x09\x0a\x03\x12\x01n\x0a\x02\x08\x02B\x04\x0a\x00\x10\x0d";
 
 /// Writes a package of a classifier of two numbers.
-fn model(folder: &Path, name: &str) -> Result<PathBuf> {
+pub(crate) fn model(folder: &Path, name: &str) -> Result<PathBuf> {
     let package = folder.join(name);
     fs::create_dir_all(&package)?;
     fs::write(package.join("model.onnx"), ONNX)?;

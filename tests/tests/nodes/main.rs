@@ -1,6 +1,7 @@
 //! End-to-end tests of nodes: their commands, pages and API, alone and in networks.
 
 mod browser;
+mod feedback;
 mod gguf_in_use;
 mod health;
 mod hosts;

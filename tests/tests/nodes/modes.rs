@@ -50,7 +50,7 @@ fn join(company: &str, challenge: &str, options: &str) -> String {
 }
 
 /// Checks that a command's output has all these phrases.
-fn mentions(output: &CommandOutput, phrases: &[&str]) -> Result<()> {
+pub(crate) fn mentions(output: &CommandOutput, phrases: &[&str]) -> Result<()> {
     let text = format!("{}{}", output.stdout, output.stderr);
     ensure!(
         phrases.iter().all(|phrase| text.contains(phrase)),
@@ -60,7 +60,7 @@ fn mentions(output: &CommandOutput, phrases: &[&str]) -> Result<()> {
 }
 
 /// Checks that a command fails with these phrases, and charges nothing.
-fn refused(network: &Consortium, who: &str, line: &str, phrases: &[&str]) -> Result<()> {
+pub(crate) fn refused(network: &Consortium, who: &str, line: &str, phrases: &[&str]) -> Result<()> {
     let before = network.charges(who)?;
     let output = network.run(who, line)?;
     ensure!(output.code.is_some_and(|code| code != 0), "{output:?}");
@@ -69,14 +69,14 @@ fn refused(network: &Consortium, who: &str, line: &str, phrases: &[&str]) -> Res
 }
 
 /// The part of some JSON that a pointer names.
-fn at<'v>(value: &'v Value, pointer: &str) -> Result<&'v Value> {
+pub(crate) fn at<'v>(value: &'v Value, pointer: &str) -> Result<&'v Value> {
     value
         .pointer(pointer)
         .with_context(|| format!("no {pointer} in {value}"))
 }
 
 /// The row of a model on a leaderboard.
-fn row<'v>(board: &'v Value, name: &str) -> Result<&'v Value> {
+pub(crate) fn row<'v>(board: &'v Value, name: &str) -> Result<&'v Value> {
     let mut rows = at(board, "/models")?.as_array().into_iter().flatten();
     rows.find(|row| row["name"] == name)
         .with_context(|| format!("no row '{name}' in {board}"))

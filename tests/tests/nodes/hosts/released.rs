@@ -18,12 +18,12 @@ const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/releas
 /// The last release without language models.
 const SECOND: &str = "844cc1d";
 /// The last release without tasks of version 6.
-const THIRD: &str = "1143b00";
+pub(crate) const THIRD: &str = "1143b00";
 /// Publishing loads the model, on a machine that runs other tests as well.
 const PUBLISH_MAX: Duration = Duration::from_secs(600);
 
 /// The wheel of a release; `None` where it is not there.
-fn wheel(release: &str) -> Result<Option<PathBuf>> {
+pub(crate) fn wheel(release: &str) -> Result<Option<PathBuf>> {
     let Ok(files) = fs::read_dir(Path::new(RELEASES).join(release)) else {
         fieldmark_tests::skip(&format!("{RELEASES}/{release} not found"));
         return Ok(None);
@@ -36,7 +36,7 @@ fn wheel(release: &str) -> Result<Option<PathBuf>> {
 }
 
 /// The programs of a wheel, unpacked into a folder.
-fn unpacked(wheel: &Path, folder: &Path) -> Result<Programs> {
+pub(crate) fn unpacked(wheel: &Path, folder: &Path) -> Result<Programs> {
     let mut python = Command::new("python3");
     python.args(["-m", "zipfile", "-e"]).arg(wheel).arg(folder);
     ensure!(

@@ -1,0 +1,168 @@
+//! Predictions and series of release 0.2.0 carry on. Runs where its wheel lies beside the project (`../shared/released`).
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Result, ensure};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, Ready, together};
+use serde_json::json;
+
+use super::{EPSILON, LIMIT, Series, ensure_before, ensure_contains, list, sleep_until, wait_until_counted};
+use crate::hosts::model;
+use crate::hosts::released::{THIRD, unpacked, wheel};
+use crate::modes::at;
+
+/// Predictions of each company, of which one in eight is incorrect.
+const RECORDS: usize = 40;
+/// Without a label delay, reports are made after three quarters of a window.
+const SERIES: Series<'static> = Series {
+    name: "sides-in-use",
+    models: &["sides"],
+    records_max: RECORDS + 10,
+    opens_in_seconds: 25,
+    period_seconds: 72,
+    ..Series::DEFAULT
+};
+
+/// A participant with a running node.
+struct Member {
+    node: Node,
+    ready: Ready,
+    user: Participant,
+}
+
+impl Member {
+    fn start(
+        programs: &Programs,
+        folder: &Path,
+        (name, role): (&str, &str),
+        first: Option<&Self>,
+    ) -> Result<Self> {
+        let user = Participant::init(programs, &folder.join("nodes"), name, &[role, "provider"])?;
+        let options = NodeOptions {
+            bootstrap: first
+                .map(|first| first.ready.multiaddrs.clone())
+                .unwrap_or_default(),
+            ..NodeOptions::default()
+        };
+        let (node, ready) = Node::started(&user, folder, &options)?;
+        Ok(Self { node, ready, user })
+    }
+
+    /// Stops its node, and starts the binary under test on the same data directory and address.
+    fn upgraded(self, folder: &Path, peers: [&Self; 2]) -> Result<Self> {
+        self.node.stop()?;
+        let name = self.user.name;
+        let mut user = Participant::init(
+            &Programs::beside_this_test()?,
+            &folder.join("unused"),
+            &name,
+            &["contributor"],
+        )?;
+        (user.data, user.identity) = (self.user.data, self.user.identity);
+        let options = NodeOptions {
+            listen: self.ready.multiaddrs,
+            bootstrap: peers
+                .iter()
+                .flat_map(|peer| peer.ready.multiaddrs.clone())
+                .collect(),
+            pages: false,
+        };
+        let (node, ready) = Node::started(&user, folder, &options)?;
+        Ok(Self { node, ready, user })
+    }
+}
+
+/// Joins the series, makes predictions with `infer` before its first window opens, and labels them.
+fn predict_and_label(company: &Participant, folder: &Path, opening: SystemTime) -> Result<()> {
+    company.ask_until_found(
+        &["feedback", "join", SERIES.name, "--epsilon", EPSILON],
+        LIMIT,
+        || Ok(()),
+    )?;
+    let file = folder.join(format!("{}.json", company.name));
+    fs::write(&file, json!({ "x": vec![[3.0, 7.0]; RECORDS] }).to_string())?;
+    let predicted = company.ask(&["infer", "sides", "--input", &file.to_string_lossy()])?;
+    ensure_before(opening, "predicting")?;
+    for (number, id) in list(&predicted, "/request_ids")?.iter().enumerate() {
+        let label = if number.is_multiple_of(8) { "left" } else { "right" };
+        company.ask(&["feedback", "give", id.as_str().unwrap_or_default(), label])?;
+    }
+    Ok(())
+}
+
+/// One aggregator and one company have the released binary throughout. The operator and the other company have the new one, from
+/// the start or after an upgrade with labelled predictions that wait for their window.
+fn report_together(is_upgrade: bool) -> Result<()> {
+    let Some(wheel) = wheel(THIRD)? else {
+        return Ok(());
+    };
+    let scratch = tempfile::tempdir()?;
+    let folder = scratch.path();
+    let released = unpacked(&wheel, &folder.join("wheel"))?;
+    let first = if is_upgrade {
+        released.clone()
+    } else {
+        Programs::beside_this_test()?
+    };
+    let mut lab = Member::start(&first, folder, ("lab", "aggregator"), None)?;
+    let two = Member::start(&released, folder, ("two", "aggregator"), Some(&lab))?;
+    let mut acme = Member::start(&first, folder, ("acme", "contributor"), Some(&lab))?;
+    let globex = Member::start(&released, folder, ("globex", "contributor"), Some(&lab))?;
+    lab.user
+        .ask(&["publish", &model(folder, "sides")?.to_string_lossy()])?;
+    for company in [&acme.user, &globex.user] {
+        company.ask(&["trust", "add", &lab.user.identity, &two.user.identity])?;
+        company.ask_until_found(&["show", "sides"], LIMIT, || Ok(()))?;
+        company.ask(&["pull", "sides"])?;
+    }
+
+    let identities = |members: [&Member; 2]| members.map(|member| member.user.identity.clone()).to_vec();
+    let file = folder.join("series.toml");
+    fs::write(
+        &file,
+        SERIES.text((identities([&lab, &two]), identities([&acme, &globex]))),
+    )?;
+    lab.user.ask_until_found(
+        &["challenge", "create", &file.to_string_lossy()],
+        LIMIT,
+        || Ok(()),
+    )?;
+    let opening = SystemTime::now() + Duration::from_secs(SERIES.opens_in_seconds);
+    together(&[&acme.user, &globex.user], |company| {
+        predict_and_label(company, folder, opening)
+    })?;
+    if is_upgrade {
+        lab = lab.upgraded(folder, [&two, &globex])?;
+        acme = acme.upgraded(folder, [&lab, &globex])?;
+        let shown = acme.user.ask(&["feedback", "show"])?;
+        ensure!(
+            at(&shown, "/tallies/0/labelled")? == RECORDS,
+            "after the upgrade: {shown}"
+        );
+    }
+
+    sleep_until(opening + Duration::from_secs(SERIES.period_seconds * 3 / 4));
+    for company in [&acme.user, &globex.user] {
+        wait_until_counted(company, 0, RECORDS)?;
+        let board = company.ask(&["leaderboard", SERIES.name])?;
+        ensure!(board["contributors"] == 2, "{board}");
+        ensure_contains(at(&board, "/models/0/slices/field")?, 0.875)?;
+    }
+    // The new operator opens the next window in a form that the released node accepts.
+    globex
+        .user
+        .ask_until_found(&["challenge", "show", "sides-in-use-w1"], LIMIT, || Ok(()))?;
+    lab.node.stop()
+}
+
+#[test]
+fn predictions_that_wait_for_a_window_are_reported_after_an_upgrade() -> Result<()> {
+    report_together(true)
+}
+
+#[test]
+fn a_released_node_reports_to_a_new_series_of_one_model() -> Result<()> {
+    report_together(false)
+}
