@@ -85,6 +85,29 @@ impl Client {
         }
     }
 
+    /// A client whose requests fail after `limit`, for a caller that has an alternative to the node.
+    pub(crate) fn with_timeout(endpoint: Endpoint, data: &Path, limit: Duration) -> Self {
+        let config = fieldmark_http::client::config().timeout_global(Some(limit));
+        Self {
+            agent: Agent::new_with_config(config.build()),
+            endpoint,
+            data: data.to_owned(),
+        }
+    }
+
+    /// As [`Client::post`], but never repeated.
+    pub(crate) fn post_once<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> anyhow::Result<T> {
+        let request = self
+            .agent
+            .post(self.url(path))
+            .header("Authorization", self.bearer());
+        Ok(serde_json::from_str(&self.answer(request.send_json(body))?)?)
+    }
+
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Answer<T>> {
         Answer::parse(&self.get_text(path)?)
     }

@@ -12,8 +12,23 @@ use super::models::RunnerArgs;
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
     /// Paths to package directories such as ./digits, or releases in the data directory
-    #[arg(required = true, value_name = "MODEL")]
+    #[arg(required_unless_present = "upstream", value_name = "MODEL")]
     pub(crate) models: Vec<String>,
+    /// Record requests and responses in the data directory, and accept labels at /v1/feedback
+    #[arg(long)]
+    pub(crate) feedback: bool,
+    /// Fraction of requests to record, from 0 to 1 [default: serving.rate in config.toml, or 1]
+    #[arg(long, value_name = "FRACTION", requires = "feedback", value_parser = rate, hide_short_help = true)]
+    pub(crate) feedback_rate: Option<f64>,
+    /// Pass OpenAI requests through to this server, such as Ollama or vLLM
+    #[arg(long, value_name = "URL")]
+    pub(crate) upstream: Option<String>,
+    /// Allow sending requests to this host: another machine, or another user's server on this one
+    #[arg(long, value_name = "HOST", requires = "upstream", hide_short_help = true)]
+    pub(crate) send_data_to: Vec<String>,
+    /// Environment variable that holds the API key for --upstream [default: FIELDMARK_ENDPOINT_KEY]
+    #[arg(long, value_name = "VARIABLE", requires = "upstream", hide_short_help = true)]
+    pub(crate) api_key_env: Option<String>,
     /// REST listen address
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:8000")]
     pub(crate) http: SocketAddr,
@@ -80,6 +95,12 @@ pub(crate) struct Serve {
     pub(crate) ready_file: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
+}
+
+/// A sampling rate that records something.
+fn rate(text: &str) -> Result<f64, String> {
+    let rate = text.parse().ok().filter(|rate| (1e-6..=1.0).contains(rate));
+    rate.ok_or_else(|| "expected a fraction from 0.000001 to 1, such as 0.1".to_owned())
 }
 
 /// The origin of a page as browsers send it.

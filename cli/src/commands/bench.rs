@@ -56,6 +56,7 @@ pub(crate) fn bench(global: &Global, args: &Bench, out: &Output) -> anyhow::Resu
                 global: global.clone(),
                 builder: packages::builder(global, &args.runner, spinner.clone())?,
                 pool,
+                recording: None,
             };
             spinner.finish_and_clear();
             super::block_on(Box::pin(here(&servables, args, out)))??

@@ -5,14 +5,18 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fieldmark_node::drift::{DriftWatch, Features};
+use anyhow::Context as _;
+use fieldmark_node::drift::{DriftWatch, Features, InputBins};
+use fieldmark_node::traffic::Recordable;
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
 use fieldmark_prediction::Signature;
+use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_serving::{Catalog, Failure as Refused, Kind, Offered, PoolOptions, Servable, TensorSpec};
 use fieldmark_tensors::{Datatype, element_count};
 use serde_json::{Value, json};
 
 use super::releases;
+use super::serve::Recording;
 use crate::args::Global;
 use crate::failure::Failure;
 use crate::output::{Output, causes};
@@ -56,6 +60,8 @@ pub(crate) struct Servables {
     pub(crate) global: Global,
     pub(crate) builder: RunnerBuilder,
     pub(crate) pool: PoolOptions,
+    /// Where requests are recorded, if they are.
+    pub(crate) recording: Option<Arc<Recording>>,
 }
 
 impl Servables {
@@ -63,21 +69,37 @@ impl Servables {
     pub(crate) async fn servable(&self, source: &Source) -> anyhow::Result<Servable> {
         let (global, source) = (self.global.clone(), source.clone());
         let read = tokio::task::spawn_blocking(move || -> anyhow::Result<_> {
-            let folder = source.folder(&global)?;
+            let (id, folder) = match source {
+                Source::Folder(folder) => (None, folder),
+                Source::Release(reference) => {
+                    releases::held(&global, &reference).map(|(id, folder)| (Some(id), folder))?
+                }
+            };
             let package = Package::read(&folder)?;
             let release = releases::hashed(&package)?;
-            Ok((folder, package, release))
+            Ok((id, folder, package, release))
         });
-        let (folder, package, release) = read.await??;
+        let (id, folder, package, release) = read.await??;
         // Zeros were tried when it was packed; what its author calls a sample must work now.
         let sample = match package.has_sample() {
             true => package.sample()?,
             false => Vec::new(),
         };
-        let features = Features::of(&Signature::new(&release, Some(package.manifest())));
-        let watch = package
-            .reference()?
-            .map(|reference| DriftWatch::new(reference, &features));
+        let signature = Signature::new(&release, Some(package.manifest()));
+        let (features, reference) = (Features::of(&signature), package.reference()?);
+        let mut recorder = None;
+        if let Some(recording) = &self.recording {
+            let path = folder.join(MANIFEST_FILE);
+            let manifest = tokio::fs::read_to_string(&path).await;
+            let manifest = manifest.with_context(|| format!("{}: cannot read the file", path.display()))?;
+            let bins = reference
+                .as_ref()
+                .and_then(|reference| InputBins::new(reference, &features));
+            let recordable = Recordable::new(id, &signature, Some(manifest), bins);
+            recorder =
+                recordable.map(|recordable| recording.recorder(recordable, signature.answers_in_words()));
+        }
+        let watch = reference.map(|reference| DriftWatch::new(reference, &features));
         let spec = self.builder.prepare(&release, Files::Folder(&folder)).await?;
         let limits = spec.limits.as_ref().unwrap_or(&self.builder.config.limits);
         let request_timeout = limits.request_timeout;
@@ -88,6 +110,7 @@ impl Servables {
                 ..self.pool.clone()
             },
             observer: watch.map(|watch| Arc::new(watch) as _),
+            recorder,
             ..self.builder.answered_by(spec, &release)
         })
     }
@@ -118,6 +141,16 @@ impl Models {
             sources.entry(name).or_default().push(source);
         }
         Ok(Self { servables, sources })
+    }
+
+    /// The names of the models that are releases.
+    pub(crate) fn released(&self) -> impl Iterator<Item = &str> {
+        let is_release = |source: &Source| matches!(source, Source::Release(_));
+        let released = self
+            .sources
+            .iter()
+            .filter(move |(_, sources)| sources.iter().any(is_release));
+        released.map(|(name, _)| name.as_str())
     }
 }
 

@@ -1,7 +1,9 @@
 //! `serve`: models behind the Open Inference Protocol and that of OpenAI, from package folders or from the data folder.
 
 mod page;
+mod recording;
 mod traces;
+mod upstream;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ use crate::args::{Global, IsolationArg};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
+pub(crate) use recording::Recording;
 
 /// Beyond the longest upload and request, how long a server that stops waits for its connections.
 const DRAIN_EXTRA: Duration = Duration::from_secs(10);
@@ -38,12 +41,56 @@ struct Ready {
     http: String,
     grpc: Option<String>,
     models: Vec<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    upstream: Option<upstream::Summary>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    feedback: Option<recording::Summary>,
+}
+
+/// What a server is made of.
+struct Parts {
+    options: ServerOptions,
+    /// Absent if there is only an upstream server.
+    models: Option<Arc<Models>>,
+    upstream: Option<upstream::Summary>,
+    recording: Option<Arc<Recording>>,
 }
 
 /// `serve`
 pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Result<()> {
     let _posting = log(args)?;
-    let options = server_options(args)?;
+    let mut options = server_options(args)?;
+    let recording = args
+        .feedback
+        .then(|| Recording::start(global, args.feedback_rate))
+        .transpose()?;
+    options.feedback = recording.clone().map(|recording| recording as _);
+    let connect = |url: &String| upstream::connect(url, args, recording.clone());
+    let (server, upstream) = args.upstream.as_ref().map(connect).transpose()?.unzip();
+    options.upstream = server.map(Arc::new);
+    let models = (!args.models.is_empty()).then(|| find(global, args, recording.clone(), out));
+    let parts = Parts {
+        options,
+        models: models.transpose()?.map(Arc::new),
+        upstream,
+        recording,
+    };
+    let served = super::block_on(Box::pin(run(args, &parts, out)));
+    if let Some(recording) = &parts.recording {
+        recording.flush();
+    }
+    served??;
+    out.note("the server has stopped");
+    Ok(())
+}
+
+/// Finds the models that the user named, and mentions the open series of those that are releases.
+fn find(
+    global: &Global,
+    args: &Serve,
+    recording: Option<Arc<Recording>>,
+    out: &Output,
+) -> anyhow::Result<Models> {
     if args.runner.isolation == IsolationArg::Off {
         out.note("warning: isolation is off: models run with your full user permissions on this machine");
     }
@@ -56,12 +103,17 @@ pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Resu
         global: global.clone(),
         builder,
         pool: pool_options(args),
+        recording,
     };
     let models = Models::find(&args.models, servables, out)?;
     spinner.finish_and_clear();
-    super::block_on(Box::pin(run(args, options, Arc::new(models), out)))??;
-    out.note("the server has stopped");
-    Ok(())
+    for line in models
+        .released()
+        .flat_map(|name| super::feedback::open_series(global, name))
+    {
+        out.note(&line);
+    }
+    Ok(models)
 }
 
 /// Logs go to standard error as those of a node do; spans to the collector, if there is one.
@@ -80,8 +132,13 @@ fn log(args: &Serve) -> anyhow::Result<Option<traces::Posting>> {
     Ok(Some(posting))
 }
 
+/// An upstream server alone has nothing to offer over gRPC.
+fn has_grpc(args: &Serve) -> bool {
+    !args.no_grpc && !args.models.is_empty()
+}
+
 fn server_options(args: &Serve) -> anyhow::Result<ServerOptions> {
-    let remote = [Some(args.http), (!args.no_grpc).then_some(args.grpc)]
+    let remote = [Some(args.http), has_grpc(args).then_some(args.grpc)]
         .into_iter()
         .flatten()
         .find(|address| !address.ip().is_loopback());
@@ -133,50 +190,41 @@ fn limit(args: &Serve, config: &mut SupervisorConfig) {
         .max(config.frame_bytes_max);
 }
 
-async fn run(args: &Serve, options: ServerOptions, models: Arc<Models>, out: &Output) -> anyhow::Result<()> {
-    let stop = Stop::default();
+async fn run(args: &Serve, parts: &Parts, out: &Output) -> anyhow::Result<()> {
+    let (options, stop) = (&parts.options, Stop::default());
+    let models = Vec::from_iter(parts.models.iter().flat_map(|models| models.names()));
     let mut signals = Signals::listen()?;
     // Ports first: one that is taken is told before models are loaded.
     let http = bound("--http", args.http).await?;
-    let grpc_listener = match args.no_grpc {
-        true => None,
-        false => Some(bound("--grpc", args.grpc).await?),
+    let grpc_listener = match has_grpc(args) {
+        true => Some(bound("--grpc", args.grpc).await?),
+        false => None,
     };
-    let repository = Repository::new(Some(models.clone()));
+    let repository = Repository::new(parts.models.clone().map(|models| models as _));
     let loaded = tokio::select! {
         loaded = load(&repository, &models, out) => loaded,
         () = signals.stopped() => Err(anyhow::anyhow!("interrupted before the models were loaded")),
     };
-    if loaded.is_err() {
+    let announced =
+        loaded.and_then(|()| announce(args, parts, (&http, grpc_listener.as_ref()), &repository, out));
+    if announced.is_err() {
         repository.stop().await;
-        return loaded;
+        return announced;
     }
-    let ready = Ready {
-        event: "ready",
-        http: http.local_addr()?.to_string(),
-        grpc: grpc_listener
-            .as_ref()
-            .map(|grpc| grpc.local_addr())
-            .transpose()?
-            .map(|address| address.to_string()),
-        models: described(&repository.snapshot()),
-    };
-    if let Some(path) = &args.ready_file {
-        std::fs::write(path, serde_json::to_string(&ready)? + "\n")
-            .with_context(|| format!("{}: cannot write the file", path.display()))?;
-    }
-    out.event(&ready, || ready_text(&ready, &repository))?;
     let versions = repository.snapshot().versions;
-    let longest = versions.iter().map(|version| version.request_timeout_ms).max();
-    let drain = Duration::from_secs(args.body_timeout)
-        + Duration::from_millis(longest.unwrap_or_default())
-        + DRAIN_EXTRA;
+    let timeouts = versions
+        .iter()
+        .map(|version| Duration::from_millis(version.request_timeout_ms));
+    let longest = timeouts
+        .chain(options.upstream.as_ref().map(|upstream| upstream.timeout()))
+        .max();
+    let drain = Duration::from_secs(args.body_timeout) + longest.unwrap_or_default() + DRAIN_EXTRA;
     let start = |listener: TcpListener, face: Face| {
         let (options, stop) = (options.clone(), stop.clone());
         tokio::spawn(async move { listen(listener, face, &options, stop, drain).await })
     };
-    let mut faces = vec![start(http, rest::face(&repository, &options))];
-    faces.extend(grpc_listener.map(|listener| start(listener, grpc::face(&repository, &options, &stop))));
+    let mut faces = vec![start(http, rest::face(&repository, options))];
+    faces.extend(grpc_listener.map(|listener| start(listener, grpc::face(&repository, options, &stop))));
     while let Asked::Reload = signals.next().await {
         tokio::select! {
             () = reload(&repository, &models, out) => {}
@@ -198,11 +246,36 @@ async fn run(args: &Serve, options: ServerOptions, models: Arc<Models>, out: &Ou
     }
 }
 
+/// Reports that the server is ready.
+fn announce(
+    args: &Serve,
+    parts: &Parts,
+    (http, grpc): (&TcpListener, Option<&TcpListener>),
+    repository: &Repository,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let address = |listener: &TcpListener| listener.local_addr().map(|address| address.to_string());
+    let summary = |recording: &Arc<Recording>| recording.summary(repository, parts.upstream.is_some());
+    let ready = Ready {
+        event: "ready",
+        http: address(http)?,
+        grpc: grpc.map(address).transpose()?,
+        models: described(&repository.snapshot()),
+        upstream: parts.upstream.clone(),
+        feedback: parts.recording.as_ref().map(summary).transpose()?,
+    };
+    if let Some(path) = &args.ready_file {
+        std::fs::write(path, serde_json::to_string(&ready)? + "\n")
+            .with_context(|| format!("{}: cannot write the file", path.display()))?;
+    }
+    out.event(&ready, || ready_text(&ready, repository))
+}
+
 /// Loads every model, or nothing.
-async fn load(repository: &Repository, models: &Models, out: &Output) -> anyhow::Result<()> {
-    for name in models.names() {
+async fn load(repository: &Repository, models: &[String], out: &Output) -> anyhow::Result<()> {
+    for name in models {
         let spinner = out.spinner(&format!("loading {name}"));
-        let loaded = repository.reload(&name).await;
+        let loaded = repository.reload(name).await;
         spinner.finish_and_clear();
         loaded.map_err(|failure| anyhow::anyhow!("{failure}"))?;
     }
@@ -211,9 +284,9 @@ async fn load(repository: &Repository, models: &Models, out: &Output) -> anyhow:
 }
 
 /// Loads what has changed of every model; one that fails is told and served on as it was.
-async fn reload(repository: &Repository, models: &Models, out: &Output) {
-    for name in models.names() {
-        match repository.reload(&name).await {
+async fn reload(repository: &Repository, models: &[String], out: &Output) {
+    for name in models {
+        match repository.reload(name).await {
             Ok(()) => out.note(&format!("{name}: reloaded")),
             Err(failure) => out.note(&format!(
                 "{name}: reload failed, still serving the previous version: {failure}"
@@ -284,7 +357,7 @@ fn described(snapshot: &Snapshot) -> Vec<Value> {
     snapshot.versions.iter().map(model).collect()
 }
 
-fn ready_text(ready: &Ready, repository: &Repository) -> String {
+fn table(models: &[Value]) -> String {
     let row = |model: &Value| {
         let isolation = match text::list(model, "layers").len() {
             0 => "OFF: the model has your full user permissions".to_owned(),
@@ -299,7 +372,7 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
             isolation,
         ]
     };
-    let rows: Vec<Vec<String>> = ready.models.iter().map(row).collect();
+    let rows: Vec<Vec<String>> = models.iter().map(row).collect();
     let head = [
         "model",
         "version",
@@ -308,35 +381,60 @@ fn ready_text(ready: &Ready, repository: &Repository) -> String {
         "memory limit each",
         "isolation",
     ];
-    let mut lines = text::table(&head, &rows);
-    lines.push_str("\n\n");
+    text::table(&head, &rows)
+}
+
+fn ready_text(ready: &Ready, repository: &Repository) -> String {
+    let has_models = !ready.models.is_empty();
+    let mut paragraphs = Vec::from_iter(has_models.then(|| table(&ready.models)));
     let grpc = ready.grpc.clone().unwrap_or_else(|| "off".to_owned());
     let base = format!("http://{}", ready.http);
     let leased = |model: &Value| repository.lease(&text::string(model, "name"), None).ok();
     let leases: Vec<Lease> = ready.models.iter().filter_map(leased).collect();
-    let has_language = leases.iter().any(|lease| lease.model().is_language_model());
+    let has_language =
+        ready.upstream.is_some() || leases.iter().any(|lease| lease.model().is_language_model());
     let mut places = Vec::from_iter(has_language.then(|| ("OpenAI", format!("{base}/v1"))));
+    places.extend(
+        ready
+            .upstream
+            .as_ref()
+            .map(|upstream| ("upstream", upstream.text())),
+    );
+    if has_models {
+        places.extend([("REST", format!("{base}/v2")), ("gRPC", grpc)]);
+    }
+    places.extend(
+        ready
+            .feedback
+            .as_ref()
+            .map(|_| ("feedback", format!("{base}/v1/feedback"))),
+    );
     places.extend([
-        ("REST", format!("{base}/v2")),
-        ("gRPC", grpc),
         ("metrics", format!("{base}/metrics")),
         ("page", format!("{base}/")),
     ]);
-    lines.push_str(&text::fields(&places));
-    if let Some(model) = leases.first().map(Lease::model) {
+    paragraphs.push(text::fields(&places));
+    paragraphs.extend(ready.feedback.as_ref().map(recording::Summary::text));
+    let example = leases.first().map(Lease::model).map(|model| {
         let servable = model.servable();
         let writes =
             model.is_language_model() && servable.outputs.iter().all(|output| output.datatype == "BYTES");
-        let line = match writes {
+        match writes {
             true => {
                 let body =
                     json!({ "model": servable.name, "messages": [{ "role": "user", "content": "Hello" }] });
                 format!("curl -H 'Content-Type: application/json' -d '{body}' {base}/v1/chat/completions")
             }
             false => curl(&base, servable),
-        };
-        lines.push_str(&format!("\n\nTry it:\n  {line}"));
-    }
-    lines.push_str("\n\nCtrl-C or SIGTERM stops the server; SIGHUP reloads changed packages.");
-    lines
+        }
+    });
+    let example = example.unwrap_or_else(|| format!("curl {base}/v1/models"));
+    paragraphs.push(format!("Try it:\n  {example}"));
+    let reloading = if has_models {
+        "; SIGHUP reloads changed packages"
+    } else {
+        ""
+    };
+    paragraphs.push(format!("Ctrl-C or SIGTERM stops the server{reloading}."));
+    paragraphs.join("\n\n")
 }

@@ -19,15 +19,32 @@ pub fn config() -> ConfigBuilder<AgentScope> {
         .user_agent(concat!("fieldmark/", env!("CARGO_PKG_VERSION")))
 }
 
-/// Reads the system's certificate authorities, and adds `extra` ones.
-#[must_use]
-pub fn roots(extra: &[CertificateDer<'_>]) -> RootCerts {
+fn system_roots() -> Vec<CertificateDer<'static>> {
     let system = rustls_native_certs::load_native_certs();
     for error in &system.errors {
         tracing::warn!(%error, "cannot read one of the system's certificate authorities");
     }
+    system.certs
+}
+
+/// TLS that trusts the system's certificate authorities, for an asynchronous client.
+///
+/// # Errors
+/// If the cryptography provider supports no safe protocol version.
+pub fn rustls_config() -> Result<rustls::ClientConfig, rustls::Error> {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(system_roots());
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder =
+        rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+}
+
+/// Reads the system's certificate authorities, and adds `extra` ones.
+#[must_use]
+pub fn roots(extra: &[CertificateDer<'_>]) -> RootCerts {
     let owned = |der: &CertificateDer<'_>| Certificate::from_der(der).to_owned();
-    RootCerts::from(system.certs.iter().map(owned).chain(extra.iter().map(owned)))
+    RootCerts::from(system_roots().iter().map(owned).chain(extra.iter().map(owned)))
 }
 
 /// TLS that trusts these certificate authorities.

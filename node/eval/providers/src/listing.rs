@@ -146,6 +146,37 @@ impl Server {
         models.iter().filter_map(with_aliases).collect()
     }
 
+    /// Whether it is known to have a model, for a proxy that passes a client's name on unchanged.
+    ///
+    /// # Errors
+    /// [`NoModel::Remote`] if it would send the request to another host, or cannot tell.
+    pub fn has(&self, named: &str) -> Result<bool, NoModel> {
+        let unknown = || Some("an unknown host".to_owned());
+        let (is_known, remote) = if self.engine == Engine::Ollama {
+            // Ollama resolves more spellings than it lists, and runs cloud models that were never pulled.
+            let is_cloud = [":cloud", "-cloud"]
+                .iter()
+                .any(|end| named.to_lowercase().ends_with(end));
+            match self.client.post("api/show", &json!({ "model": named }), SHOW_MAX) {
+                Ok(shown) if matches!(shown.status, 400 | 404) => (false, unknown().filter(|_| is_cloud)),
+                shown => match shown.ok().and_then(|shown| shown.json()) {
+                    Some(shown) => (
+                        true,
+                        text(&shown, "/remote_host").or(unknown().filter(|_| is_cloud)),
+                    ),
+                    None => (false, unknown()),
+                },
+            }
+        } else {
+            let models = self.models();
+            meant(named, &models).map_or((false, None), |model| (true, model.remote.clone()))
+        };
+        remote.map_or(Ok(is_known), |host| {
+            let (named, server) = (named.to_owned(), self.title());
+            Err(NoModel::Remote { named, host, server })
+        })
+    }
+
     /// A model with what its entry in the list does not show.
     fn described(&self, model: &Listed) -> Listed {
         let mut model = model.clone();

@@ -147,10 +147,7 @@ impl Server {
     /// [`ServerError`]; no record was sent, and nothing at all to a server that is not allowed.
     pub fn at(address: &str, key: Option<String>, allowed: &[String]) -> Result<Self, ServerError> {
         let address = Address::parse(address)?;
-        let is_allowed = allowed.iter().any(|allowed| is_host(allowed, &address.host));
-        if !is_allowed {
-            check(&address)?;
-        }
+        permit(&address, allowed)?;
         let mut server = Self {
             engine: Engine::Other,
             version: None,
@@ -170,6 +167,22 @@ impl Server {
     #[must_use]
     pub fn url(&self) -> &str {
         &self.client.url
+    }
+
+    /// The base URL of its OpenAI API, such as `http://127.0.0.1:11434/v1`.
+    #[must_use]
+    pub fn api_url(&self) -> String {
+        format!("{}/{}", self.url(), self.prefix)
+            .trim_end_matches('/')
+            .to_owned()
+    }
+
+    /// Repeats the check of [`Self::at`] on who would receive the records. Nothing is sent.
+    ///
+    /// # Errors
+    /// If the port now belongs to another user or to nobody, and the host is not among those `allowed`.
+    pub fn check_owner(&self, allowed: &[String]) -> Result<(), ServerError> {
+        permit(&Address::parse(self.url())?, allowed)
     }
 
     /// Engine and address, as in "Ollama at 127.0.0.1:11434".
@@ -252,6 +265,14 @@ impl Server {
     /// What it answers at a path that only some engines have.
     pub(crate) fn look(&self, path: &str) -> Option<Value> {
         self.client.get(path).ok()?.json()
+    }
+}
+
+/// Whether records may go there, given the hosts that the user has `allowed`.
+fn permit(address: &Address, allowed: &[String]) -> Result<(), ServerError> {
+    match allowed.iter().any(|allowed| is_host(allowed, &address.host)) {
+        true => Ok(()),
+        false => check(address),
     }
 }
 

@@ -75,6 +75,7 @@ impl RunnerBuilder {
             backend: Arc::new(Processes { spec, config }),
             options: PoolOptions::patient(),
             observer: None,
+            recorder: None,
         }
     }
 

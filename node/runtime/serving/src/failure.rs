@@ -37,6 +37,8 @@ pub enum Kind {
     /// This server's fault, or the model's: its process crashed, or its answer is not what it declares:
     /// 500, `INTERNAL`.
     Internal,
+    /// The upstream server cannot be reached or used: 502, `UNAVAILABLE`.
+    Upstream,
     /// Not now: stopping, too busy, or waiting after a crash: 503, `UNAVAILABLE`.
     Unavailable,
     /// No answer in the time that a request may take: 504, `DEADLINE_EXCEEDED`.
@@ -59,6 +61,7 @@ impl Kind {
             Self::Model => StatusCode::UNPROCESSABLE_ENTITY,
             Self::QueueFull => StatusCode::TOO_MANY_REQUESTS,
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Upstream => StatusCode::BAD_GATEWAY,
             Self::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
             Self::TimedOut => StatusCode::GATEWAY_TIMEOUT,
         }
@@ -76,7 +79,7 @@ impl Kind {
             Self::Slow | Self::TimedOut => Code::DeadlineExceeded,
             Self::TooLarge | Self::QueueFull => Code::ResourceExhausted,
             Self::Internal => Code::Internal,
-            Self::Unavailable => Code::Unavailable,
+            Self::Upstream | Self::Unavailable => Code::Unavailable,
         }
     }
 
@@ -95,6 +98,7 @@ impl Kind {
             Self::Model => "model",
             Self::QueueFull => "queue_full",
             Self::Internal => "internal",
+            Self::Upstream => "upstream",
             Self::Unavailable => "unavailable",
             Self::TimedOut => "timed_out",
         }

@@ -8,13 +8,14 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-    ACCESS_CONTROL_REQUEST_HEADERS, ORIGIN, VARY,
+    ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_REQUEST_HEADERS, ORIGIN, VARY,
 };
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use fieldmark_http::guard::{self, Denial};
 
+use crate::recording::REQUEST_ID;
 use crate::rest::openai::refusal_at;
 use crate::{Failure, Kind, ServerOptions};
 
@@ -92,6 +93,11 @@ pub(crate) async fn check(State(guard): State<Guard>, request: Request, next: Ne
     if let Some(origin) = origin {
         response.headers_mut().insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         response.headers_mut().insert(VARY, ORIGIN.into());
+        if response.headers().contains_key(REQUEST_ID) {
+            response
+                .headers_mut()
+                .insert(ACCESS_CONTROL_EXPOSE_HEADERS, REQUEST_ID.into());
+        }
     }
     response
 }

@@ -4,6 +4,7 @@
 //! A [`Model`] is one loaded version, which anybody in this process can ask. A [`Repository`] holds those that are served;
 //! [`rest`] and [`grpc`] are its two faces, which only translate, and [`serve`] puts one of them onto a socket. This crate knows neither nodes nor ledgers nor package folders: what is served comes
 //! as a [`Servable`], by name through a [`Catalog`]; whoever wants to look at answers is an [`Observer`].
+//! Production traffic goes to a [`Recorder`] and labels to a [`FeedbackStore`]; an [`Upstream`] serves models that run elsewhere.
 //!
 //! What is hostile here: every byte of a request, and everything that a model returns. Bodies, heads, queues,
 //! connections and the memory of all bodies together are bounded; outputs are compared with what the model
@@ -22,11 +23,13 @@ mod observer;
 mod options;
 mod page;
 mod pool;
+mod recording;
 mod repository;
 mod request;
 pub mod rest;
 mod servable;
 mod statistics;
+mod upstream;
 
 pub use backend::{Backend, Doing, Instance, Processes, Refusal, Remedy};
 pub use failure::{Failure, Kind};
@@ -36,10 +39,12 @@ pub use model::Model;
 pub use observer::{Catalog, Observer, Offered};
 pub use options::ServerOptions;
 pub use page::Page;
+pub use recording::{FeedbackStore, Recorder, RecordingCounts, Respond, Tag};
 pub use repository::{Lease, Listed, ReplicaSnapshot, Repository, Snapshot, State, VersionSnapshot};
 pub use request::{InferResponse, Request, Wanted};
 pub use servable::{PoolOptions, Servable};
 pub use statistics::{BatchTotal, Counts, Latency, Timing, Total};
+pub use upstream::{Upstream, UpstreamPolicy};
 
 /// Name of the server in its metadata.
 pub const SERVER_NAME: &str = "fieldmark";

@@ -2,7 +2,7 @@
 
 use fieldmark_http::metrics::Exposition;
 
-use crate::{Kind, ReplicaSnapshot, Snapshot, VersionSnapshot};
+use crate::{Kind, RecordingCounts, ReplicaSnapshot, Snapshot, VersionSnapshot};
 
 /// A metric of each version.
 struct Family {
@@ -138,7 +138,7 @@ fn is_up(replica: &ReplicaSnapshot) -> bool {
 }
 
 /// Every metric of a server.
-pub(crate) fn text(snapshot: &Snapshot) -> String {
+pub(crate) fn text(snapshot: &Snapshot, recording: Option<RecordingCounts>) -> String {
     let mut out = Exposition::default();
     for family in FAMILIES {
         out.family(family.name, family.kind, family.help);
@@ -154,7 +154,34 @@ pub(crate) fn text(snapshot: &Snapshot) -> String {
         "Whether every model is ready",
         snapshot.ready.into(),
     );
+    if let Some(counts) = recording {
+        feedback(&mut out, counts);
+    }
     out.into()
+}
+
+fn feedback(out: &mut Exposition, counts: RecordingCounts) {
+    let help = "Rows sampled for recording, including dropped ones";
+    out.single(
+        "fieldmark_feedback_samples_total",
+        "counter",
+        help,
+        counts.samples,
+    );
+    let help = "Samples dropped because the queue or the spool was full, or a write failed";
+    out.single(
+        "fieldmark_feedback_dropped_total",
+        "counter",
+        help,
+        counts.dropped,
+    );
+    let help = "Size of the spool that waits for the node, over all servers";
+    out.single(
+        "fieldmark_feedback_spool_bytes",
+        "gauge",
+        help,
+        counts.spool_bytes,
+    );
 }
 
 fn failures(out: &mut Exposition, snapshot: &Snapshot) {

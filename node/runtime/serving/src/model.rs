@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use crate::pool::Pool;
 use crate::request::{InferResponse, Request, arrange, check_wanted, select};
 use crate::statistics::{Counts, Statistics};
-use crate::{Failure, Kind, Servable};
+use crate::{Failure, Kind, Servable, Tag, recording};
 
 /// When a model that was unloaded is worth another try: by then another version may have taken its place.
 const UNLOADED_PAUSE: Duration = Duration::from_secs(5);
@@ -84,7 +84,7 @@ impl Model {
             ..Request::default()
         };
         Ok(self
-            .counted(request, Instant::now(), Some(listener))
+            .counted(request, Instant::now(), Some(listener), None)
             .await?
             .outputs)
     }
@@ -100,7 +100,17 @@ impl Model {
     /// # Errors
     /// [`Failure`] of any kind.
     pub async fn answer(&self, request: Request, arrived: Instant) -> Result<InferResponse, Failure> {
-        self.counted(request, arrived, None).await
+        self.counted(request, arrived, None, None).await
+    }
+
+    /// The same for a client of a server. A request with a `tag` is recorded.
+    pub(crate) async fn answer_tagged(
+        &self,
+        request: Request,
+        arrived: Instant,
+        tag: Option<&Tag>,
+    ) -> Result<InferResponse, Failure> {
+        self.counted(request, arrived, None, tag).await
     }
 
     async fn counted(
@@ -108,9 +118,10 @@ impl Model {
         request: Request,
         arrived: Instant,
         listener: Option<Listener>,
+        tag: Option<&Tag>,
     ) -> Result<InferResponse, Failure> {
         let leaving = Leaving(Some(self));
-        let outcome = self.run(request, arrived, listener).await;
+        let outcome = self.run(request, arrived, listener, tag).await;
         leaving.stayed();
         if let Err(failure) = &outcome {
             if failure.kind == Kind::TimedOut {
@@ -126,14 +137,20 @@ impl Model {
         request: Request,
         arrived: Instant,
         listener: Option<Listener>,
+        tag: Option<&Tag>,
     ) -> Result<InferResponse, Failure> {
         let servable = &self.servable;
         check_wanted(servable, &request.outputs)?;
         let inputs = arrange(servable, request.inputs)?;
         let seen = servable.observer.as_ref().map(|_| inputs.clone());
         let limit = time_left(servable, &request.parameters, arrived)?;
+        // Before the model runs, so that it has no influence on which requests are stored.
+        let respond = match servable.recorder.as_ref().zip(tag) {
+            Some((recorder, tag)) => recording::sample(recorder, tag, &inputs).await?,
+            None => None,
+        };
         let waiting = self.pool.submit(inputs, listener)?;
-        let ran = match tokio::time::timeout(limit, waiting).await {
+        let mut ran = match tokio::time::timeout(limit, waiting).await {
             Ok(Ok(reply)) => reply?,
             Ok(Err(_)) => return Err(Failure::unavailable("the model was unloaded", UNLOADED_PAUSE)),
             Err(_) => {
@@ -150,6 +167,9 @@ impl Model {
             }
         };
         let latency = arrived.elapsed();
+        if let Some(respond) = respond {
+            ran.outputs = recording::respond(respond, ran.outputs).await?;
+        }
         // The vectors that a client gets of a language model are no outputs.
         if let (Some(observer), Some(inputs), [_, ..]) = (&servable.observer, seen, ran.outputs.as_slice()) {
             observer.answered(&inputs, &ran.outputs);

@@ -4,8 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
+
 use crate::memory::Memory;
-use crate::{Failure, Page, Repository};
+use crate::{Failure, FeedbackStore, Page, Repository, Upstream};
+
+/// Requests with labels that are stored at once. Each occupies a thread, of which inference needs some too.
+const LABELLING_MAX: usize = 16;
 
 /// What a server allows, and whom.
 #[derive(Debug, Clone)]
@@ -34,6 +39,10 @@ pub struct ServerOptions {
     pub connections_max: usize,
     /// Longest wait for a request's head, and so for the next request on an idle connection. Default: 60 s.
     pub head_timeout: Duration,
+    /// Where labels go. With it, every request has an id and is passed to its model's recorder. Default: nothing is recorded.
+    pub feedback: Option<Arc<dyn FeedbackStore>>,
+    /// The server for OpenAI requests to models that are not loaded here. Default: none.
+    pub upstream: Option<Arc<Upstream>>,
 }
 
 impl Default for ServerOptions {
@@ -49,6 +58,8 @@ impl Default for ServerOptions {
             body_timeout: Duration::from_secs(60),
             connections_max: 1024,
             head_timeout: Duration::from_secs(60),
+            feedback: None,
+            upstream: None,
         }
     }
 }
@@ -59,6 +70,7 @@ pub(crate) struct Shared {
     pub(crate) repository: Repository,
     pub(crate) options: Arc<ServerOptions>,
     pub(crate) memory: Memory,
+    pub(crate) labelling: Arc<Semaphore>,
 }
 
 impl Shared {
@@ -66,6 +78,7 @@ impl Shared {
         Self {
             repository,
             memory: Memory::new(options.bodies_bytes_max),
+            labelling: Arc::new(Semaphore::new(LABELLING_MAX)),
             options: Arc::new(options),
         }
     }

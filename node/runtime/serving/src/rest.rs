@@ -2,9 +2,12 @@
 
 mod answer;
 mod body;
+mod completion;
+mod feedback;
 mod infer;
 mod meta;
 pub(crate) mod openai;
+mod upstream;
 
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::header::CONTENT_TYPE;
@@ -19,6 +22,7 @@ use crate::guard::{Guard, check};
 use crate::listen::Face;
 use crate::options::Shared;
 use crate::{Failure, Kind, Repository, ServerOptions, metrics};
+pub(crate) use infer::{INLINE_BYTES_MAX, off_thread};
 
 /// The OpenAPI 3.1 document of this face.
 pub const OPENAPI: &str = include_str!("rest/openapi.json");
@@ -75,6 +79,7 @@ fn routes() -> Router<Shared> {
         .route("/v1/chat/completions", post(openai::chat))
         .route("/v1/completions", post(openai::completions))
         .route("/v1/embeddings", post(openai::embeddings))
+        .route("/v1/feedback", post(feedback::feedback))
         .route("/v2/openapi.json", get(openapi))
         .route("/fieldmark/ps", get(processes))
         .route("/metrics", get(prometheus))
@@ -97,7 +102,8 @@ async fn processes(State(shared): State<Shared>) -> Response {
 }
 
 async fn prometheus(State(shared): State<Shared>) -> Response {
-    let text = metrics::text(&shared.repository.snapshot());
+    let recording = shared.options.feedback.as_ref().map(|store| store.counts());
+    let text = metrics::text(&shared.repository.snapshot(), recording);
     ([(CONTENT_TYPE, fieldmark_http::metrics::CONTENT_TYPE)], text).into_response()
 }
 

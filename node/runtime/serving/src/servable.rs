@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fieldmark_tensors::{Tensor, TensorSpec};
 
-use crate::{Backend, Observer};
+use crate::{Backend, Observer, Recorder};
 
 /// A model in one version, ready to be started.
 #[derive(Debug, Clone)]
@@ -27,6 +27,8 @@ pub struct Servable {
     pub options: PoolOptions,
     /// Told of every answered request.
     pub observer: Option<Arc<dyn Observer>>,
+    /// Records its requests, on a server with [`ServerOptions::feedback`](crate::ServerOptions::feedback).
+    pub recorder: Option<Arc<dyn Recorder>>,
 }
 
 /// How requests to one model are queued, put together and spread.

@@ -1,8 +1,10 @@
 //! The methods of the service.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Instant;
 
+use axum::http::HeaderMap;
 use fieldmark_tensors::TensorSpec;
 use futures::{Stream, StreamExt as _, stream};
 use prost::Message as _;
@@ -14,8 +16,9 @@ use super::proto::model_metadata_response::TensorMetadata;
 use super::{convert, proto};
 use crate::memory::Reservation;
 use crate::options::Shared;
+use crate::recording::REQUEST_ID;
 use crate::statistics::Total;
-use crate::{EXTENSIONS, Failure, SERVER_NAME, SERVER_VERSION, State, Stop, VersionSnapshot};
+use crate::{EXTENSIONS, Failure, SERVER_NAME, SERVER_VERSION, State, Stop, Tag, VersionSnapshot};
 
 /// Room for a message that an idle stream may keep.
 const KEPT_BYTES_MAX: usize = 1 << 20;
@@ -32,7 +35,13 @@ impl Service {
         Self { shared, stop }
     }
 
-    async fn infer(&self, message: proto::ModelInferRequest) -> Result<proto::ModelInferResponse, Failure> {
+    /// Sets `tag` as soon as the request has one, so that a failure returns the id too.
+    async fn infer(
+        &self,
+        message: proto::ModelInferRequest,
+        metadata: &HeaderMap,
+        tag: &mut Option<Tag>,
+    ) -> Result<proto::ModelInferResponse, Failure> {
         let span = tracing::info_span!(
             "infer",
             model = %message.model_name,
@@ -40,7 +49,7 @@ impl Service {
             request_id = %message.id,
             status = tracing::field::Empty
         );
-        let outcome = Box::pin(self.answer(message).instrument(span.clone())).await;
+        let outcome = Box::pin(self.answer(message, metadata, tag).instrument(span.clone())).await;
         let code = outcome
             .as_ref()
             .map_or_else(|failure| failure.kind.code(), |_| tonic::Code::Ok);
@@ -48,7 +57,12 @@ impl Service {
         outcome
     }
 
-    async fn answer(&self, message: proto::ModelInferRequest) -> Result<proto::ModelInferResponse, Failure> {
+    async fn answer(
+        &self,
+        message: proto::ModelInferRequest,
+        metadata: &HeaderMap,
+        tag: &mut Option<Tag>,
+    ) -> Result<proto::ModelInferResponse, Failure> {
         let arrived = Instant::now();
         let repository = &self.shared.repository;
         let lease = repository.lease(&message.model_name, Some(&message.model_version))?;
@@ -56,8 +70,14 @@ impl Service {
         // The message is in memory already; it is counted, so that the next one may be told to wait.
         let mut held = self.shared.memory.reserve();
         held.set(message.encoded_len())?;
-        let request = convert::request(message)?;
-        convert::response(lease.model().answer(request, arrived).await?)
+        let mut request = convert::request(message)?;
+        *tag = self.shared.tag_request(&mut request, metadata)?;
+        convert::response(
+            lease
+                .model()
+                .answer_tagged(request, arrived, tag.as_ref())
+                .await?,
+        )
     }
 }
 
@@ -164,7 +184,16 @@ impl GrpcInferenceService for Service {
         &self,
         request: Request<proto::ModelInferRequest>,
     ) -> Result<Response<proto::ModelInferResponse>, Status> {
-        Ok(Response::new(self.infer(request.into_inner()).await?))
+        let ((metadata, _, message), mut tag) = (request.into_parts(), None);
+        let outcome = self.infer(message, metadata.as_ref(), &mut tag).await;
+        let mut outcome = outcome.map(Response::new).map_err(Status::from);
+        if let Some(tag) = tag {
+            let metadata = outcome
+                .as_mut()
+                .map_or_else(Status::metadata_mut, Response::metadata_mut);
+            tag.write_to(metadata.as_mut());
+        }
+        outcome
     }
 
     async fn model_stream_infer(
@@ -172,19 +201,24 @@ impl GrpcInferenceService for Service {
         request: Request<Streaming<proto::ModelInferRequest>>,
     ) -> Result<Response<Answers>, Status> {
         let service = self.clone();
+        let (metadata, _, messages) = request.into_parts();
+        // The slice of a stream holds for all its messages, but each needs an id of its own.
+        let mut metadata = metadata.into_headers();
+        metadata.remove(REQUEST_ID);
+        let metadata = Arc::new(metadata);
         let incoming = Incoming {
-            messages: request.into_inner(),
+            messages,
             kept: self.shared.memory.reserve(),
             largest: 0,
             service: self.clone(),
         };
         let messages = stream::try_unfold(incoming, Incoming::next);
         let answers = messages.then(move |message| {
-            let service = service.clone();
+            let (service, metadata) = (service.clone(), Arc::clone(&metadata));
             async move {
                 let message: proto::ModelInferRequest = message?;
-                let id = message.id.clone();
-                Ok(match service.infer(message).await {
+                let (id, mut tag) = (message.id.clone(), None);
+                Ok(match service.infer(message, &metadata, &mut tag).await {
                     Ok(response) => proto::ModelStreamInferResponse {
                         error_message: String::new(),
                         infer_response: Some(response),
@@ -192,7 +226,7 @@ impl GrpcInferenceService for Service {
                     Err(failure) => proto::ModelStreamInferResponse {
                         error_message: failure.message,
                         infer_response: Some(proto::ModelInferResponse {
-                            id,
+                            id: tag.map_or(id, |tag| tag.id),
                             ..proto::ModelInferResponse::default()
                         }),
                     },

@@ -71,6 +71,7 @@ async fn load(echo: Echo, options: PoolOptions) -> Model {
         backend: Arc::new(echo),
         options,
         observer: None,
+        recorder: None,
     };
     Model::load(servable).await.unwrap()
 }

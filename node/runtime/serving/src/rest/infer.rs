@@ -22,12 +22,12 @@ use super::answer::Pieces;
 use super::body::{Reader, check_type};
 use crate::memory::Reservation;
 use crate::options::Shared;
-use crate::{Failure, InferResponse, Request, Wanted};
+use crate::{Failure, InferResponse, Request, Tag, Wanted};
 
 /// Where the JSON ends and binary data begins.
 const HEAD_LENGTH: HeaderName = HeaderName::from_static("inference-header-content-length");
 /// JSON beyond this is read and written where it holds up nobody.
-const INLINE_BYTES_MAX: usize = 256 * 1024;
+pub(crate) const INLINE_BYTES_MAX: usize = 256 * 1024;
 /// Longest name of a trace.
 const TRACEPARENT_BYTES_MAX: usize = 64;
 /// Answers shorter than this are not worth packing.
@@ -52,16 +52,26 @@ pub(super) async fn infer(State(shared): State<Shared>, target: Target, request:
         traceparent = traceparent(request.headers()),
         status = tracing::field::Empty
     );
-    let answered = Box::pin(answer(shared, target, request).instrument(span.clone())).await;
-    let response = answered.unwrap_or_else(|failure| {
+    let mut tag = None;
+    let answered = Box::pin(answer(shared, target, request, &mut tag).instrument(span.clone())).await;
+    let mut response = answered.unwrap_or_else(|failure| {
         span.in_scope(|| tracing::debug!(%failure, "request failed"));
         failure.into_response()
     });
+    if let Some(tag) = tag {
+        tag.write_to(response.headers_mut());
+    }
     span.record("status", response.status().as_u16());
     response
 }
 
-async fn answer(shared: Shared, target: Target, request: HttpRequest) -> Result<Response, Failure> {
+/// Sets `tag` as soon as the request has one, so that a failure returns the id too.
+async fn answer(
+    shared: Shared,
+    target: Target,
+    request: HttpRequest,
+    tag: &mut Option<Tag>,
+) -> Result<Response, Failure> {
     let lease = shared
         .repository
         .lease(&target.model, target.version.as_deref())?;
@@ -79,11 +89,15 @@ async fn answer(shared: Shared, target: Target, request: HttpRequest) -> Result<
     reader.give_back(held);
     let parsed = parsed.map_err(Failure::invalid)?;
     let forms = forms(&parsed)?;
-    let request = with_data(parsed, &mut reader, head_bytes.is_some(), lease.model().arena()).await?;
+    let mut request = with_data(parsed, &mut reader, head_bytes.is_some(), lease.model().arena()).await?;
+    *tag = shared.tag_request(&mut request, &parts.headers)?;
     tracing::Span::current().record("request_id", request.id.as_str());
     // A slow client's upload is not the model's time.
     let arrived = Instant::now();
-    let answer = lease.model().answer(request, arrived).await?;
+    let answer = lease
+        .model()
+        .answer_tagged(request, arrived, tag.as_ref())
+        .await?;
     let mut held = reader.lend();
     drop(reader);
     let size = answer.outputs.iter().map(|output| output.elements.bytes()).sum();
@@ -102,7 +116,7 @@ fn traceparent(headers: &HeaderMap) -> &str {
 }
 
 /// Runs work here if it is small, else on a thread for it.
-pub(super) async fn off_thread<T: Send + 'static>(
+pub(crate) async fn off_thread<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Failure> {

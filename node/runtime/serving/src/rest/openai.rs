@@ -1,13 +1,16 @@
 //! `/v1`: language models in the words of the OpenAI protocol.
 //!
 //! A request goes through the queue, limits and statistics of its model, and then to `llama-server` as it came, so that it has
-//! whatever the installed version has. Only `model` and `stream` are read here, and the question for an observer.
+//! whatever the installed version has. Only `model` and `stream` are read here, and the prompt for an observer or a
+//! recorder. A request for a model that is not loaded here goes to the upstream server, if there is one.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::HeaderMap;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
@@ -18,12 +21,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::Target;
 use super::answer::Pieces;
 use super::body::{Reader, check_type};
-use super::infer::off_thread;
+use super::completion::Completion;
+use super::{Target, off_thread, upstream};
+use crate::memory::Reservation;
 use crate::options::Shared;
-use crate::{Failure, Kind, Lease, Repository, Tensor};
+use crate::{Failure, Kind, Lease, Recorder, Repository, Tag, Tensor, Upstream, recording};
 
 /// Events that wait for a client that reads slowly; then the model waits.
 const EVENTS_MAX: usize = 256;
@@ -35,9 +39,11 @@ const NAME_SHOWN_MAX: usize = 80;
 struct Asked {
     model: Option<String>,
     stream: Option<bool>,
+    n: Option<Value>,
+    slice: Option<Value>,
 }
 
-/// The same for an observer.
+/// The same for an observer or a recorder.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Question {
@@ -50,33 +56,38 @@ struct Question {
 pub(super) struct Refused(Failure);
 
 /// `GET /v1/models`
-pub(super) async fn models(State(shared): State<Shared>) -> Json<Value> {
+pub(super) async fn models(State(shared): State<Shared>) -> Result<Response, Refused> {
     let models: Vec<Value> = names(&shared.repository)
         .iter()
         .map(|name| described(name))
         .collect();
-    Json(json!({ "object": "list", "data": models }))
+    Ok(match &shared.options.upstream {
+        Some(server) => upstream::models(&shared, server, models).await?,
+        None => Json(json!({ "object": "list", "data": models })).into_response(),
+    })
 }
 
 /// `GET /v1/models/{model}`
 pub(super) async fn model(State(shared): State<Shared>, target: Target) -> Result<Json<Value>, Refused> {
-    lease(&shared.repository, Some(&target.model))?;
-    Ok(Json(described(&target.model)))
+    Ok(Json(match destination(&shared, Some(&target.model))? {
+        Destination::Local(_) => described(&target.model),
+        Destination::Upstream(server) => upstream::model(&shared, server, &target.model).await?,
+    }))
 }
 
 /// `POST /v1/chat/completions`
-pub(super) async fn chat(State(shared): State<Shared>, request: Request) -> Result<Response, Refused> {
-    Box::pin(answer(shared, Endpoint::Chat, request)).await
+pub(super) async fn chat(State(shared): State<Shared>, request: Request) -> Response {
+    tagged(shared, Endpoint::Chat, request).await
 }
 
 /// `POST /v1/completions`
-pub(super) async fn completions(State(shared): State<Shared>, request: Request) -> Result<Response, Refused> {
-    Box::pin(answer(shared, Endpoint::Completions, request)).await
+pub(super) async fn completions(State(shared): State<Shared>, request: Request) -> Response {
+    tagged(shared, Endpoint::Completions, request).await
 }
 
 /// `POST /v1/embeddings`
-pub(super) async fn embeddings(State(shared): State<Shared>, request: Request) -> Result<Response, Refused> {
-    Box::pin(answer(shared, Endpoint::Embeddings, request)).await
+pub(super) async fn embeddings(State(shared): State<Shared>, request: Request) -> Response {
+    tagged(shared, Endpoint::Embeddings, request).await
 }
 
 /// A failure in the words of the protocol that a path belongs to.
@@ -87,17 +98,101 @@ pub(crate) fn refusal_at(path: &str, failure: Failure) -> Response {
     }
 }
 
-async fn answer(shared: Shared, endpoint: Endpoint, request: Request) -> Result<Response, Refused> {
+/// The response, with the id of the request if it has one.
+async fn tagged(shared: Shared, endpoint: Endpoint, request: Request) -> Response {
+    let mut tag = None;
+    let answered = Box::pin(answer(&shared, endpoint, request, &mut tag)).await;
+    let mut response = answered.map_err(Refused).into_response();
+    if let Some(tag) = tag {
+        tag.write_to(response.headers_mut());
+    }
+    response
+}
+
+async fn answer(
+    shared: &Shared,
+    endpoint: Endpoint,
+    request: Request,
+    tag: &mut Option<Tag>,
+) -> Result<Response, Failure> {
     let (parts, body) = request.into_parts();
     check_type(&parts.headers, &["application/json"])?;
-    let mut reader = Reader::new(&shared, &parts.headers, body)?;
+    let mut reader = Reader::new(shared, &parts.headers, body)?;
     let body = reader.rest().await?;
     let json = body.clone();
     let asked = off_thread(json.len(), move || serde_json::from_slice::<Asked>(&json)).await?;
     let asked = asked.map_err(|error| Failure::invalid(format_args!("invalid request: {error}")))?;
-    let lease = lease(&shared.repository, asked.model.as_deref())?;
+    let destination = destination(shared, asked.model.as_deref())?;
+    let generates = endpoint != Endpoint::Embeddings;
+    if generates {
+        *tag = asked.tag(shared, &parts.headers)?;
+    }
+    let (recorder, input) = match &destination {
+        Destination::Local(lease) => {
+            let (model, servable) = (lease.model(), lease.model().servable());
+            let recorder = servable.recorder.clone().filter(|_| model.is_language_model());
+            (recorder, servable.inputs.first().map(|spec| spec.name.as_str()))
+        }
+        Destination::Upstream(server) => (
+            server.admit(asked.model.as_deref().unwrap_or_default()).await?,
+            None,
+        ),
+    };
+    let completion = match tag.as_ref() {
+        Some(tag) => Some(sampled(tag, recorder, input.unwrap_or("text"), (&asked, &body)).await?),
+        None => None,
+    };
+    let (is_stream, held) = (generates && asked.stream == Some(true), reader.lend());
+    match destination {
+        Destination::Local(lease) => local(lease, (endpoint, body), is_stream, completion, held).await,
+        Destination::Upstream(server) => upstream::pass(server, (endpoint, body), completion, held).await,
+    }
+}
+
+impl Asked {
+    fn tag(&self, shared: &Shared, headers: &HeaderMap) -> Result<Option<Tag>, Failure> {
+        match self.slice.as_ref().filter(|_| shared.options.feedback.is_some()) {
+            None => shared.tag("", "", headers),
+            Some(Value::String(slice)) => shared.tag("", slice, headers),
+            Some(slice) if slice.is_i64() => shared.tag("", &slice.to_string(), headers),
+            Some(_) => Err(recording::invalid_slice()),
+        }
+    }
+}
+
+/// Samples a request, whose prompts become the tensor `input`, before the model receives it.
+async fn sampled(
+    tag: &Tag,
+    recorder: Option<Arc<dyn Recorder>>,
+    input: &str,
+    (asked, body): (&Asked, &Bytes),
+) -> Result<Completion, Failure> {
+    let Some(recorder) = recorder else {
+        return Ok(Completion::new(tag, None, 0, 1));
+    };
+    let json = body.clone();
+    let prompts = off_thread(json.len(), move || prompts(&json)).await?;
+    let rows = prompts.len();
+    let inputs = [Tensor::texts(
+        input,
+        [i64::try_from(rows).unwrap_or(i64::MAX)],
+        prompts,
+    )];
+    let respond = recording::sample(&recorder, tag, &inputs).await?;
+    let choices = asked.n.as_ref().and_then(|n| usize::try_from(n.as_u64()?).ok());
+    Ok(Completion::new(tag, respond, rows, choices.unwrap_or(1)))
+}
+
+/// The response of a model that is loaded here.
+async fn local(
+    lease: Lease,
+    (endpoint, body): (Endpoint, Bytes),
+    is_stream: bool,
+    completion: Option<Completion>,
+    mut held: Reservation,
+) -> Result<Response, Failure> {
     let servable = lease.model().servable();
-    let question = servable.observer.as_ref().map(|_| question(&body));
+    let question = servable.observer.as_ref().map(|_| prompts(&body).join("\n"));
     let input =
         |spec: &crate::TensorSpec| Tensor::texts(&spec.name, [1], [question.as_deref().unwrap_or_default()]);
     let inputs = servable.inputs.iter().map(input).collect();
@@ -107,17 +202,19 @@ async fn answer(shared: Shared, endpoint: Endpoint, request: Request) -> Result<
         body,
         answer,
     };
-    let mut held = reader.lend();
-    if asked.stream == Some(true) && endpoint != Endpoint::Embeddings {
+    if is_stream {
         let work = async move {
             let _held = held;
             lease.model().tell(inputs, listener).await.map(drop)
         };
-        return streamed(work.boxed(), pieces).await;
+        return streamed(work.boxed(), pieces, completion).await;
     }
     // An answer that is no stream is one piece, for which there is room.
     lease.model().tell(inputs, listener).await?;
-    let whole = pieces.try_recv().unwrap_or_default();
+    let mut whole = pieces.try_recv().unwrap_or_default();
+    if let Some(completion) = completion {
+        whole = off_thread(whole.len(), move || completion.whole(&whole)).await?;
+    }
     held.set(whole.len())?;
     Ok((
         [(CONTENT_TYPE, "application/json")],
@@ -130,13 +227,17 @@ async fn answer(shared: Shared, endpoint: Endpoint, request: Request) -> Result<
 async fn streamed(
     work: BoxFuture<'static, Result<(), Failure>>,
     mut pieces: mpsc::Receiver<Bytes>,
-) -> Result<Response, Refused> {
+    mut completion: Option<Completion>,
+) -> Result<Response, Failure> {
     // In a task, so that its time is over also for a client that stops reading. Dropping the handle ends it.
     let (task, outcome) = work.remote_handle();
     tokio::spawn(task);
     let Some(first) = pieces.recv().await else {
         outcome.await?;
-        return Err(Failure::new(Kind::Internal, "the model's server returned an empty response").into());
+        return Err(Failure::new(
+            Kind::Internal,
+            "the model's server returned an empty response",
+        ));
     };
     let last = |outcome: Result<(), Failure>| {
         let event = outcome
@@ -146,6 +247,10 @@ async fn streamed(
     };
     let events = stream::iter([first])
         .chain(stream::poll_fn(move |context| pieces.poll_recv(context)))
+        .map(move |events| match &mut completion {
+            Some(completion) => completion.events(&events),
+            None => events,
+        })
         .chain(outcome.into_stream().filter_map(last));
     let headers = [
         (CONTENT_TYPE.as_str(), "text/event-stream"),
@@ -154,6 +259,25 @@ async fn streamed(
         ("x-accel-buffering", "no"),
     ];
     Ok((headers, Body::from_stream(events.map(Ok::<_, Infallible>))).into_response())
+}
+
+/// Where a request goes.
+enum Destination<'a> {
+    Local(Lease),
+    Upstream(&'a Arc<Upstream>),
+}
+
+/// A model that this server was started with hides the upstream's model of the same name, also while it is not loaded.
+fn destination<'a>(shared: &'a Shared, named: Option<&str>) -> Result<Destination<'a>, Failure> {
+    let repository = &shared.repository;
+    let is_local = || match named.and_then(|named| named.split('@').next()) {
+        None | Some("") => !names(repository).is_empty(),
+        Some(name) => repository.index().iter().any(|listed| listed.name == name),
+    };
+    match &shared.options.upstream {
+        Some(server) if !is_local() => Ok(Destination::Upstream(server)),
+        _ => lease(repository, named).map(Destination::Local),
+    }
 }
 
 /// The language model that a client means: `NAME`, `NAME@VERSION`, or the only one if it names none.
@@ -207,8 +331,8 @@ fn described(name: &str) -> Value {
     json!({ "id": name, "object": "model", "created": 0, "owned_by": crate::SERVER_NAME })
 }
 
-/// The text of the user's last message, or the prompt.
-fn question(body: &[u8]) -> String {
+/// The text of the user's last message, or the prompt, or the prompts of a batch.
+fn prompts(body: &[u8]) -> Vec<String> {
     let Question { messages, prompt } = serde_json::from_slice(body).unwrap_or_default();
     let is_users = |message: &&Value| message.get("role").is_some_and(|role| role == "user");
     let last = messages
@@ -216,14 +340,17 @@ fn question(body: &[u8]) -> String {
         .rfind(is_users)
         .and_then(|message| message.get("content"));
     match last.unwrap_or(&prompt) {
-        Value::String(text) => text.clone(),
+        Value::String(text) => vec![text.clone()],
         Value::Array(parts) => {
             let texts = parts
                 .iter()
                 .filter_map(|part| part.get("text").unwrap_or(part).as_str());
-            texts.collect::<Vec<_>>().join("\n")
+            match last.is_none() && parts.first().is_some_and(Value::is_string) {
+                true => texts.map(str::to_owned).collect(),
+                false => vec![texts.collect::<Vec<_>>().join("\n")],
+            }
         }
-        _ => String::new(),
+        _ => vec![String::new()],
     }
 }
 
@@ -254,7 +381,7 @@ mod tests {
 
     #[test]
     fn the_question_is_what_the_user_said_last() {
-        let asked = |body: Value| question(body.to_string().as_bytes());
+        let asked = |body: Value| prompts(body.to_string().as_bytes());
         let parts = json!([{ "type": "text", "text": "this" }, { "type": "image_url" }, { "text": "too" }]);
         let messages = [
             ("user", json!("first")),
@@ -262,8 +389,9 @@ mod tests {
             ("assistant", json!("no")),
         ];
         let messages = messages.map(|(role, content)| json!({ "role": role, "content": content }));
-        assert_eq!(asked(json!({ "messages": messages })), "this\ntoo");
-        assert_eq!(asked(json!({ "prompt": "Once" })), "Once");
-        assert_eq!(asked(json!({ "messages": 7 })), "");
+        assert_eq!(asked(json!({ "messages": messages })), ["this\ntoo"]);
+        assert_eq!(asked(json!({ "prompt": "Once" })), ["Once"]);
+        assert_eq!(asked(json!({ "prompt": ["a", "b"] })), ["a", "b"]);
+        assert_eq!(asked(json!({ "messages": 7 })), [""]);
     }
 }

@@ -6,6 +6,8 @@ mod grpc;
 mod hostile;
 mod load;
 mod models;
+mod recording;
+mod upstream;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request};

@@ -86,5 +86,6 @@ pub(crate) fn net(folder: &Path, version: &str, body: &str, options: PoolOptions
         backend: Arc::new(Processes { spec: runner, config }),
         options,
         observer: None,
+        recorder: None,
     }
 }

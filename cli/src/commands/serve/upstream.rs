@@ -1,0 +1,143 @@
+//! `serve --upstream`: the server that requests are passed to, under the rules of `evaluate` about where data may go.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, Once, PoisonError};
+use std::time::Duration;
+
+use fieldmark_node::traffic::Recordable;
+use fieldmark_providers::{Engine, Server, ServerError};
+use fieldmark_serving::{Failure as Refused, Kind, Recorder, Upstream, UpstreamPolicy};
+use serde::Serialize;
+
+use super::Recording;
+use crate::args::serve::Serve;
+use crate::failure::Failure;
+use crate::text;
+
+/// The environment variable with the API key, unless the user names another.
+const API_KEY: &str = "FIELDMARK_ENDPOINT_KEY";
+/// The default of `--timeout`, as for any language model.
+const TIMEOUT_SECONDS: u64 = 600;
+/// The most model names that are recorded.
+const NAMES_MAX: usize = 256;
+/// A name that the server does not list is recorded only while there are fewer than this, so that clients cannot use up the rest.
+const UNLISTED_MAX: usize = 32;
+
+/// What a server states at start about its upstream.
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct Summary {
+    url: String,
+    engine: &'static str,
+    models: Vec<String>,
+}
+
+impl Summary {
+    pub(super) fn text(&self) -> String {
+        format!(
+            "{} at {}, with {}",
+            self.engine,
+            self.url,
+            text::plural(self.models.len(), "model")
+        )
+    }
+}
+
+/// Checks the server at `url`.
+pub(super) fn connect(
+    url: &str,
+    args: &Serve,
+    recording: Option<Arc<Recording>>,
+) -> anyhow::Result<(Upstream, Summary)> {
+    let variable = args.api_key_env.as_deref().unwrap_or(API_KEY);
+    let key = std::env::var(variable).ok().filter(|key| !key.is_empty());
+    if key.is_none() && variable != API_KEY {
+        let message = format!("--api-key-env {variable}: the environment variable is not set");
+        return Err(Failure::usage(message).into());
+    }
+    let server = Server::at(url, key.clone(), &args.send_data_to)?;
+    let summary = Summary {
+        url: server.api_url(),
+        engine: server.engine.name(),
+        models: server.models().into_iter().map(|model| model.name).collect(),
+    };
+    let policy = Policy {
+        server,
+        allowed: args.send_data_to.clone(),
+        recording,
+        recorders: Mutex::default(),
+        warning: Once::new(),
+    };
+    let timeout = Duration::from_secs(args.timeout.unwrap_or(TIMEOUT_SECONDS));
+    Ok((
+        Upstream::new(&summary.url, key, timeout, Arc::new(policy))?,
+        summary,
+    ))
+}
+
+#[derive(Debug)]
+struct Policy {
+    server: Server,
+    /// The hosts of `--send-data-to`.
+    allowed: Vec<String>,
+    recording: Option<Arc<Recording>>,
+    /// By the name that clients use.
+    recorders: Mutex<BTreeMap<String, Arc<dyn Recorder>>>,
+    /// That there are too many names.
+    warning: Once,
+}
+
+impl UpstreamPolicy for Policy {
+    fn check_connection(&self) -> Result<(), Refused> {
+        self.server.check_owner(&self.allowed).map_err(|error| {
+            let message = match error {
+                ServerError::Unseen { .. } => "the upstream server is not running; start it".to_owned(),
+                error => error.to_string(),
+            };
+            Refused::new(Kind::Upstream, message)
+        })
+    }
+
+    fn admit(&self, model: &str) -> Result<Option<Arc<dyn Recorder>>, Refused> {
+        // Only Ollama passes requests on to other hosts.
+        if self.recording.is_none() && self.server.engine != Engine::Ollama {
+            return Ok(None);
+        }
+        self.check_connection()?;
+        let name = match model {
+            "" => <[_; 1]>::try_from(self.server.models()).map_or_else(|_| String::new(), |[only]| only.name),
+            named => named.to_owned(),
+        };
+        if name.is_empty() {
+            return Ok(None);
+        }
+        let is_listed =
+            (self.server.has(&name)).map_err(|error| Refused::new(Kind::Forbidden, error.to_string()))?;
+        Ok(self.recorder(&name, is_listed))
+    }
+}
+
+impl Policy {
+    fn recorder(&self, name: &str, is_listed: bool) -> Option<Arc<dyn Recorder>> {
+        let recording = self.recording.as_ref()?;
+        let mut recorders = self.recorders.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = recorders.get(name) {
+            return Some(Arc::clone(known));
+        }
+        // These reject a name that they do not list. Others, such as llama.cpp, respond to any name.
+        if !is_listed && matches!(self.server.engine, Engine::Ollama | Engine::Vllm) {
+            return None;
+        }
+        if recorders.len() >= if is_listed { NAMES_MAX } else { UNLISTED_MAX } {
+            self.warning.call_once(|| {
+                tracing::warn!(
+                    model = name,
+                    "clients have used too many model names; further ones are served but not recorded"
+                );
+            });
+            return None;
+        }
+        let recorder = recording.recorder(Recordable::upstream(name), true);
+        recorders.insert(name.to_owned(), Arc::clone(&recorder));
+        Some(recorder)
+    }
+}

@@ -1,0 +1,158 @@
+//! Recording of production traffic: the id and slice of a request, and the traits through which samples and labels leave the
+//! server.
+
+use std::fmt;
+use std::sync::Arc;
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ID_BYTES_MAX};
+use fieldmark_tensors::{Parameter, Tensor};
+
+use crate::options::Shared;
+use crate::rest::off_thread;
+use crate::{Failure, Request};
+
+/// The header, or gRPC metadata, with the id of a request.
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+const SLICE: HeaderName = HeaderName::from_static("x-fieldmark-slice");
+/// Recording a row takes about as long as recording this many bytes.
+const ROW_BYTES: usize = 1024;
+
+/// How a request is identified. Both texts have 1 to 256 bytes and no control characters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tag {
+    /// The caller's id, or a generated one.
+    pub id: String,
+    /// The slice that the caller named.
+    pub slice: Option<String>,
+}
+
+/// Records the outputs for a sampled request. It is dropped without a call if the request fails.
+pub type Respond = Box<dyn FnOnce(&[Tensor]) + Send + Sync>;
+
+/// Records the requests to one model. Neither it nor its [`Respond`] may block.
+pub trait Recorder: fmt::Debug + Send + Sync + 'static {
+    /// Samples a valid request, with its inputs in the model's order, before the model runs. `None` if no row is sampled.
+    fn record(self: Arc<Self>, tag: &Tag, inputs: &[Tensor]) -> Option<Respond>;
+}
+
+/// Turns recording on for a server, and receives its labels.
+pub trait FeedbackStore: fmt::Debug + Send + Sync + 'static {
+    /// An id for a request that has none.
+    fn new_id(&self) -> String;
+
+    /// Stores or queues labels and ratings durably. It may block.
+    ///
+    /// # Errors
+    /// If it can do neither.
+    fn store(&self, items: Vec<Feedback>) -> Result<FeedbackOutcome, Failure>;
+
+    /// Its metrics.
+    fn counts(&self) -> RecordingCounts;
+}
+
+/// The metrics of a server that records.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RecordingCounts {
+    /// Rows sampled, including those that were dropped.
+    pub samples: u64,
+    /// Samples that could not be written.
+    pub dropped: u64,
+    /// The size of what waits for the node.
+    pub spool_bytes: u64,
+}
+
+impl Shared {
+    /// The tag of a request, if this server records. An `id` or `slice` in the body takes precedence over the headers, and an
+    /// empty one counts as absent.
+    pub(crate) fn tag(&self, id: &str, slice: &str, headers: &HeaderMap) -> Result<Option<Tag>, Failure> {
+        let Some(store) = &self.options.feedback else {
+            return Ok(None);
+        };
+        Ok(Some(Tag {
+            slice: given("slice", slice, headers.get(SLICE))?,
+            id: given("request id", id, headers.get(REQUEST_ID))?.unwrap_or_else(|| store.new_id()),
+        }))
+    }
+
+    /// The same for a request of the Open Inference Protocol, whose id becomes that of the tag.
+    pub(crate) fn tag_request(
+        &self,
+        request: &mut Request,
+        headers: &HeaderMap,
+    ) -> Result<Option<Tag>, Failure> {
+        if self.options.feedback.is_none() {
+            return Ok(None);
+        }
+        let slice = match request.parameters.remove("slice") {
+            None => String::new(),
+            Some(Parameter::Text(text)) => text,
+            Some(Parameter::Int(number)) => number.to_string(),
+            Some(_) => return Err(invalid_slice()),
+        };
+        let tag = self.tag(&request.id, &slice, headers)?;
+        if let Some(tag) = tag.as_ref().filter(|_| request.id.is_empty()) {
+            request.id.clone_from(&tag.id);
+        }
+        Ok(tag)
+    }
+}
+
+pub(crate) fn invalid_slice() -> Failure {
+    Failure::invalid("the slice parameter must be a string or a whole number")
+}
+
+fn given(what: &str, in_body: &str, header: Option<&HeaderValue>) -> Result<Option<String>, Failure> {
+    let text = match header.filter(|_| in_body.is_empty()) {
+        Some(header) => str::from_utf8(header.as_bytes()).ok(),
+        None => Some(in_body),
+    };
+    match text.filter(|text| text.len() <= ID_BYTES_MAX && !text.contains(char::is_control)) {
+        Some("") => Ok(None),
+        Some(text) => Ok(Some(text.to_owned())),
+        None => Err(Failure::invalid(format_args!(
+            "the {what} must be UTF-8 text of at most {ID_BYTES_MAX} bytes, without control characters"
+        ))),
+    }
+}
+
+impl Tag {
+    /// Returns the id to the caller.
+    pub(crate) fn write_to(&self, headers: &mut HeaderMap) {
+        if let Ok(id) = HeaderValue::from_bytes(self.id.as_bytes()) {
+            headers.insert(REQUEST_ID, id);
+        }
+    }
+}
+
+/// A measure of the work to record tensors, in bytes.
+fn work(tensors: &[Tensor]) -> usize {
+    let rows = tensors
+        .first()
+        .and_then(|tensor| usize::try_from(*tensor.shape.first()?).ok());
+    let bytes: usize = tensors.iter().map(|tensor| tensor.elements.bytes()).sum();
+    bytes.saturating_add(rows.unwrap_or(1).saturating_mul(ROW_BYTES))
+}
+
+/// Samples a request: on this task if it is small, or else where it delays no other request.
+pub(crate) async fn sample(
+    recorder: &Arc<dyn Recorder>,
+    tag: &Tag,
+    inputs: &[Tensor],
+) -> Result<Option<Respond>, Failure> {
+    let (recorder, work) = (Arc::clone(recorder), work(inputs));
+    if work <= crate::rest::INLINE_BYTES_MAX {
+        return Ok(recorder.record(tag, inputs));
+    }
+    let (tag, inputs) = (tag.clone(), inputs.to_vec());
+    off_thread(work, move || recorder.record(&tag, &inputs)).await
+}
+
+/// Records the outputs in the same way.
+pub(crate) async fn respond(respond: Respond, outputs: Vec<Tensor>) -> Result<Vec<Tensor>, Failure> {
+    let record = |outputs: Vec<Tensor>| {
+        respond(&outputs);
+        outputs
+    };
+    off_thread(work(&outputs), move || record(outputs)).await
+}
