@@ -20,6 +20,7 @@ __all__ = [
     "Study",
     "Table",
     "evaluate",
+    "feedback",
     "invite",
     "join",
     "leaderboard",
@@ -36,6 +37,7 @@ __version__ = "0.2.0"
 
 _here = Node()
 evaluate = _here.evaluate
+feedback = _here.feedback
 invite = _here.invite
 join = _here.join
 leaderboard = _here.leaderboard

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from fieldmark import exporting, lifetime, packages
+from fieldmark import exporting, lifetime, packages, recording
 from fieldmark.evaluation import Evaluation
 from fieldmark.program import FieldmarkError, ask, several
 from fieldmark.table import Row, Table
@@ -68,21 +68,64 @@ class Node:
         """
         return dict(self._ask("show", model))
 
-    def predict(self, data: Any, model: StrPath, *, range: tuple[float, float] | None = None) -> Table:
+    def predict(
+        self, data: Any, model: StrPath, *, range: tuple[float, float] | None = None, id: Any = None, slice: Any = None
+    ) -> Table:
         """Returns a prediction for each row: a `label` and its `probability`, a `value`, a `text`, or the raw outputs.
 
         `data` is a DataFrame, an array, a list of texts or a file. `model` is a release, or the path of a model file or
         package directory; a path needs no node. If `data` is an image, its pixels are scaled to `range`.
 
+        With `id` or `slice`, the node records the predictions of a release, as `fieldmark serve --feedback` does, and the
+        result has the columns by which `feedback` takes their labels. Each is a column of `data`, a sequence with one value
+        for each row, or one value for all rows. With one `id`, the rows are a batch and are told apart by `row`.
+
         >>> fieldmark.predict([[0.0] * 64], "digits-mlp").columns
         ['label', 'probability']
         """
+        data, caller = recording.identify(data, id, slice)
         with exporting.scratch() as folder:
-            file = exporting.request(data, folder)
+            words = [f"--input={exporting.request(data, folder)}", *_option("range", _range(range))]
             if Path(model).is_file():
                 model = packages.package(Path(model), None, "model", folder)
-            said = self._ask_about(several(model), "run", f"--input={file}", *_option("range", _range(range)))
-        return Table(said["predictions"] or _outputs(said["outputs"]), index=getattr(data, "index", None))
+            if caller is None:
+                said = self._ask_about(several(model), "run", *words)
+            else:
+                said = self._ask("infer", *words, *caller.options(folder), "--", *several(model))
+        rows = said["predictions"] or _outputs(said["outputs"])
+        return Table(rows if caller is None else caller.added_to(rows), index=getattr(data, "index", None))
+
+    def feedback(
+        self,
+        data: Data,
+        *,
+        id: str = "id",
+        label: str | None = None,
+        rating: str | None = None,
+        scale: int | None = None,
+        row: str | None = None,
+        model: str | None = None,
+    ) -> Row:
+        """Stores labels or ratings for recorded requests, and returns counts such as `accepted`, `unknown` and `empty`.
+
+        `data` is a DataFrame, an Arrow table or a file. `id`, `label`, `rating` and `row` name its columns; without `label`
+        and `rating`, the column "label" is used. Ratings are thumbs (1, 0 or -1), or run from 1 to `scale`. `row` addresses
+        the rows of a batch, and `model` names the model if several received the same ids.
+
+        Repeating a call changes nothing, and a later label corrects an earlier one. It raises an error if no id matches.
+
+        >>> import pandas
+        >>> fieldmark.predict([[0.0] * 64], "digits-mlp", id="scan-1").columns
+        ['id', 'label', 'probability']
+        >>> fieldmark.feedback(pandas.DataFrame({"id": ["scan-1"], "label": [4]}))["accepted"]
+        1
+        """
+        if label is None and rating is None:
+            label = "label"
+        options = {"id": id, "label": label, "rating": rating, "scale": scale, "row": row, "model": model}
+        words = [word for name, value in options.items() for word in _option(name, value)]
+        with exporting.scratch() as folder:
+            return dict(self._ask("feedback", "import", *words, "--", exporting.table(data, folder)))
 
     def evaluate(
         self,
@@ -120,9 +163,10 @@ class Node:
 
         The data stays on this machine unless you pass `send_data_to`.
 
-        `data` is a DataFrame, an Arrow table, a file or the name of a registered dataset. `models` are releases, paths of
-        model files or directories such as "./risk.onnx" (which need no node), or language models on a local server such as
-        "qwen3:8b". GGUF files and releases are language models that Fieldmark runs itself.
+        `data` is a DataFrame, an Arrow table, a file, the name of a registered dataset, or "feedback:MODEL" for the labelled
+        requests to a served model. `models` are releases, paths of model files or directories such as "./risk.onnx" (which
+        need no node), or language models on a local server such as "qwen3:8b". GGUF files and releases are language models
+        that Fieldmark runs itself.
 
         For language models, `task` is a task file with the prompt, or a list of them: each model and prompt is then a row.
         `judge` is the model that grades responses for an LLM-judge score. `endpoint` lists server URLs, `send_data_to` lists

@@ -1,6 +1,9 @@
-//! `label` and `feedback`: the truth about predictions this node served.
+//! `label` and `feedback`: labels and ratings for served predictions, their local report, and series.
+
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use fieldmark_api::challenges::Span;
 
 use crate::text;
 
@@ -28,34 +31,142 @@ pub(crate) struct Feedback {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum FeedbackAction {
+    /// Import labels or ratings from a table
+    ///
+    /// Reads CSV, Parquet, JSON Lines and workbooks. Importing a file again changes nothing, and a later label corrects an earlier
+    /// one. If the node is not running, the labels are queued for it.
+    #[command(
+        after_help = "Examples:\n  fieldmark feedback import resolved.csv --id ticket --label category\n  \
+                            fieldmark feedback import survey.xlsx --id request --rating stars --scale 5"
+    )]
+    Import(Box<Import>),
     /// Record the ground truth for one prediction
     #[command(
         name = "label",
         alias = "give",
-        after_help = "Examples:\n  fieldmark feedback label 5f0c2e… cat\n  fieldmark feedback label 9b41d7… --correct"
+        after_help = "Examples:\n  fieldmark feedback label ticket-4711 refund\n  fieldmark feedback label 9b41d7… --correct"
     )]
     Give(Give),
-    /// Show how many predictions were served, sampled for the field score, and labelled
-    #[command(after_help = "Example:\n  fieldmark feedback show --json")]
-    Show,
-    /// Report a model's production results to a recurring challenge, within a privacy budget
-    #[command(after_help = "Example:\n  fieldmark feedback join tills-in-use --epsilon 8")]
+    /// Show accuracy, satisfaction, label coverage and drift, over time and by slice
+    #[command(
+        after_help = "Examples:\n  fieldmark feedback show\n  fieldmark feedback show triage --html traffic.html"
+    )]
+    Show(Show),
+    /// Report a model's production results to a series, within a privacy budget
+    #[command(
+        after_help = "Examples:\n  fieldmark feedback join triage-in-use --dry-run\n  \
+                            fieldmark feedback join triage-in-use --epsilon 8"
+    )]
     Join(JoinWindows),
-    /// List the recurring challenges this node reports to, and the predictions in each window
+    /// List the series this node reports to, and what became of each window
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
-    /// Delete stored predictions older than a given age
+    /// Open a series that measures models on companies' production traffic
     #[command(
-        name = "prune",
-        alias = "forget",
-        after_help = "Example:\n  fieldmark feedback prune --days 30"
+        after_help = "Examples:\n  fieldmark feedback request triage --committee lab,university\n  \
+                            fieldmark feedback request triage rival --committee lab,university --slices en,de --label-delay 3d"
     )]
+    Request(Box<RequestSeries>),
+    /// Erase requests with their inputs, responses, labels and ratings
+    #[command(after_help = "Example:\n  fieldmark feedback forget --id ticket-4711")]
     Forget(Forget),
+    /// Delete stored predictions older than a given age
+    #[command(after_help = "Example:\n  fieldmark feedback prune --days 30")]
+    Prune(Prune),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Import {
+    /// Table with one row per label or rating
+    pub(crate) file: PathBuf,
+    /// Column with the request ids
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) id: String,
+    /// Column with the correct labels or responses
+    #[arg(long, value_name = "COLUMN", required_unless_present = "rating")]
+    pub(crate) label: Option<String>,
+    /// Column with ratings: thumbs (1 or up; 0, -1 or down), unless --scale is given
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) rating: Option<String>,
+    /// Ratings run from 1 (worst) to N (best)
+    #[arg(long, value_name = "N", requires = "rating", value_parser = clap::value_parser!(u16).range(2..))]
+    pub(crate) scale: Option<u16>,
+    /// Column with the row in a batched request, from 0
+    #[arg(long, value_name = "COLUMN")]
+    pub(crate) row: Option<String>,
+    /// Model that the feedback is for, if several received the same ids
+    #[arg(long, value_name = "NAME")]
+    pub(crate) model: Option<String>,
+    /// Sheet of a workbook [default: the only one with values]
+    #[arg(long)]
+    pub(crate) sheet: Option<String>,
+    /// Encoding of a CSV file, such as windows-1252
+    #[arg(long)]
+    pub(crate) encoding: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Show {
+    /// Show only this model, as NAME or NAME@VERSION
+    pub(crate) model: Option<String>,
+    /// Also write the report, with plots, to a self-contained HTML file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) html: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RequestSeries {
+    /// Releases to measure; with --ratings, one model, which may be ollama:NAME
+    #[arg(value_name = "MODEL", required = true)]
+    pub(crate) models: Vec<String>,
+    /// Aggregators, leader first
+    #[arg(long, value_name = "A,B", value_delimiter = ',', required = true)]
+    pub(crate) committee: Vec<String>,
+    /// Name of the series [default: MODEL-in-use]
+    #[arg(long)]
+    pub(crate) name: Option<String>,
+    /// Slices, as requests name them; `field` has every request [default: field]
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) slices: Vec<String>,
+    /// Time between windows
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = seconds)]
+    pub(crate) every: u64,
+    /// How long a window waits for labels, such as 3d
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    pub(crate) label_delay: Option<u64>,
+    /// Number of windows
+    #[arg(long, value_name = "N", default_value_t = 52)]
+    pub(crate) windows: u32,
+    /// ε (epsilon) that the whole series costs a request
+    #[arg(long, default_value_t = 2.0, value_parser = text::finite)]
+    pub(crate) epsilon: f64,
+    /// Maximum number of requests in a company's report
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = text::record_count)]
+    pub(crate) records_max: u32,
+    /// Companies that may contribute [default: anyone]
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) eligible: Vec<String>,
+    /// Measure users' ratings instead of accuracy
+    #[arg(long)]
+    pub(crate) ratings: bool,
+    /// Do not enter new releases of the models automatically
+    #[arg(long)]
+    pub(crate) no_follow: bool,
+    /// Print the challenge file instead of creating the series
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+}
+
+fn seconds(text: &str) -> Result<u64, String> {
+    let seconds = Span::Text(text.to_owned())
+        .seconds()
+        .filter(|seconds| *seconds > 0);
+    seconds.ok_or_else(|| "expected a duration, such as 90m, 12h, 3d or 2w".to_owned())
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Give {
-    /// Request ID that was returned with the prediction
+    /// Your id of the request, or the one that was returned with the prediction
     #[arg(value_name = "REQUEST_ID")]
     pub(crate) request_id: String,
     /// One of the model's labels, or the correct response for a free-text model
@@ -67,12 +178,18 @@ pub(crate) struct Give {
     /// Mark the served free-text response as incorrect
     #[arg(long = "incorrect", alias = "wrong", conflicts_with = "truth")]
     pub(crate) wrong: bool,
+    /// Row in a batched request, from 0
+    #[arg(long, requires = "truth")]
+    pub(crate) row: Option<u16>,
+    /// Model that the label is for, if several received the id
+    #[arg(long, value_name = "NAME", requires = "truth")]
+    pub(crate) model: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinWindows {
-    /// Name or ID prefix of a window's challenge
-    #[arg(value_name = "CHALLENGE")]
+    /// Name of the series, or ID prefix of one of its windows
+    #[arg(value_name = "SERIES")]
     pub(crate) reference: String,
     /// ε (epsilon) of the privacy budget for all of the model's served predictions [default: 4]
     #[arg(long, value_parser = text::finite)]
@@ -80,10 +197,36 @@ pub(crate) struct JoinWindows {
     /// δ (delta) of that budget [default: 0.000001]
     #[arg(long, value_parser = text::finite)]
     pub(crate) delta: Option<f64>,
+    /// Use trusted mode: ordinary runners and a GPU; required for ratings
+    ///
+    /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
+    /// its timing or failures. By default, every record gets its own process and a fixed time, which holds against hostile models.
+    #[arg(long)]
+    pub(crate) trust_models: bool,
+    /// Served model whose traffic is reported; can be repeated [default: the series' models]
+    #[arg(long, value_name = "NAME", num_args = 1..)]
+    pub(crate) model: Vec<String>,
+    /// Show the cost and what to expect, without joining
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Join even if no window is expected to show a score or to finish in time
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
 pub(crate) struct Forget {
+    /// Ids of the requests
+    #[arg(long, num_args = 1..)]
+    pub(crate) id: Vec<String>,
+    /// Same as `feedback prune --days`
+    #[arg(long, hide = true)]
+    pub(crate) days: Option<u32>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Prune {
     /// Delete predictions older than this many days
     #[arg(long)]
     pub(crate) days: u32,

@@ -138,6 +138,15 @@ pub(crate) struct Infer {
     /// Input for a text model; a language model's response is streamed
     #[arg(value_name = "TEXT", conflicts_with = "input")]
     pub(crate) text: Option<String>,
+    /// Your id for the request, by which `feedback` takes its label
+    #[arg(long)]
+    pub(crate) id: Option<String>,
+    /// The slice of the request, such as a site or a language
+    #[arg(long)]
+    pub(crate) slice: Option<String>,
+    /// JSON file with an [id, slice] pair for each row, which is then a request of its own
+    #[arg(long, value_name = "FILE", hide = true, requires = "input", conflicts_with_all = ["id", "slice"])]
+    pub(crate) row_ids: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) question: Question,
 }

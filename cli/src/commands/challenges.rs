@@ -4,13 +4,13 @@ mod dataset;
 mod join;
 mod plan;
 pub(super) mod pose;
-mod preview;
-mod run_time;
+pub(super) mod preview;
+pub(super) mod run_time;
 pub(crate) mod sites;
 
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeRow, ChallengeSeat, Challenges,
-    ModelFailures, NextWindow, OwnContribution, RegisteredWindow, ShownReceipt,
+    ModelFailures, NextWindow, OwnContribution, Recurring, RegisteredWindow, ShownReceipt,
 };
 use fieldmark_protocol::PublicKey;
 
@@ -148,6 +148,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ),
         None => row.window.to_string(),
     };
+    let series = challenge.recurrence.as_ref();
     let own = challenge.contribution.as_ref().map(own_text).unwrap_or_default();
     let operator = row.operator_name.as_deref().unwrap_or_default();
     let (epsilon, delta) = (text::decimal(row.epsilon), text::decimal(row.delta));
@@ -160,6 +161,13 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("stage", row.stage.name().to_owned()),
         ("aggregation phase", row.phase.clone()),
         ("window", windows),
+        ("label delay", series.and_then(label_delay).unwrap_or_default()),
+        (
+            "follows releases",
+            series
+                .map(|series| text::yes(series.follows_releases).to_owned())
+                .unwrap_or_default(),
+        ),
         (
             "previous window",
             row.previous.map(|id| id.to_string()).unwrap_or_default(),
@@ -180,6 +188,11 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("eligible", eligible(challenge)),
         ("your report", own),
     ])
+}
+
+fn label_delay(series: &Recurring) -> Option<String> {
+    let delay = std::time::Duration::try_from_secs_f64(series.label_delay_seconds).ok()?;
+    (!delay.is_zero()).then(|| text::duration(delay.as_secs()))
 }
 
 /// How far this node's report is.

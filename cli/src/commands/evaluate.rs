@@ -4,11 +4,13 @@
 mod node;
 pub(super) mod outcome;
 mod report;
+mod traffic;
 
 use std::path::Path;
 
 use fieldmark_pipeline::{Host, Outcome, Prompting, Request};
 
+use self::traffic::Traffic;
 use super::datasets::reading;
 use super::host;
 use crate::args::{Evaluate, Global};
@@ -21,7 +23,7 @@ const EXAMPLE: &str = "tickets.csv";
 
 /// `evaluate`
 pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow::Result<()> {
-    let (host, request, options) = (
+    let (host, mut request, options) = (
         host::new(global, &args.runner, out),
         request(args)?,
         &args.language,
@@ -48,6 +50,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         .as_deref()
         .map(fieldmark_imports::PredictionsWriter::check)
         .transpose()?;
+    let traffic = Traffic::prepare(global, &mut request, out)?;
     let is_packaged = fieldmark_pipeline::is_packaged(&*host, &request)?;
     if let Some(path) = options
         .save_task
@@ -60,19 +63,20 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         return Ok(());
     }
     let needs_records = request.limit.is_some() || request.predictions.is_some() || request.wants_samples;
-    let of_node = (is_packaged && !needs_records)
+    let of_node = (is_packaged && !needs_records && traffic.is_none())
         .then(|| node::asked(global, args, out))
         .transpose()?;
     let Outcome {
         mut found,
         samples,
         failed,
-    } = match of_node.flatten() {
-        Some(found) => Outcome {
+    } = match (of_node.flatten(), traffic) {
+        (Some(found), _) => Outcome {
             found,
             ..Outcome::default()
         },
-        None => fieldmark_pipeline::evaluate(&host, &request)?,
+        (None, Some(traffic)) => traffic.evaluate(&host, &request)?,
+        (None, None) => fieldmark_pipeline::evaluate(&host, &request)?,
     };
     outcome::write(&mut found, &samples, options, out)?;
     for note in &found.notes {
@@ -95,6 +99,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         models: args.references.clone(),
         dataset: args.dataset.clone(),
         reading,
+        preprocessed_for: None,
         limit: args.limit,
         ignores_cache: options.fresh,
         predictions: options.predictions.clone(),

@@ -1,24 +1,34 @@
-//! `label` and `feedback`: the truth about predictions this node served. Nothing of it leaves the machine
-//! but what a feedback window reports privately.
+//! `label` and `feedback`: labels and ratings for the predictions that this node and its servers made. Nothing leaves the machine
+//! except what a series reports privately.
+
+mod import;
+pub(super) mod series;
+mod show;
 
 use std::fmt::Write as _;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use fieldmark_api::feedback::{
-    CalibrationDrift, EnrolRelease, EnrolledRelease, FilledWindow, ForgetServed, ForgottenServed, GiveTruth,
-    ReleaseTally, Served, ServedPrediction, WaitingPrediction, Windows,
+    CalibrationDrift, EraseRequests, ErasedRequests, FeedbackOutcome, ForgetServed, ForgottenServed,
+    GiveFeedback, GiveTruth, Served, ServedPrediction, WaitingPrediction,
 };
-use fieldmark_node::home::Endpoint;
+use fieldmark_ledger_rocks::RocksStore;
+use fieldmark_node::core_thread::now_ms;
+use fieldmark_node::home::{Endpoint, Home};
+use fieldmark_node::traffic::dataset;
+use fieldmark_node_core::feedback::offers;
 use fieldmark_node_core::served::text::is_right;
 use fieldmark_protocol::ServedId;
 use serde_json::json;
 
+use crate::args::feedback::{Forget, Give, Prune};
 use crate::args::{Feedback, FeedbackAction, Global, Label};
 use crate::client::{Client, data_dir, encoded};
-use crate::failure::{Exit, Failure};
+use crate::failure::{Exit, Failure, classify};
 use crate::output::Output;
 use crate::text;
 
+/// The most open series that are mentioned for a model.
+const SERIES_MAX: usize = 3;
 /// Most characters of a text or an answer that are shown to people; `--json` has all.
 const SHOWN_MAX: usize = 400;
 
@@ -46,54 +56,119 @@ pub(crate) fn label(global: &Global, args: &Label, out: &Output) -> anyhow::Resu
 
 /// `feedback`
 pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow::Result<()> {
-    let client = Client::connect(global)?;
     match &args.action {
-        FeedbackAction::Give(give) => {
-            let body = GiveTruth {
-                request_id: request_id(&give.request_id)?,
-                truth: give.truth.clone().unwrap_or_default(),
-                right: give.truth.is_none().then_some(give.right),
-                local: false,
-            };
-            let kept = client.post::<ServedPrediction>("feedback", &body)?;
-            out.result(&kept, || given_text(&kept))
+        FeedbackAction::Import(args) => import::import(global, args, out),
+        FeedbackAction::Give(args) => give(global, args, out),
+        FeedbackAction::Show(args) => show::show(global, args, out),
+        FeedbackAction::Join(args) => series::join(global, args, out),
+        FeedbackAction::Windows => series::windows(global, out),
+        FeedbackAction::Request(args) => series::request(global, args, out),
+        FeedbackAction::Forget(Forget { days: Some(days), .. }) | FeedbackAction::Prune(Prune { days }) => {
+            prune(global, *days, out)
         }
-        FeedbackAction::Show => {
-            let answer = client.get::<Served>("served?limit=0")?;
-            out.result(&answer, || tallies_text(&answer))
-        }
-        FeedbackAction::Join(join) => {
-            let path = format!("challenges/{}/enrol", encoded(&join.reference));
-            let body = EnrolRelease {
-                epsilon: join.epsilon,
-                delta: join.delta,
-            };
-            let answer = client.post::<EnrolledRelease>(&path, &body)?;
-            out.result(&answer, || {
-                "enrolled; predictions served from now on are sampled, and reported starting with the next window\n"
-                    .to_owned()
-            })
-        }
-        FeedbackAction::Windows => {
-            let answer = client.get::<Windows>("windows")?;
-            out.result(&answer, || windows_text(&answer))
-        }
-        FeedbackAction::Forget(forget) => {
-            let age = Duration::from_secs(u64::from(forget.days) * 24 * 3_600);
-            let before = SystemTime::now().checked_sub(age).unwrap_or(UNIX_EPOCH);
-            let before = before.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-            let before_ms = u64::try_from(before).unwrap_or(u64::MAX);
-            let answer = client.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
-            out.result(&answer, || format!("deleted {} predictions\n", answer.forgotten))
-        }
+        FeedbackAction::Forget(Forget { id, days: None }) => forget(global, id, out),
     }
 }
 
-fn request_id(text: &str) -> Result<ServedId, Failure> {
-    text.parse().map_err(|error| {
-        let message = format!("{error}; use the prediction id from the inference response");
-        Failure::new(Exit::Failed, "invalid", message)
+/// One line for each series that measures a model of this name and that this node could join, with its cost and the command. It
+/// reads the store itself, so it never waits for a node; on any error there are no lines.
+pub(crate) fn open_series(global: &Global, model_name: &str) -> Vec<String> {
+    let found = stored(global)
+        .and_then(|(_, store)| Ok(offers::open_series(&store, model_name, now_ms(), SERIES_MAX)?));
+    let line = |series: offers::OpenSeries| {
+        text::plain(&format!(
+            "The series '{}' measures {model_name} on production traffic, for ε = {} in total over {}: {}",
+            series.name,
+            series::epsilon(&series.forecast),
+            text::plural(series.forecast.windows as usize, "window"),
+            series::join_command(&series.name, &series.forecast, series.has_ratings)
+        ))
+    };
+    found.unwrap_or_default().into_iter().map(line).collect()
+}
+
+/// The data directory, and its store as it is now.
+pub(super) fn stored(global: &Global) -> anyhow::Result<(Home, RocksStore)> {
+    let home = Home::open(&data_dir(global)?)?;
+    let store = RocksStore::read_only(&home.ledger_dir())?;
+    Ok((home, store))
+}
+
+/// Has the node store everything that servers have spooled, which it does before it takes any labels.
+pub(super) fn catch_up(client: &Client) -> anyhow::Result<()> {
+    client
+        .post::<FeedbackOutcome>("served/labels", &GiveFeedback { items: Vec::new() })
+        .map(drop)
+}
+
+/// `feedback label`
+fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
+    let is_plain = args.row.is_none() && args.model.is_none();
+    if let Some(request_id) = args.request_id.parse::<ServedId>().ok().filter(|_| is_plain) {
+        let body = GiveTruth {
+            request_id,
+            truth: args.truth.clone().unwrap_or_default(),
+            right: args.truth.is_none().then_some(args.right),
+            local: false,
+        };
+        match Client::connect(global).and_then(|client| client.post::<ServedPrediction>("feedback", &body)) {
+            Ok(kept) => return out.result(&kept, || given_text(&kept)),
+            // A caller's id can look like that of a prediction.
+            Err(error)
+                if args.truth.is_some() && matches!(classify(&error).0, Exit::NotFound | Exit::NoNode) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    if args.truth.is_none() {
+        let message = "--correct and --incorrect need the prediction id from `fieldmark label --list`; with your own id, pass the label";
+        return Err(Failure::new(Exit::Failed, "invalid", message).into());
+    }
+    let item = fieldmark_api::feedback::Feedback {
+        id: args.request_id.clone(),
+        row: args.row,
+        model: args.model.clone(),
+        label: args.truth.clone(),
+        satisfaction: None,
+        at_ms: now_ms(),
+    };
+    item.check().map_err(Failure::usage)?;
+    let outcome = import::send(global, &[item], out)?;
+    if let Some(why) = outcome.rejected_ids.values().next() {
+        return Err(Failure::new(Exit::Failed, "invalid", format!("{}: {why}", args.request_id)).into());
+    }
+    if outcome.unknown > 0 {
+        let message = format!(
+            "request '{}' not found on this node; it was not sampled, or has expired",
+            args.request_id
+        );
+        return Err(Failure::not_found(message).into());
+    }
+    out.result(&outcome, || import::outcome_text(&outcome, 0))
+}
+
+/// `feedback forget --id`
+fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
+    let erased = Client::connect(global)?
+        .post::<ErasedRequests>("served/erase", &EraseRequests { ids: ids.to_vec() })?;
+    dataset::remove_stale(&data_dir(global)?);
+    out.result(&erased, || {
+        let count = usize::try_from(erased.forgotten).unwrap_or(usize::MAX);
+        let mut lines = vec![format!("erased {}", text::plural(count, "prediction"))];
+        lines.extend(
+            (!erased.unknown_ids.is_empty())
+                .then(|| format!("nothing was stored of: {}", text::joined(&erased.unknown_ids))),
+        );
+        lines.join("\n")
     })
+}
+
+/// `feedback prune`
+fn prune(global: &Global, days: u32, out: &Output) -> anyhow::Result<()> {
+    let before_ms = now_ms().saturating_sub(u64::from(days) * 86_400_000);
+    let answer =
+        Client::connect(global)?.post::<ForgottenServed>("served/forget", &ForgetServed { before_ms })?;
+    dataset::remove_stale(&data_dir(global)?);
+    out.result(&answer, || format!("deleted {} predictions\n", answer.forgotten))
 }
 
 fn given_text(kept: &ServedPrediction) -> String {
@@ -151,37 +226,6 @@ fn cut(whole: &str) -> String {
     text::plain(&shown)
 }
 
-fn tallies_text(answer: &Served) -> String {
-    let row = |of: &ReleaseTally| {
-        let tally = &of.tally;
-        vec![
-            of.name.clone(),
-            tally.served.to_string(),
-            tally.counted.to_string(),
-            tally.labelled.to_string(),
-            tally.unlabelled.to_string(),
-            tally.correct.to_string(),
-            calibration(&of.calibration),
-        ]
-    };
-    let rows: Vec<_> = answer.tallies.iter().map(row).collect();
-    if rows.is_empty() {
-        return "no predictions have been served\n".to_owned();
-    }
-    text::table(
-        &[
-            "MODEL",
-            "SERVED",
-            "COUNTED",
-            "LABELLED",
-            "UNLABELLED",
-            "CORRECT",
-            "CALIBRATION",
-        ],
-        &rows,
-    )
-}
-
 /// Whether confidence still says how often it is right.
 pub(super) fn calibration(found: &CalibrationDrift) -> String {
     match (found.statistic, found.drifted) {
@@ -189,25 +233,4 @@ pub(super) fn calibration(found: &CalibrationDrift) -> String {
         (Some(_), false) => format!("stable, error {:.3}", found.error),
         (None, _) => "too few labels".to_owned(),
     }
-}
-
-fn windows_text(answer: &Windows) -> String {
-    let row = |window: &FilledWindow| {
-        vec![
-            window.series.clone(),
-            window.window.to_string(),
-            window.records.to_string(),
-            window.labelled.to_string(),
-            window.state.clone(),
-        ]
-    };
-    let rows: Vec<_> = answer.windows.iter().map(row).collect();
-    if rows.is_empty() {
-        let series: Vec<&str> = answer.series.iter().map(|series| series.name.as_str()).collect();
-        return format!(
-            "no windows have been filled yet; enrolled in: {}\n",
-            text::plain(&series.join(", "))
-        );
-    }
-    text::table(&["SERIES", "WINDOW", "RECORDS", "LABELLED", "REPORT"], &rows)
 }

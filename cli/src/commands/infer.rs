@@ -1,6 +1,7 @@
 //! `infer` and `run`: one request to a release on the node, or to a model of this command's own. Without an input, what its author
 //! gave as a sample is asked.
 
+mod identified;
 mod stream;
 
 use std::path::{Path, PathBuf};
@@ -34,10 +35,14 @@ pub(crate) fn infer(global: &Global, args: &Infer, out: &Output) -> anyhow::Resu
         question: &args.question,
     };
     let answer = if is_path(&args.reference) {
+        identified::refuse(
+            args,
+            "a package directory is run without the node; publish it, or use `fieldmark serve --feedback`",
+        )?;
         let folder = super::absolute(Path::new(&args.reference))?;
         in_folder(global, asked, &folder, out)?
     } else {
-        on_node(global, asked, &args.reference, out)?
+        on_node(global, asked, args, out)?
     };
     print(answer, out)
 }
@@ -101,23 +106,24 @@ fn folder(global: &Global, named: &Path, out: &Output) -> anyhow::Result<PathBuf
 fn on_node(
     global: &Global,
     asked: Asked<'_>,
-    reference: &str,
+    args: &Infer,
     out: &Output,
 ) -> anyhow::Result<Option<Inferred>> {
     let client = Client::connect(global)?;
-    let release = pull::here(&client, reference, out)?;
+    let release = pull::here(&client, &args.reference, out)?;
     let id = release.row.id;
     if asked.text.is_none() && asked.question.input.is_none() {
+        identified::refuse(args, "the sample input is not recorded; pass a text or --input")?;
         out.note("No --input given; using the model's sample input.");
         let answer = client.post::<Inferred>(&format!("releases/{id}/sample"), &json!({}))?;
         return Ok(Some(answer.into_read()));
     }
     let signature = Signature::of(&Manifest::parse(release.manifest.as_deref().unwrap_or_default())?);
     let mut answers = Vec::new();
-    for request in asked
+    let requests = asked
         .requests(&signature, &|text| out.note(text))?
-        .unwrap_or_default()
-    {
+        .unwrap_or_default();
+    for (request, (caller_id, slice)) in identified::requests(requests, &signature, args)? {
         let inputs = request.inputs.iter().map(values::to_protocol);
         let inputs: Vec<Value> = inputs.collect::<Result<_, _>>()?;
         let records = (request.records < request.rows).then_some(request.records);
@@ -125,6 +131,8 @@ fn on_node(
             release: id.to_string(),
             inputs: Value::Array(inputs),
             records,
+            id: caller_id,
+            slice,
         };
         if asked.streams(&signature, out) {
             return stream::on_node(&client, &body, out).map(|()| None);

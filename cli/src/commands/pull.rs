@@ -51,6 +51,9 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
     });
     let copied = copied.transpose()?;
     tell_withdrawn(&release, out);
+    for line in super::feedback::open_series(global, &release.row.name) {
+        out.note(&line);
+    }
     out.result(
         &json!(Copied {
             pulled: &pulled,

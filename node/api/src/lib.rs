@@ -21,3 +21,4 @@ pub mod node;
 pub mod releases;
 pub mod runs;
 pub mod subscriptions;
+pub mod traffic;

@@ -79,6 +79,14 @@ pub fn raw_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataErr
     Ok(read(path, options, Keep::Records)?.table)
 }
 
+/// As [`raw_table`], with the location of each row in the file.
+///
+/// # Errors
+/// As [`raw_table`].
+pub fn located_table(path: &Path, options: &ReadOptions) -> Result<(RawTable, Vec<Location>), DataError> {
+    read(path, options, Keep::Records).map(|located| (located.table, located.locations))
+}
+
 /// Which rows of a file are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Keep {

@@ -42,6 +42,8 @@ pub(crate) enum PageHost {
     Comparison,
     /// Another such file, with explanations.
     Explanation,
+    /// A file with exact statistics of its owner's traffic.
+    Traffic,
 }
 
 impl PageHost {
@@ -166,6 +168,7 @@ fn footer(host: PageHost) -> Markup {
                     "A benchmark shows how a model performs in the lab. Fieldmark shows how it performs in production."
                     @match host {
                         PageHost::Server => " Every number here was measured by this server since it started.",
+                        PageHost::Traffic => " This page has exact statistics of your traffic, without privacy noise.",
                         PageHost::Simulation => " Every number here is simulated.",
                         PageHost::Comparison | PageHost::Explanation => " This page contains raw records and predictions. \
                             Share it only with people who may see that data.",

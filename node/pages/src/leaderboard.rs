@@ -33,6 +33,7 @@ mod trend;
 
 pub(crate) use half_widths::half_widths;
 pub(crate) use ranked::ranked;
+pub(crate) use scale::Scale;
 
 /// Where the board stands and what else is known of its slices.
 pub(crate) struct Setting<'a> {

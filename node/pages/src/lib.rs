@@ -32,6 +32,7 @@ mod server;
 mod simulation;
 mod status;
 mod text;
+mod traffic;
 pub mod view;
 
 pub use campaign::{campaign, campaigns};
@@ -49,6 +50,7 @@ pub use model::model;
 pub use server::{DriftView, ServedModel, ServerPage, server};
 pub use simulation::{Comparison, HalfWidth, SimulationPage, simulation};
 pub use status::{not_found, status};
+pub use traffic::{estimate_text, period_start, traffic, traffic_findings};
 pub use view::{
     Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, ChangeEntry, CommentEntry,
     FeedPage, Hidden, IssueEntry, IssueList, IssuePage, ModelPage, Placement, ReleaseSummary, Site,

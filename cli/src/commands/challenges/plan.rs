@@ -6,6 +6,7 @@ use fieldmark_api::challenges::{
 };
 use fieldmark_fl::rehearsal::Assumed;
 use fieldmark_node_core::challenges::{Draft, PlanOptions};
+use fieldmark_node_core::feedback::offers;
 use serde_json::json;
 
 use super::pose::{read, refusals, tell_withdrawn};
@@ -13,6 +14,7 @@ use super::{run_time, sites};
 use crate::args::Global;
 use crate::args::challenges::{Assumptions, ChallengePlan};
 use crate::client::Client;
+use crate::commands::feedback::series;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -82,17 +84,31 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
         .plan(&options)
         .with_context(|| format!("{}: cannot plan the challenge", path.display()))?;
     let is_timed = is_asked && mistakes.is_empty() && spec.task.is_none() && spec.scoring.is_none();
+    let forecast = spec
+        .feedback
+        .as_ref()
+        .map(|_| offers::planned(spec))
+        .transpose()?
+        .flatten();
     let run_time = client
-        .filter(|_| is_timed)
+        .filter(|_| is_timed && run_time::is_replayed(spec))
         .and_then(|client| run_time::of_spec(&client, spec, out));
     let mut value = serde_json::to_value(&plan).context("cannot serialise the plan")?;
     if let Some(fields) = value.as_object_mut() {
         fields.insert("stage".to_owned(), json!(Stage::Draft));
         fields.insert("mistakes".to_owned(), json!(mistakes));
         fields.insert("run_time".to_owned(), json!(run_time));
+        fields.extend(
+            forecast
+                .iter()
+                .map(|forecast| ("forecast".to_owned(), json!(forecast))),
+        );
     }
     out.result(&value, || {
-        let plan = plan_text(spec, &plan);
+        let plan = match &forecast {
+            Some(forecast) => format!("{}\n\n{}", heading(spec, &plan), series::outlook(forecast, None)),
+            None => plan_text(spec, &plan),
+        };
         if let Some(run_time) = &run_time {
             format!("{plan}\n\n{}", run_time::text(run_time))
         } else if is_asked {
@@ -104,6 +120,20 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     Ok(file.refused(&mistakes, Exit::Failed)?)
 }
 
+fn heading(spec: &ChallengeSpec, plan: &Plan) -> String {
+    format!(
+        "{}: {}, not signed; {}, {}, ε = {} at δ = {:e}, {} aggregators; each report contains {} numbers",
+        spec.name,
+        Stage::Draft.name(),
+        text::plural(spec.models.len(), "model"),
+        text::plural(spec.slice.len(), "slice"),
+        spec.epsilon,
+        spec.delta,
+        spec.committee.len(),
+        plan.entries,
+    )
+}
+
 fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
     let compares = spec.models.len() > 1;
     let groups = plan
@@ -111,17 +141,7 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
         .as_ref()
         .map(|cost| groups_text(cost, compares));
     let parts = [
-        Some(format!(
-            "{}: {}, not signed; {}, {}, ε = {} at δ = {:e}, {} aggregators; each report contains {} numbers",
-            spec.name,
-            Stage::Draft.name(),
-            text::plural(spec.models.len(), "model"),
-            text::plural(spec.slice.len(), "slice"),
-            spec.epsilon,
-            spec.delta,
-            spec.committee.len(),
-            plan.entries,
-        )),
+        Some(heading(spec, plan)),
         Some(plan.verdict.words.clone()),
         plan.sites.as_ref().map(|sites| sites_text(spec, sites)),
         Some(epsilons_table(&plan.epsilons, compares)),

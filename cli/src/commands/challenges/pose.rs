@@ -3,26 +3,32 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use fieldmark_api::challenges::{ChallengeMistakes, ChallengeSpec, CreatedChallenge, Mistake, PinSpec};
+use fieldmark_api::challenges::{
+    ChallengeMistakes, ChallengeSpec, CreatedChallenge, Mistake, PinSpec, RunTime,
+};
 use fieldmark_node_core::challenges::Draft;
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_protocol::task::ExternalModel;
+use serde_json::json;
 
+use super::run_time;
+use crate::answer::Answer;
 use crate::args::Global;
 use crate::client::Client;
+use crate::commands::feedback::series;
 use crate::commands::releases;
 use crate::commands::spec_files::Written;
 use crate::output::Output;
 
 /// Everything for which the node would not sign the challenge.
-pub(super) fn refusals(client: &Client, spec: &ChallengeSpec) -> anyhow::Result<Vec<Mistake>> {
+pub(in crate::commands) fn refusals(client: &Client, spec: &ChallengeSpec) -> anyhow::Result<Vec<Mistake>> {
     let is_lacking = |found: &ChallengeMistakes| found.mistakes.iter().any(|mistake| mistake.is_unknown);
     let found = client.post_patiently("challenge-checks", spec, is_lacking)?;
     Ok(found.into_read().mistakes)
 }
 
 /// Tells which models are withdrawn.
-pub(super) fn tell_withdrawn(global: &Global, spec: &ChallengeSpec, out: &Output) {
+pub(in crate::commands) fn tell_withdrawn(global: &Global, spec: &ChallengeSpec, out: &Output) {
     for model in Draft(spec).releases() {
         releases::tell_withdrawn(global, model, out);
     }
@@ -40,7 +46,11 @@ pub(in crate::commands) fn read(path: &Path) -> anyhow::Result<Written<'_, Chall
 
 /// Pins the external models that the file does not pin to what a server on this machine reports, and says so.
 fn pin(spec: &mut ChallengeSpec, out: &Output) {
-    for name in spec.models.iter().filter(|_| spec.task.is_some()) {
+    for name in spec
+        .models
+        .iter()
+        .filter(|_| spec.task.is_some() && spec.feedback.is_none())
+    {
         let model = ExternalModel::parse(name).filter(|_| spec.pin.iter().all(|pin| pin.model != *name));
         let Some(model) = model else { continue };
         let Some(found) = fieldmark_pipeline::pinned(&model) else {
@@ -65,11 +75,38 @@ pub(super) fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Resu
     let mut file = read(path)?;
     pin(file.spec_mut(), out);
     tell_withdrawn(global, file.spec(), out);
-    let created = file.sign::<CreatedChallenge>(global, "challenges")?;
     let spec = file.spec();
-    out.result(&created, || {
+    // Before the window opens, which would otherwise lose this time.
+    let client = spec.feedback.as_ref().and_then(|_| Client::connect(global).ok());
+    let run_time = client.and_then(|client| run_time::of_series(&client, spec, out));
+    let created = file.sign::<CreatedChallenge>(global, "challenges")?;
+    announce(spec, &created, run_time.as_ref(), out)
+}
+
+/// Prints a new challenge; of a series, also what to expect and how to join.
+pub(in crate::commands) fn announce(
+    spec: &ChallengeSpec,
+    created: &Answer<CreatedChallenge>,
+    run_time: Option<&RunTime>,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let mut value = serde_json::to_value(created)?;
+    let mut series = String::new();
+    if let (Some(fields), Some(forecast)) = (value.as_object_mut(), &created.forecast) {
+        let join = series::join_command(&spec.name, forecast, !run_time::is_replayed(spec));
+        series = format!(
+            "\n\n{}\n\nCompanies join with:\n  {join}",
+            series::outlook(forecast, run_time)
+        );
+        fields.extend([
+            ("name".to_owned(), json!(spec.name)),
+            ("run_time".to_owned(), json!(run_time)),
+            ("join".to_owned(), json!(join)),
+        ]);
+    }
+    out.result(&value, || {
         format!(
-            "challenge '{}' is {} for {} s\nchallenge  {}\ntask       {}",
+            "challenge '{}' is {} for {} s\nchallenge  {}\ntask       {}{series}",
             spec.name,
             match spec.opens_in_seconds {
                 0 => "open".to_owned(),

@@ -23,7 +23,7 @@ use crate::text;
 const TIMED_RECORDS: u32 = 16;
 
 /// What trusted mode assumes, in the words of `docs/privacy.md`.
-const TRUSTED: &str = "Trusted mode: one assumption replaces a process per record and a padded send time
+pub(in crate::commands) const TRUSTED: &str = "Trusted mode: one assumption replaces a process per record and a padded send time
   The model scores each record from that record alone, and does not signal through its timing or failures.
   The same holds for a prompt, a server, or a tool that computed the scores. All other guarantees still hold: no
   aggregator sees your report, the committee adds its noise, and the budget is charged the same.";

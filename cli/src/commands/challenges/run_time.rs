@@ -23,6 +23,23 @@ pub(super) fn of_spec(client: &Client, spec: &ChallengeSpec, out: &Output) -> Op
     })
 }
 
+/// Of a feedback series that is not signed yet, if it replays requests and its releases are here. Nothing is downloaded.
+pub(in crate::commands) fn of_series(client: &Client, spec: &ChallengeSpec, out: &Output) -> Option<RunTime> {
+    let is_here = |name: &String| {
+        let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)));
+        release.is_ok_and(|release| release.row.whole)
+    };
+    let is_valid = || super::pose::refusals(client, spec).is_ok_and(|mistakes| mistakes.is_empty());
+    let is_timed =
+        spec.feedback.is_some() && is_replayed(spec) && Draft(spec).releases().all(is_here) && is_valid();
+    is_timed.then(|| of_spec(client, spec, out))?
+}
+
+/// Whether models are run at all: a series of ratings runs none.
+pub(super) fn is_replayed(spec: &ChallengeSpec) -> bool {
+    spec.metric.as_deref() != Some("rating")
+}
+
 /// Of a signed challenge, on a registered dataset if one is named.
 pub(super) fn of_challenge(
     client: &Client,
@@ -85,7 +102,7 @@ pub(super) fn span(seconds: f64) -> String {
     }
 }
 
-pub(super) fn text(found: &RunTime) -> String {
+pub(in crate::commands) fn text(found: &RunTime) -> String {
     let allowances = found.models.iter();
     let allowances: String = allowances
         .map(|one| {

@@ -63,6 +63,26 @@ pub fn found(
     Ok((file, notes))
 }
 
+/// Refuses a model that needs its images preprocessed or laid out differently from the served model, whose inputs were stored.
+pub(crate) fn check_preprocessing(served: &Signature, model: &Signature) -> Result<(), CommandError> {
+    let ([stored], [input]) = (served.inputs.as_slice(), model.inputs.as_slice()) else {
+        return Ok(());
+    };
+    let sizes = |shape: &[i64]| Vec::from_iter(shape.iter().copied().filter(|size| *size > 1));
+    let (theirs, ours) = (sizes(&stored.shape), sizes(&input.shape));
+    let pictures = stored.picture.as_ref().zip(input.picture.as_ref());
+    if pictures.is_some_and(|(theirs, ours)| theirs != ours)
+        || theirs.len() > 1 && ours.len() > 1 && theirs != ours
+    {
+        return Err(invalid(format!(
+            "the stored requests are preprocessed for {}, and {} needs other preprocessing or another shape; evaluate both on the \
+             original files",
+            served.title, model.title
+        )));
+    }
+    Ok(())
+}
+
 /// Refuses labels that would be read as indices of a model's classes while another column gives each of them another class's name.
 fn check_indices(file: &DatasetFile, model: &Signature) -> Result<(), CommandError> {
     let meant = meant(&file.summary().labels, &model.labels, file.classes());

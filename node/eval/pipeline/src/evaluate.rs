@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use fieldmark_eval::{Samples, Scored, compared};
 use fieldmark_imports::PredictionsWriter;
 use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind};
+use fieldmark_prediction::Signature;
 use fieldmark_providers::Kept;
 use fieldmark_results::{CommandError, Evaluated};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
@@ -28,6 +29,8 @@ pub struct Request {
     pub dataset: Option<String>,
     /// How a file is read.
     pub reading: ReadOptions,
+    /// The model for which the dataset's numbers were already preprocessed, if it is recorded traffic.
+    pub preprocessed_for: Option<Signature>,
     /// Most records to evaluate.
     pub limit: Option<u32>,
     /// Whether responses and checkpoints of earlier runs are ignored.
@@ -148,13 +151,19 @@ fn imported(
 /// Finds packaged models, and opens the data for them.
 fn open(
     host: &Context,
-    names: &[String],
-    data: (&str, &ReadOptions),
+    request: &Request,
+    (names, reading): (&[String], &ReadOptions),
 ) -> anyhow::Result<(Models, DatasetFile, Vec<String>)> {
     let spinner = host.spinner("loading the models");
     let models = Models::find(host, names, &spinner)?.on_gpus();
-    spinner.set_message(format!("reading {}", data.0));
-    let (file, notes) = crate::data::open(&**host, data, &models.signatures())?;
+    if let Some(served) = &request.preprocessed_for {
+        models
+            .signatures()
+            .iter()
+            .try_for_each(|model| crate::data::check_preprocessing(served, model))?;
+    }
+    spinner.set_message(format!("reading {}", request.data()));
+    let (file, notes) = crate::data::open(&**host, (request.data(), reading), &models.signatures())?;
     spinner.finish_and_clear();
     Ok((models, file, notes))
 }
@@ -185,7 +194,7 @@ fn run(
 
 /// Per-record results are streamed, because there may be more than memory holds.
 fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
-    let (models, file, notes) = open(host, &request.models, (request.data(), &request.reading))?;
+    let (models, file, notes) = open(host, request, (&request.models, &request.reading))?;
     let scorer = if file.summary().target == TargetKind::Value {
         &ABSOLUTE_ERROR
     } else {
@@ -255,7 +264,7 @@ fn classified(
         // Slices are evaluated on the task's records.
         (reading.label, reading.slices) = (Some(label.to_owned()), Vec::new());
     }
-    let (models, file, mut notes) = open(host, names, (request.data(), &reading))?;
+    let (models, file, mut notes) = open(host, request, (names, &reading))?;
     let summary = file.summary();
     if summary.target != TargetKind::Class || [summary.records, summary.rows] != [data.table_rows as u64; 2] {
         return Err(refused("it does not read each row of the table as one record with a class").into());

@@ -18,7 +18,7 @@ const WIDEST_STEP: i64 = 200_000;
 
 /// Where scores lie in a drawing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Scale {
+pub(crate) struct Scale {
     lo: i64,
     hi: i64,
     step: i64,
@@ -27,7 +27,7 @@ pub(super) struct Scale {
 impl Scale {
     /// A scale that holds every value, ends on grid lines and stays within 0 and 1; the whole of 0 to 1
     /// where there is none.
-    pub(super) fn over(values: impl Iterator<Item = Fixed>) -> Self {
+    pub(crate) fn over(values: impl Iterator<Item = Fixed>) -> Self {
         let bounds = values
             .map(|Fixed(value)| value.clamp(0, 1_000_000))
             .fold(None, |bounds, value| {
@@ -72,13 +72,13 @@ impl Scale {
     }
 
     /// Place of a score between 0 and 1.
-    pub(super) fn place(&self, Fixed(score): Fixed) -> f64 {
+    pub(crate) fn place(&self, Fixed(score): Fixed) -> f64 {
         let span = Fixed(self.hi - self.lo).to_f64();
         (Fixed(score.clamp(self.lo, self.hi) - self.lo).to_f64() / span).clamp(0.0, 1.0)
     }
 
     /// The grid lines.
-    pub(super) fn ticks(&self) -> Vec<Fixed> {
+    pub(crate) fn ticks(&self) -> Vec<Fixed> {
         let (lo, step) = (self.lo, self.step);
         let end = self.hi;
         (0..)
@@ -99,7 +99,7 @@ impl Scale {
     }
 
     /// The same as a percentage.
-    pub(super) fn percent_label(&self, tick: Fixed) -> String {
+    pub(crate) fn percent_label(&self, tick: Fixed) -> String {
         let digits = usize::from(self.step % 10_000 != 0);
         format!("{:.*}%", digits, 100.0 * tick.to_f64())
     }

@@ -1,0 +1,77 @@
+//! `evaluate --dataset feedback:NAME`: the labelled requests to a served model.
+
+use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_node::traffic::dataset::{Labelled, PREFIX};
+use fieldmark_pipeline::{Context, Outcome, Request};
+use fieldmark_protocol::RecordId;
+
+use crate::args::Global;
+use crate::client::Client;
+use crate::commands::{feedback, releases};
+use crate::failure::{Failure, classify};
+use crate::output::{Output, causes};
+
+/// Labelled requests in a temporary file.
+pub(super) struct Traffic {
+    /// As the user wrote it.
+    name: String,
+    labelled: Labelled,
+}
+
+impl Traffic {
+    /// If the request names recorded traffic, writes it to a file and makes the request read that.
+    pub(super) fn prepare(
+        global: &Global,
+        request: &mut Request,
+        out: &Output,
+    ) -> anyhow::Result<Option<Self>> {
+        let name = request.dataset.clone().unwrap_or_default();
+        let Some(model) = name.strip_prefix(PREFIX) else {
+            return Ok(None);
+        };
+        let client = Client::connect(global).ok();
+        let spinner = out.spinner("reading the labelled requests");
+        client.as_ref().map(feedback::catch_up).transpose()?;
+        let manifest = |id: &RecordId| match &client {
+            Some(client) => {
+                client
+                    .get::<ReleaseDetail>(&format!("releases/{id}"))
+                    .ok()?
+                    .into_read()
+                    .manifest
+            }
+            None => std::fs::read_to_string(
+                releases::laid_out(global, &id.to_string())
+                    .ok()?
+                    .join("fieldmark.toml"),
+            )
+            .ok(),
+        };
+        let (home, store) = feedback::stored(global)?;
+        let mut labelled = Labelled::write(&store, home.path(), model, &manifest)?;
+        spinner.finish_and_clear();
+        if client.is_none() {
+            labelled.notes.push(
+                "the node is not running, so requests and labels that are still queued are missing"
+                    .to_owned(),
+            );
+        }
+        request.reading = labelled.reading(std::mem::take(&mut request.reading))?;
+        request.dataset = Some(labelled.path().canonicalize()?.display().to_string());
+        request.preprocessed_for = labelled.signature.take();
+        Ok(Some(Self { name, labelled }))
+    }
+
+    /// Evaluates the models, and removes the file. The result and errors name the dataset as the user did.
+    pub(super) fn evaluate(self, host: &Context, request: &Request) -> anyhow::Result<Outcome> {
+        let named = |text: &str| text.replace(request.dataset.as_deref().unwrap_or_default(), &self.name);
+        let mut outcome = fieldmark_pipeline::evaluate(host, request).map_err(|error| {
+            let (exit, code) = classify(&error);
+            Failure::new(exit, code, named(&causes(&error)))
+        })?;
+        let notes = self.labelled.notes.iter().chain(&outcome.found.notes);
+        outcome.found.notes = notes.map(|note| named(note)).collect();
+        outcome.found.dataset.clone_from(&self.name);
+        Ok(outcome)
+    }
+}

@@ -1,0 +1,216 @@
+//! `feedback import`: labels and ratings from a table go to the node, or into its spool if it is not running.
+
+use fieldmark_api::feedback::{Feedback, FeedbackOutcome};
+use fieldmark_node::home::Home;
+use fieldmark_node::traffic::import::{self, Columns};
+use fieldmark_node_core::served;
+use fieldmark_node_data::ReadOptions;
+use serde::Serialize;
+
+use crate::args::Global;
+use crate::args::feedback::Import;
+use crate::client::{Client, data_dir};
+use crate::failure::{Exit, Failure, classify};
+use crate::output::Output;
+use crate::text;
+
+/// The most ids, reasons or labels that are printed; `--json` has more.
+const LISTED_MAX: usize = 5;
+
+/// The outcome of an import.
+#[derive(Serialize)]
+struct Summary<'a> {
+    #[serde(flatten)]
+    outcome: &'a FeedbackOutcome,
+    /// The number of rows without a label or rating.
+    empty: u64,
+}
+
+/// [`fieldmark_api::feedback::GiveFeedback`], without a copy of the items.
+#[derive(Serialize)]
+struct Chunk<'a> {
+    items: &'a [Feedback],
+}
+
+/// `feedback import`
+pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Result<()> {
+    let columns = Columns {
+        id: args.id.clone(),
+        label: args.label.clone(),
+        rating: args.rating.clone(),
+        scale: args.scale,
+        row: args.row.clone(),
+        model: args.model.clone(),
+    };
+    let reading = ReadOptions {
+        sheet: args.sheet.clone(),
+        encoding: args.encoding.clone(),
+        ..ReadOptions::default()
+    };
+    let (spinner, mut known) = (out.spinner(&format!("reading {}", args.file.display())), None);
+    let is_class = |label: &str| {
+        known
+            .get_or_insert_with(|| classes(global))
+            .iter()
+            .any(|class| class == label)
+    };
+    let imported = import::read(&args.file, &columns, reading, is_class)?;
+    spinner.finish_and_clear();
+    imported
+        .notes
+        .iter()
+        .for_each(|note| out.note(&text::plain(note)));
+    let (mut outcome, empty) = (imported.outcome, imported.empty);
+    outcome.merge(send(global, &imported.items, out)?);
+    out.result(
+        &Summary {
+            outcome: &outcome,
+            empty,
+        },
+        || outcome_text(&outcome, empty),
+    )?;
+    if outcome.accepted + outcome.queued > 0 {
+        return Ok(());
+    }
+    let why = match (outcome.unknown_ids.first(), outcome.rejected_ids.iter().next()) {
+        (_, Some((id, why))) => format!("no row could be used ('{id}': {why})"),
+        (Some(id), None) => format!(
+            "no id, such as '{id}', matches a stored request; check that '{}' has the ids that the requests were sent with, and that \
+             the server runs with --feedback",
+            args.id
+        ),
+        (None, None) => "no row has a label or a rating".to_owned(),
+    };
+    Err(Failure::new(
+        Exit::Failed,
+        "no-match",
+        format!("{}: {why}", args.file.display()),
+    )
+    .into())
+}
+
+/// The classes of the served models, as far as they are known.
+fn classes(global: &Global) -> Vec<String> {
+    // A stopped node has only what it stored earlier.
+    let _ = Client::connect(global).and_then(|client| super::catch_up(&client));
+    let models = super::stored(global).and_then(|(_, store)| Ok(served::traffic::models(&store)?));
+    models
+        .unwrap_or_default()
+        .into_iter()
+        .flat_map(|model| model.labels)
+        .collect()
+}
+
+/// Passes feedback to the node in chunks. What a stopped node does not take is queued.
+pub(super) fn send(global: &Global, items: &[Feedback], out: &Output) -> anyhow::Result<FeedbackOutcome> {
+    let unless_stopped = |error: anyhow::Error| {
+        if classify(&error).0 == Exit::NoNode {
+            Ok(())
+        } else {
+            Err(error)
+        }
+    };
+    let client = Client::connect(global);
+    let mut client = client
+        .map(Some)
+        .or_else(|error| unless_stopped(error).map(|()| None))?;
+    let (mut outcome, bar) = (
+        FeedbackOutcome::default(),
+        out.bar(items.len() as u64, "importing"),
+    );
+    for items in import::chunks(items) {
+        match client
+            .as_ref()
+            .map(|client| client.post::<FeedbackOutcome>("served/labels", &Chunk { items }))
+        {
+            Some(Ok(stored)) => outcome.merge(stored.into_read()),
+            failed => {
+                failed.and_then(Result::err).map(unless_stopped).transpose()?;
+                client = None;
+                outcome.merge(import::queue(&Home::open(&data_dir(global)?)?, items)?);
+            }
+        }
+        bar.inc(items.len() as u64);
+    }
+    bar.finish_and_clear();
+    Ok(outcome)
+}
+
+fn listed(items: impl Iterator<Item = String>, all: u64) -> String {
+    let shown: Vec<String> = items.take(LISTED_MAX).collect();
+    let more = if all > shown.len() as u64 {
+        ", … (--json lists up to 1,000)"
+    } else {
+        ""
+    };
+    format!("{}{more}", text::joined(&shown))
+}
+
+pub(super) fn outcome_text(outcome: &FeedbackOutcome, empty: u64) -> String {
+    let line = |count: u64, what: &str| {
+        if count > 0 {
+            format!("{count}{what}")
+        } else {
+            String::new()
+        }
+    };
+    let unknown = listed(outcome.unknown_ids.iter().cloned(), outcome.unknown);
+    let rejected = listed(
+        outcome
+            .rejected_ids
+            .iter()
+            .map(|(id, why)| format!("{id} ({why})")),
+        outcome.rejected,
+    );
+    let mut labels = Vec::from_iter(&outcome.unknown_labels);
+    labels.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+    let frequent = listed(
+        labels.iter().map(|(label, count)| format!("'{label}' ({count})")),
+        labels.len() as u64,
+    );
+    let is_queued = outcome.queued > 0 && outcome.accepted == 0;
+    text::fields(&[
+        (
+            "accepted",
+            if is_queued {
+                String::new()
+            } else {
+                outcome.accepted.to_string()
+            },
+        ),
+        (
+            "queued",
+            line(
+                outcome.queued,
+                "; the node is not running, and matches them when it starts",
+            ),
+        ),
+        (
+            "corrected",
+            line(outcome.corrected, " replaced a different label or rating"),
+        ),
+        (
+            "late",
+            line(
+                outcome.late,
+                " came after their window was reported, and count locally only",
+            ),
+        ),
+        ("empty", line(empty, " without a value")),
+        (
+            "unknown ids",
+            line(
+                outcome.unknown,
+                &format!(" never served, not sampled or expired: {unknown}"),
+            ),
+        ),
+        ("rejected", line(outcome.rejected, &format!(": {rejected}"))),
+        (
+            "unknown labels",
+            line(
+                outcome.unknown_labels.values().sum(),
+                &format!(" not among the model's classes, counted as incorrect: {frequent}"),
+            ),
+        ),
+    ])
+}

@@ -1,0 +1,164 @@
+//! `feedback show`: the local report on production traffic.
+
+use anyhow::Context as _;
+use fieldmark_api::traffic::{ModelTraffic, TrafficReport, TrafficScores};
+use fieldmark_pages::{estimate_text, period_start, traffic_findings};
+
+use crate::args::Global;
+use crate::args::feedback::Show;
+use crate::client::{Client, encoded};
+use crate::output::Output;
+use crate::text;
+
+/// `feedback show`
+pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result<()> {
+    let query = args
+        .model
+        .as_ref()
+        .map(|model| format!("?model={}", encoded(model)));
+    let (client, spinner) = (
+        Client::connect(global)?,
+        out.spinner("reading the stored requests"),
+    );
+    let report = client.get::<TrafficReport>(&format!("served/report{}", query.unwrap_or_default()))?;
+    spinner.finish_and_clear();
+    if let Some(path) = &args.html {
+        let written = std::fs::write(path, fieldmark_pages::traffic(&report));
+        written.with_context(|| format!("{}: cannot write the file", path.display()))?;
+        out.note(&format!("wrote the HTML report to {}", path.display()));
+    }
+    out.result(&report, || report_text(&report))
+}
+
+fn report_text(report: &TrafficReport) -> String {
+    let mut parts: Vec<String> = report.models.iter().map(model_text).collect();
+    if parts.is_empty() {
+        parts.push(
+            "no predictions have been served; record requests with `fieldmark serve MODEL --feedback`"
+                .to_owned(),
+        );
+    } else if report
+        .models
+        .iter()
+        .any(|model| model.overall.labelled + model.overall.rated > 0)
+    {
+        parts.push(
+            "Brackets are 95% confidence intervals. Scores describe the requests that have a label or a rating, so they are biased if \
+             those are not typical."
+                .to_owned(),
+        );
+    } else {
+        parts.push("Add labels or ratings with `fieldmark feedback import`.".to_owned());
+    }
+    let storage = &report.storage;
+    let (bytes, most) = (text::bytes(storage.bytes), text::bytes(storage.bytes_max));
+    let warnings: String = storage
+        .warnings
+        .iter()
+        .flat_map(|warning| ["\nwarning: ", warning])
+        .collect();
+    parts.push(format!(
+        "Storage: {bytes} of {most}; requests are kept for {} days{warnings}",
+        storage.days
+    ));
+    parts.join("\n\n")
+}
+
+fn labelled(scores: &TrafficScores) -> String {
+    format!("{} ({:.1}%)", scores.labelled, scores.coverage * 100.0)
+}
+
+fn model_text(model: &ModelTraffic) -> String {
+    let overall = &model.overall;
+    let mut fields = vec![
+        ("model", model.name.clone()),
+        ("requests", overall.requests.to_string()),
+        ("labelled", labelled(overall)),
+    ];
+    fields.extend(
+        overall
+            .accuracy
+            .map(|_| ("accuracy", estimate_text(overall.accuracy))),
+    );
+    if overall.rated > 0 {
+        fields.extend([
+            ("rated", overall.rated.to_string()),
+            ("satisfaction", estimate_text(overall.satisfaction)),
+        ]);
+    }
+    fields.extend(traffic_findings(model));
+    let mut parts = vec![text::fields(&fields)];
+    if model.periods.len() > 1 {
+        let periods = model
+            .periods
+            .iter()
+            .map(|period| (period_start(period.from_ms, model.period_seconds), &period.scores));
+        parts.push(table("from (UTC)", periods, overall));
+    }
+    if !model.slices.is_empty() {
+        let slices = model
+            .slices
+            .iter()
+            .map(|slice| (slice.name.clone(), &slice.scores));
+        let others = model
+            .other_slices
+            .iter()
+            .map(|scores| ("(other or none)".to_owned(), scores));
+        parts.push(table("slice", slices.chain(others), overall));
+    }
+    parts.join("\n\n")
+}
+
+/// A table without the columns that are empty for the whole model.
+fn table<'a>(
+    heading: &str,
+    rows: impl Iterator<Item = (String, &'a TrafficScores)>,
+    overall: &TrafficScores,
+) -> String {
+    fn shown<T>(cells: [T; 7], overall: &TrafficScores) -> Vec<T> {
+        let counts = [
+            1,
+            1,
+            overall.failed,
+            overall.labelled,
+            overall.labelled,
+            overall.rated,
+            overall.rated,
+        ];
+        cells
+            .into_iter()
+            .zip(counts)
+            .filter_map(|(cell, count)| (count > 0).then_some(cell))
+            .collect()
+    }
+    let row = |(name, scores): (String, &TrafficScores)| {
+        let [requests, failed, rated] =
+            [scores.requests, scores.failed, scores.rated].map(|count| count.to_string());
+        let [accuracy, satisfaction] = [scores.accuracy, scores.satisfaction].map(estimate_text);
+        shown(
+            [
+                name,
+                requests,
+                failed,
+                labelled(scores),
+                accuracy,
+                rated,
+                satisfaction,
+            ],
+            overall,
+        )
+    };
+    let header = shown(
+        [
+            heading,
+            "requests",
+            "failed",
+            "labelled",
+            "accuracy",
+            "rated",
+            "satisfaction",
+        ],
+        overall,
+    );
+    text::table(&header, &Vec::from_iter(rows.map(row)))
+}

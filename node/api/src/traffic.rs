@@ -1,0 +1,145 @@
+//! The local report on production traffic. It is exact, and never leaves the machine.
+
+use fieldmark_protocol::RecordId;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::feedback::{CalibrationDrift, Served};
+
+/// Query for the report.
+#[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+pub struct AskTraffic {
+    /// Only this model, as `name` or `name@version`. Default: all models.
+    pub model: Option<String>,
+}
+
+/// Quality, coverage and drift of the served models.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficReport {
+    /// Counts by release. No predictions are listed.
+    #[serde(flatten)]
+    pub served: Served,
+    /// One entry for each version of a model, by name.
+    pub models: Vec<ModelTraffic>,
+    /// Storage of the traffic of all models.
+    pub storage: TrafficStorage,
+}
+
+/// The stored requests to one version of a model.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ModelTraffic {
+    /// ID of the Release record, or of the model's description if it is not a release.
+    pub release: RecordId,
+    /// `name@version`, or the name of an upstream model.
+    pub name: String,
+    /// All its requests.
+    #[serde(flatten)]
+    pub overall: TrafficScores,
+    /// Length of each period, in seconds.
+    pub period_seconds: u64,
+    /// The periods that have requests, oldest first; at most 32.
+    pub periods: Vec<TrafficPeriod>,
+    /// The 32 largest slices, largest first.
+    pub slices: Vec<TrafficSlice>,
+    /// The requests in all other slices, or in none; absent if there are no such requests or no slices.
+    pub other_slices: Option<TrafficScores>,
+    /// Whether the model's confidence still matches its accuracy.
+    pub calibration: CalibrationDrift,
+    /// Drift of the predicted classes; absent for free text, and with too few requests or periods.
+    pub prediction_drift: Option<TrafficDrift>,
+    /// Drift of the inputs' outlier scores; absent without a drift reference, and with too few requests or periods.
+    pub input_drift: Option<TrafficDrift>,
+}
+
+/// Counts and scores of some requests. Each row of a batch counts as a request.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficScores {
+    /// Number of stored requests.
+    pub requests: u64,
+    /// Number without a response. With a label, they count as incorrect.
+    pub failed: u64,
+    /// Number with a label, except those labelled in least-confident-first order.
+    pub labelled: u64,
+    /// Number with a rating.
+    pub rated: u64,
+    /// The fraction of requests that are labelled.
+    pub coverage: f64,
+    /// Accuracy on the labelled requests.
+    pub accuracy: Option<TrafficEstimate>,
+    /// Mean rating, from 0 (worst) to 1 (best).
+    pub satisfaction: Option<TrafficEstimate>,
+}
+
+/// A mean with its 95% confidence interval.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficEstimate {
+    /// The mean.
+    pub value: f64,
+    /// Lower bound.
+    pub lo: f64,
+    /// Upper bound.
+    pub hi: f64,
+}
+
+/// The requests that were served in one period.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficPeriod {
+    /// Its start, in Unix milliseconds.
+    pub from_ms: u64,
+    /// Its counts and scores.
+    #[serde(flatten)]
+    pub scores: TrafficScores,
+}
+
+/// The requests of one slice.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficSlice {
+    /// Its name, in lower case.
+    pub name: String,
+    /// Its counts and scores.
+    #[serde(flatten)]
+    pub scores: TrafficScores,
+}
+
+/// A comparison of the latest requests with all earlier ones.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficDrift {
+    /// Start of the latest requests, in Unix milliseconds.
+    pub since_ms: u64,
+    /// Number of latest requests.
+    pub records: u64,
+    /// Number of earlier requests.
+    pub earlier_records: u64,
+    /// Population stability index.
+    pub psi: Option<f64>,
+    /// Whether the χ² or the Kolmogorov-Smirnov test finds a significant difference.
+    pub drifted: bool,
+    /// The class or bin whose frequency changed most.
+    pub most_changed: String,
+    /// Its fraction of the earlier requests.
+    pub earlier_fraction: f64,
+    /// Its fraction of the latest requests.
+    pub latest_fraction: f64,
+}
+
+/// Storage of the recorded traffic, and what could not be stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficStorage {
+    /// Bytes that count towards the limit.
+    pub bytes: u64,
+    /// The limit, `serving.bytes_max`.
+    pub bytes_max: u64,
+    /// The retention period, `serving.days`.
+    pub days: u64,
+    /// Samples that servers dropped.
+    pub dropped: u64,
+    /// Requests that were not stored, because an earlier one had the same id.
+    pub duplicates: u64,
+    /// Requests that the disk limit deleted early.
+    pub displaced: u64,
+    /// Queued labels and ratings that matched no request.
+    pub unmatched: u64,
+    /// What to do about each of these.
+    pub warnings: Vec<String>,
+}

@@ -1,0 +1,344 @@
+//! The local report on a model's traffic: accuracy and satisfaction over time and by slice, label coverage and drift.
+//!
+//! It is computed in one pass over predictions in any order, in memory that does not grow with their number.
+
+use std::collections::BTreeMap;
+
+use fieldmark_api::feedback::CalibrationDrift;
+use fieldmark_api::traffic::{
+    ModelTraffic, TrafficDrift, TrafficEstimate, TrafficPeriod, TrafficScores, TrafficSlice, TrafficStorage,
+};
+use fieldmark_fl::drift::comparison::{RECORDS_MIN, compare};
+use fieldmark_fl::drift::{Distribution, LEVEL};
+use fieldmark_fl::paired::Answers;
+use fieldmark_protocol::RecordId;
+use fieldmark_results::traffic::ServedModel;
+
+use super::traffic::Totals;
+use super::{Keeping, Prediction};
+
+/// The most periods, and the most slices, of a model's report.
+pub const ROWS_MAX: usize = 32;
+/// The most slices that are counted separately.
+const SLICES_MAX: usize = 1_024;
+/// The most classes or bins that are counted separately in a period.
+const BINS_MAX: usize = 4_096;
+const MINUTE_MS: u64 = 60_000;
+const DAY_MS: u64 = 1_440 * MINUTE_MS;
+/// Lengths of periods in minutes. Each divides the next, so that periods can be merged. Longer ones double.
+const PERIODS: [u64; 7] = [1, 10, 60, 360, 1_440, 10_080, 40_320];
+/// Scores are counted in this many steps, which is exact for every scale of up to 11 points.
+const STEPS: u16 = 2_520;
+
+/// Whether `name` or `name@version` refers to a model.
+#[must_use]
+pub fn is_named(model: &ServedModel, name: &str) -> bool {
+    model.name == name.trim_end_matches(":latest") || model.title() == name
+}
+
+fn merge<K: Ord>(counts: &mut BTreeMap<K, u64>, more: BTreeMap<K, u64>) {
+    for (key, count) in more {
+        *counts.entry(key).or_default() += count;
+    }
+}
+
+/// How often each score occurred.
+#[derive(Debug, Clone, Default)]
+struct Histogram(BTreeMap<u16, u64>);
+
+impl Histogram {
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "clamped to 0 to STEPS"
+    )]
+    fn add(&mut self, score: Option<f64>) {
+        if let Some(score) = score {
+            *self
+                .0
+                .entry((score.clamp(0.0, 1.0) * f64::from(STEPS)).round() as u16)
+                .or_default() += 1;
+        }
+    }
+
+    fn count(&self) -> u64 {
+        self.0.values().sum()
+    }
+
+    /// The mean, with the interval that `evaluate` gives it.
+    fn estimate(&self) -> Option<TrafficEstimate> {
+        let mut answers = Answers::of_classes(1);
+        for (step, count) in &self.0 {
+            for _ in 0..*count {
+                answers.begin_record();
+                answers.scored(0, [f64::from(*step) / f64::from(STEPS)]);
+            }
+        }
+        answers.score(0).map(|score| TrafficEstimate {
+            value: score.value,
+            lo: score.low,
+            hi: score.high,
+        })
+    }
+}
+
+#[derive(Debug, Clone, Default)]
+struct Counts {
+    requests: u64,
+    failed: u64,
+    correct: Histogram,
+    ratings: Histogram,
+}
+
+impl Counts {
+    fn add(&mut self, kept: &Prediction, is_correct: Option<bool>) {
+        self.requests += 1;
+        self.failed += u64::from(kept.is_unanswered);
+        self.correct.add(is_correct.map(f64::from));
+        self.ratings.add(kept.rating.map(|rating| rating.satisfaction));
+    }
+
+    fn merge(&mut self, other: Self) {
+        self.requests += other.requests;
+        self.failed += other.failed;
+        merge(&mut self.correct.0, other.correct.0);
+        merge(&mut self.ratings.0, other.ratings.0);
+    }
+
+    fn scores(&self) -> TrafficScores {
+        TrafficScores {
+            requests: self.requests,
+            failed: self.failed,
+            labelled: self.correct.count(),
+            rated: self.ratings.count(),
+            coverage: self.correct.count() as f64 / self.requests.max(1) as f64,
+            accuracy: self.correct.estimate(),
+            satisfaction: self.ratings.estimate(),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+struct Period {
+    counts: Counts,
+    classes: BTreeMap<String, u64>,
+    bins: BTreeMap<u16, u64>,
+}
+
+/// The counts of one model's predictions.
+#[derive(Debug)]
+pub struct Report {
+    period_ms: u64,
+    /// By start.
+    periods: BTreeMap<u64, Period>,
+    slices: BTreeMap<String, Counts>,
+    other_slices: Counts,
+}
+
+impl Default for Report {
+    fn default() -> Self {
+        Self {
+            period_ms: MINUTE_MS,
+            periods: BTreeMap::new(),
+            slices: BTreeMap::new(),
+            other_slices: Counts::default(),
+        }
+    }
+}
+
+impl Report {
+    /// Counts a prediction. A label that was given in least-confident-first order is left out, because it would bias the accuracy.
+    pub fn add(&mut self, kept: &Prediction) {
+        let is_local = kept.truth.as_ref().is_some_and(|truth| truth.local);
+        let is_correct = kept.correct().filter(|_| !is_local);
+        let period = self
+            .periods
+            .entry(kept.at_ms - kept.at_ms % self.period_ms)
+            .or_default();
+        period.counts.add(kept, is_correct);
+        if let Some(count) = period
+            .classes
+            .get_mut(&kept.answer)
+            .filter(|_| !kept.is_unanswered)
+        {
+            *count += 1;
+        } else if !kept.is_free_text && !kept.is_unanswered && period.classes.len() < BINS_MAX {
+            period.classes.insert(kept.answer.clone(), 1);
+        }
+        if let Some(bin) = kept.outlying {
+            *period.bins.entry(bin).or_default() += 1;
+        }
+        // Series ignore case too.
+        let slice = kept.slice.as_deref().map(str::to_ascii_lowercase);
+        match slice.filter(|slice| self.slices.len() < SLICES_MAX || self.slices.contains_key(slice)) {
+            Some(slice) => self.slices.entry(slice).or_default().add(kept, is_correct),
+            None => self.other_slices.add(kept, is_correct),
+        }
+        while self.span_ms() / self.period_ms >= ROWS_MAX as u64 {
+            self.lengthen_periods();
+        }
+    }
+
+    fn span_ms(&self) -> u64 {
+        let ends = self.periods.first_key_value().zip(self.periods.last_key_value());
+        ends.map_or(0, |((first, _), (last, _))| last - first)
+    }
+
+    fn lengthen_periods(&mut self) {
+        let longer = PERIODS
+            .iter()
+            .map(|minutes| minutes * MINUTE_MS)
+            .find(|length| *length > self.period_ms);
+        self.period_ms = longer.unwrap_or(self.period_ms.saturating_mul(2));
+        for (from_ms, short) in std::mem::take(&mut self.periods) {
+            let long = self
+                .periods
+                .entry(from_ms - from_ms % self.period_ms)
+                .or_default();
+            long.counts.merge(short.counts);
+            merge(&mut long.classes, short.classes);
+            merge(&mut long.bins, short.bins);
+        }
+    }
+
+    /// Compares the latest period with the earlier ones. A period that has just begun is joined with those before it.
+    fn drift<K: Ord + Clone + ToString>(
+        &self,
+        of: impl Fn(&Period) -> &BTreeMap<K, u64>,
+    ) -> Option<TrafficDrift> {
+        let mut counts: BTreeMap<K, (u64, u64)> = BTreeMap::new();
+        let (mut earlier_records, mut records, mut since_ms) = (0, 0, 0);
+        for (from_ms, period) in self.periods.iter().rev() {
+            let is_latest = records < RECORDS_MIN;
+            since_ms = if is_latest { *from_ms } else { since_ms };
+            for (key, count) in of(period) {
+                let (earlier, latest) = counts.entry(key.clone()).or_default();
+                let (cell, total) = if is_latest {
+                    (latest, &mut records)
+                } else {
+                    (earlier, &mut earlier_records)
+                };
+                *cell += count;
+                *total += count;
+            }
+        }
+        if earlier_records < RECORDS_MIN {
+            return None;
+        }
+        let (earlier, latest): (Vec<u64>, Vec<u64>) = counts.values().copied().unzip();
+        let reference = Distribution {
+            name: String::new(),
+            edges: Vec::new(),
+            counts: earlier,
+            not_finite: 0,
+        };
+        // Predictions and inputs share the false alarm rate.
+        let finding = compare(&reference, &latest, 0, LEVEL / 2.0);
+        let fractions = counts.iter().map(|(key, (earlier, latest))| {
+            (
+                key,
+                *earlier as f64 / earlier_records as f64,
+                *latest as f64 / records as f64,
+            )
+        });
+        let (key, earlier_fraction, latest_fraction) =
+            fractions.max_by(|one, other| (one.1 - one.2).abs().total_cmp(&(other.1 - other.2).abs()))?;
+        Some(TrafficDrift {
+            since_ms,
+            records,
+            earlier_records,
+            psi: finding.psi.filter(|psi| psi.is_finite()),
+            drifted: finding.drifted,
+            most_changed: key.to_string(),
+            earlier_fraction,
+            latest_fraction,
+        })
+    }
+
+    /// The report.
+    #[must_use]
+    pub fn finish(self, release: RecordId, name: String, calibration: CalibrationDrift) -> ModelTraffic {
+        let (prediction_drift, input_drift) = (
+            self.drift(|period| &period.classes),
+            self.drift(|period| &period.bins),
+        );
+        let (mut overall, mut periods) = (Counts::default(), Vec::new());
+        for (from_ms, period) in self.periods {
+            periods.push(TrafficPeriod {
+                from_ms,
+                scores: period.counts.scores(),
+            });
+            overall.merge(period.counts);
+        }
+        let (mut slices, mut others) = (Vec::from_iter(self.slices), self.other_slices);
+        slices.sort_by_key(|(_, counts)| std::cmp::Reverse(counts.requests));
+        for (_, counts) in slices.split_off(slices.len().min(ROWS_MAX)) {
+            others.merge(counts);
+        }
+        ModelTraffic {
+            release,
+            name,
+            overall: overall.scores(),
+            period_seconds: self.period_ms / 1_000,
+            periods,
+            other_slices: (others.requests > 0 && !slices.is_empty()).then(|| others.scores()),
+            slices: slices
+                .into_iter()
+                .map(|(name, counts)| TrafficSlice {
+                    name,
+                    scores: counts.scores(),
+                })
+                .collect(),
+            calibration,
+            prediction_drift,
+            input_drift,
+        }
+    }
+}
+
+/// Storage against its limits, and what to do about traffic that was lost.
+#[must_use]
+pub fn storage(totals: &Totals, keeping: &Keeping) -> TrafficStorage {
+    let losses = [
+        (
+            totals.dropped,
+            "samples dropped by servers, because their queue or the spool was full",
+            "keep the node running, or lower --feedback-rate",
+        ),
+        (
+            totals.duplicates,
+            "requests not stored, because an earlier one had the same id",
+            "give every request its own id",
+        ),
+        (
+            totals.displaced,
+            "requests deleted early, because the disk limit was reached",
+            "raise serving.bytes_max in config.toml, or lower --feedback-rate",
+        ),
+        (
+            totals.unmatched,
+            "queued labels and ratings that matched no request",
+            "import them again while the node is running to list their ids",
+        ),
+    ];
+    let losses = losses.into_iter().filter(|(count, ..)| *count > 0);
+    let mut warnings: Vec<String> = losses
+        .map(|(count, what, fix)| format!("{what}: {count}; {fix}"))
+        .collect();
+    if keeping.inputs_max == 0 {
+        warnings.push("nothing is recorded, because serving.keep is 0 in config.toml".to_owned());
+    }
+    TrafficStorage {
+        bytes: totals.bytes,
+        bytes_max: keeping.bytes_max,
+        days: keeping.age_ms_max / DAY_MS,
+        dropped: totals.dropped,
+        duplicates: totals.duplicates,
+        displaced: totals.displaced,
+        unmatched: totals.unmatched,
+        warnings,
+    }
+}
+
+#[cfg(test)]
+mod tests;

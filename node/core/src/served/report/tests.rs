@@ -1,0 +1,166 @@
+//! The local report, on predictions whose scores are known.
+
+use fieldmark_protocol::ServedId;
+
+use super::*;
+use crate::served::{Rating, Truth};
+
+fn served(at_ms: u64, answer: &str, label: Option<&str>) -> Prediction {
+    let model = ServedModel {
+        id: RecordId::new([1; 32]),
+        name: "triage".into(),
+        version: "1.0.0".into(),
+        labels: vec!["bug".into(), "refund".into()],
+        manifest: None,
+    };
+    Prediction {
+        answer: answer.into(),
+        is_unanswered: answer.is_empty(),
+        truth: label.map(|label| Truth {
+            label: label.into(),
+            at_ms,
+            local: false,
+        }),
+        ..Prediction::unanswered(ServedId::new([0; 16]), &model, at_ms)
+    }
+}
+
+fn report(predictions: impl IntoIterator<Item = Prediction>) -> ModelTraffic {
+    let mut report = Report::default();
+    predictions.into_iter().for_each(|kept| report.add(&kept));
+    let calibration = CalibrationDrift {
+        records: 0,
+        error: 0.0,
+        statistic: None,
+        threshold: None,
+        drifted: false,
+    };
+    report.finish(RecordId::new([1; 32]), "triage@1.0.0".into(), calibration)
+}
+
+#[test]
+fn failed_requests_are_incorrect_and_local_labels_are_left_out() {
+    let mut local = served(0, "bug", Some("refund"));
+    local.truth.as_mut().unwrap().local = true;
+    let groups = [
+        (served(0, "bug", Some("bug")), 80),
+        (served(0, "bug", Some("refund")), 15),
+        (served(0, "", Some("bug")), 5),
+    ];
+    let groups = groups
+        .into_iter()
+        .chain([(served(0, "bug", None), 70), (local, 30)]);
+    let overall = report(groups.flat_map(|(kept, count)| vec![kept; count])).overall;
+    assert_eq!(
+        (overall.requests, overall.labelled, overall.failed),
+        (200, 100, 5)
+    );
+    // Wilson's interval of 80 in 100.
+    let accuracy = overall.accuracy.unwrap();
+    for (found, expected) in [
+        (accuracy.value, 0.8),
+        (accuracy.lo, 0.7112),
+        (accuracy.hi, 0.8666),
+        (overall.coverage, 0.5),
+    ] {
+        assert!((found - expected).abs() < 1e-4, "{found} {expected}");
+    }
+    assert_eq!(overall.satisfaction, None);
+}
+
+#[test]
+fn satisfaction_is_the_mean_rating() {
+    let rated = |satisfaction| Prediction {
+        rating: Some(Rating {
+            satisfaction,
+            at_ms: 0,
+        }),
+        ..served(0, "bug", None)
+    };
+    let overall = report([0.25, 0.75, 1.0, 1.0].map(rated)).overall;
+    let found = overall.satisfaction.unwrap();
+    assert!(
+        (found.value - 0.75).abs() < 1e-9 && found.lo < 0.75 && found.hi > 0.75,
+        "{found:?}"
+    );
+    assert_eq!((overall.rated, overall.accuracy), (4, None));
+}
+
+#[test]
+fn periods_are_bounded_and_do_not_depend_on_the_order() {
+    let hourly = |hour: u64| {
+        served(
+            hour * 3_600_000,
+            "bug",
+            Some(if hour < 360 { "bug" } else { "refund" }),
+        )
+    };
+    let found = report((0..720).map(hourly));
+    assert_eq!((found.period_seconds, found.periods.len()), (86_400, 30));
+    assert!(found.periods.iter().all(|period| period.scores.requests == 24));
+    assert!(found.periods[14].scores.accuracy.unwrap().value > 0.99);
+    assert!(found.periods[15].scores.accuracy.unwrap().value < 0.01);
+    assert_eq!(found, report((0..720).map(|at| hourly(at * 77 % 720))));
+    assert_eq!(
+        report([0, u64::MAX].map(|at_ms| served(at_ms, "bug", None)))
+            .periods
+            .len(),
+        2
+    );
+}
+
+#[test]
+fn slices_are_bounded_and_add_up() {
+    let sliced = |slice: String| Prediction {
+        slice: Some(slice),
+        ..served(0, "bug", Some("bug"))
+    };
+    let names = ["North", "north"]
+        .map(str::to_owned)
+        .into_iter()
+        .chain((0..2_000).map(|at| format!("user-{at}")));
+    let found = report(names.map(sliced).chain([served(0, "bug", None)]));
+    assert_eq!(
+        (found.slices[0].name.as_str(), found.slices[0].scores.requests),
+        ("north", 2)
+    );
+    assert_eq!(
+        (found.slices.len(), found.other_slices.unwrap().requests),
+        (ROWS_MAX, 2_003 - 33)
+    );
+    assert_eq!(report([served(0, "bug", None)]).other_slices, None);
+}
+
+#[test]
+fn drift_compares_the_latest_period_with_the_earlier_ones() {
+    let day = |day: u64, refunds: u64| {
+        (0..200).map(move |at| Prediction {
+            outlying: Some(u16::from(at % 2 == 0)),
+            ..served(day * DAY_MS, if at < refunds { "refund" } else { "bug" }, None)
+        })
+    };
+    let found = report(day(0, 40).chain(day(1, 40)).chain(day(2, 120)));
+    let drift = found.prediction_drift.unwrap();
+    assert!(
+        drift.drifted && (drift.since_ms, drift.records, drift.earlier_records) == (2 * DAY_MS, 200, 400),
+        "{drift:?}"
+    );
+    assert!(!found.input_drift.unwrap().drifted);
+    assert!(
+        !report(day(0, 40).chain(day(1, 44)))
+            .prediction_drift
+            .unwrap()
+            .drifted
+    );
+    assert_eq!(report(day(0, 40)).prediction_drift, None);
+}
+
+#[test]
+fn every_loss_has_its_advice() {
+    let mut totals = Totals::default();
+    assert!(storage(&totals, &Keeping::default()).warnings.is_empty());
+    (totals.dropped, totals.displaced) = (3, 7);
+    let found = storage(&totals, &Keeping::default());
+    assert_eq!((found.days, found.warnings.len()), (30, 2));
+    assert!(found.warnings[1].contains(": 7; raise serving.bytes_max"));
+}

@@ -1,0 +1,415 @@
+//! The labelled requests to a model as a dataset, for `evaluate --dataset feedback:NAME`.
+//!
+//! They are written to a private Parquet file in the data directory, which is removed after the run. It is never registered, so it
+//! has no privacy budget and cannot enter a challenge.
+
+mod cells;
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::Path;
+
+use anyhow::Context as _;
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::served::report::{ROWS_MAX, is_named};
+use fieldmark_node_core::served::{self, Prediction, view};
+use fieldmark_node_data::{ReadOptions, SliceRule, alike};
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::manifest::{Manifest, TEXT_PAIR};
+use fieldmark_protocol::{RecordId, ServedId, text};
+use fieldmark_results::traffic::ServedModel;
+use fieldmark_tables::{ParquetWriter, Table, Values};
+use tempfile::NamedTempFile;
+
+use cells::Cell;
+
+/// What the name of such a dataset starts with.
+pub const PREFIX: &str = "feedback:";
+const FILE_PREFIX: &str = ".feedback-";
+const ID: &str = "record_id";
+const SLICE: &str = "request_slice";
+/// The bytes of cells that are held in memory.
+const CHUNK_BYTES: usize = 64 << 20;
+/// The most models that an error lists.
+const LISTED_MAX: usize = 10;
+
+const NO_INPUT: &str = "their input is not stored (it was too large, or has been pruned)";
+const NO_LABEL: &str = "they are only marked as incorrect, without the correct response";
+const NO_CLASS: &str = "their label is not a class of the model (`feedback show` counts them as incorrect)";
+const OTHER_INPUTS: &str = "they were sent to a version with other inputs or image preprocessing";
+
+/// The labelled requests in a file.
+#[derive(Debug)]
+pub struct Labelled {
+    file: NamedTempFile,
+    label: &'static str,
+    columns: Vec<String>,
+    slices: Vec<SliceRule>,
+    has_gaps: bool,
+    /// The model whose inputs the file holds; `None` for an upstream model.
+    pub signature: Option<Signature>,
+    /// What was left out, and why.
+    pub notes: Vec<String>,
+}
+
+/// The error for a model without stored requests.
+pub(crate) fn no_traffic<'n>(name: &str, known: impl Iterator<Item = &'n str>) -> String {
+    let known: Vec<&str> = known.take(LISTED_MAX).collect();
+    match known.as_slice() {
+        [] => format!(
+            "no requests to '{name}' are stored; record them with `fieldmark serve {name} --feedback`"
+        ),
+        known => format!(
+            "no requests to '{name}' are stored (models with requests: {})",
+            known.join(", ")
+        ),
+    }
+}
+
+/// Removes the files of evaluations that were killed. Those in use are locked.
+pub fn remove_stale(data_dir: &Path) {
+    for entry in std::fs::read_dir(data_dir).into_iter().flatten().flatten() {
+        let is_ours = entry.file_name().to_string_lossy().starts_with(FILE_PREFIX);
+        if is_ours && File::open(entry.path()).is_ok_and(|file| file.try_lock().is_ok()) {
+            // The next evaluation tries again.
+            let _ = std::fs::remove_file(entry.path());
+        }
+    }
+}
+
+/// The labelled requests to a model, before their inputs are read.
+#[derive(Default)]
+struct Selection {
+    /// Oldest first.
+    requests: Vec<(u64, ServedId, RecordId)>,
+    models: BTreeMap<RecordId, Option<ServedModel>>,
+    /// The largest slices, in lower case.
+    slices: Vec<String>,
+}
+
+impl Selection {
+    fn of(store: &dyn Read, name: &str) -> anyhow::Result<Self> {
+        let (mut found, mut slices, mut stored) = (Self::default(), BTreeMap::<String, u64>::new(), 0u64);
+        view::each(store, |kept| {
+            if let std::collections::btree_map::Entry::Vacant(new) = found.models.entry(kept.release) {
+                new.insert(served::model(store, &kept.release)?);
+            }
+            if found
+                .model(&kept.release)
+                .is_some_and(|model| is_named(model, name))
+            {
+                stored += 1;
+                if kept.truth.is_some_and(|truth| !truth.local) {
+                    found.requests.push((kept.at_ms, kept.request_id, kept.release));
+                    kept.slice
+                        .iter()
+                        .for_each(|slice| *slices.entry(slice.to_ascii_lowercase()).or_default() += 1);
+                }
+            }
+            Ok(())
+        })?;
+        if stored == 0 {
+            let known: Vec<String> = found.models.values().flatten().map(ServedModel::title).collect();
+            return Err(
+                CommandError::new("not-found", no_traffic(name, known.iter().map(String::as_str))).into(),
+            );
+        }
+        anyhow::ensure!(
+            !found.requests.is_empty(),
+            "none of the {stored} stored requests to '{name}' has a label; add labels with `fieldmark feedback import`"
+        );
+        found.requests.sort_unstable();
+        let mut slices = Vec::from_iter(slices);
+        slices.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        found.slices = slices
+            .into_iter()
+            .take(ROWS_MAX)
+            .map(|(slice, _)| slice)
+            .collect();
+        Ok(found)
+    }
+
+    fn model(&self, id: &RecordId) -> Option<&ServedModel> {
+        self.models.get(id)?.as_ref()
+    }
+
+    /// A rule for each slice. Cells hold `s0`, `s1`, …, so that a slice named `7` is not read as a feature.
+    fn rules(&self, notes: &mut Vec<String>) -> Vec<SliceRule> {
+        let rule = |(at, own): (usize, &String)| {
+            let is_valid = text::name("a slice", own).is_ok() && own != "clean" && !own.starts_with("slice.");
+            let slice = if is_valid {
+                own.clone()
+            } else {
+                format!("slice.{}", at + 1)
+            };
+            notes.extend((!is_valid).then(|| format!("the slice '{own}' is shown as {slice}")));
+            SliceRule {
+                slice,
+                condition: format!("{SLICE} = 's{at}'"),
+            }
+        };
+        self.slices.iter().enumerate().map(rule).collect()
+    }
+}
+
+/// The rows that are not written yet.
+struct Rows {
+    names: Vec<String>,
+    columns: Vec<Values>,
+    bytes: usize,
+    writer: ParquetWriter<File>,
+}
+
+impl Rows {
+    fn new(file: File, like: &[(String, Cell)]) -> anyhow::Result<Self> {
+        let empty = |(name, cell): &(String, Cell)| (name.clone(), cell.empty_column());
+        let writer = ParquetWriter::new(file, &Table::new(like.iter().map(empty).collect())?)?;
+        let (names, columns) = like.iter().map(empty).unzip();
+        Ok(Self {
+            names,
+            columns,
+            bytes: 0,
+            writer,
+        })
+    }
+
+    fn fits(&self, row: &[(String, Cell)]) -> bool {
+        let is_like = |((_, cell), column): (&(String, Cell), &Values)| {
+            matches!(
+                (cell, column),
+                (Cell::Text(_), Values::Text(_)) | (Cell::Number(_), Values::Number(_))
+            )
+        };
+        row.iter().map(|(name, _)| name).eq(&self.names) && row.iter().zip(&self.columns).all(is_like)
+    }
+
+    fn push(&mut self, row: Vec<(String, Cell)>) -> anyhow::Result<()> {
+        for ((_, cell), column) in row.into_iter().zip(&mut self.columns) {
+            self.bytes += size_of::<Cell>();
+            match (cell, column) {
+                (Cell::Text(text), Values::Text(texts)) => {
+                    self.bytes += text.as_ref().map_or(0, String::len);
+                    texts.push(text);
+                }
+                (Cell::Number(number), Values::Number(numbers)) => numbers.push(number),
+                _ => {}
+            }
+        }
+        if self.bytes >= CHUNK_BYTES {
+            self.flush()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn flush(&mut self) -> anyhow::Result<()> {
+        let take = |column: &mut Values| match column {
+            Values::Text(texts) => Values::Text(std::mem::take(texts)),
+            Values::Number(numbers) => Values::Number(std::mem::take(numbers)),
+            other => other.clone(),
+        };
+        if std::mem::take(&mut self.bytes) > 0 {
+            let columns = self.names.iter().cloned().zip(self.columns.iter_mut().map(take));
+            self.writer.append(&Table::new(columns.collect())?)?;
+        }
+        Ok(())
+    }
+}
+
+/// The caller's id, with the row if the request had several.
+fn record_id(kept: &Prediction) -> String {
+    match &kept.origin {
+        Some(origin) if origin.rows > 1 => format!("{}#{}", origin.id, origin.row),
+        Some(origin) => origin.id.clone(),
+        None => kept.request_id.to_string(),
+    }
+}
+
+/// Turns requests into rows, in the columns of the version that was served last.
+struct Converter<'a> {
+    store: &'a dyn Read,
+    selection: &'a Selection,
+    signatures: BTreeMap<RecordId, Signature>,
+    latest: RecordId,
+    label: &'static str,
+}
+
+impl Converter<'_> {
+    /// The row of a request, or why it has none.
+    fn row(&self, kept: &Prediction) -> anyhow::Result<Result<Vec<(String, Cell)>, &'static str>> {
+        let inputs = |id: &RecordId| {
+            self.signatures
+                .get(id)
+                .map_or(&[][..], |signature| signature.inputs.as_slice())
+        };
+        let pictures = |id: &RecordId| inputs(id).iter().map(|input| &input.picture);
+        let label = kept.truth.as_ref().map_or("", |truth| truth.label.as_str());
+        let label = match self
+            .selection
+            .model(&self.latest)
+            .map(|model| model.labels.as_slice())
+        {
+            _ if label.trim().is_empty() => return Ok(Err(NO_LABEL)),
+            None | Some([]) => Some(label.to_owned()),
+            Some(classes) => super::matching_class(label, classes),
+        };
+        if label.is_none() {
+            return Ok(Err(NO_CLASS));
+        }
+        if !pictures(&kept.release).eq(pictures(&self.latest)) {
+            return Ok(Err(OTHER_INPUTS));
+        }
+        let Some(stored) = cells::stored(served::traffic::input(self.store, kept)?, kept.input.as_ref())
+        else {
+            return Ok(Err(NO_INPUT));
+        };
+        let mut row = vec![
+            (ID.to_owned(), Cell::Text(Some(record_id(kept)))),
+            (self.label.to_owned(), Cell::Text(label)),
+        ];
+        if !self.selection.slices.is_empty() {
+            let is_own = |slice: &String| {
+                kept.slice
+                    .as_ref()
+                    .is_some_and(|own| own.eq_ignore_ascii_case(slice))
+            };
+            let at = self.selection.slices.iter().position(is_own);
+            row.push((
+                SLICE.to_owned(),
+                Cell::Text(Some(at.map_or_else(|| "other".to_owned(), |at| format!("s{at}")))),
+            ));
+        }
+        Ok(cells::of(stored, inputs(&kept.release)).map(|cells| [row, cells].concat()))
+    }
+}
+
+/// The signatures of the served models. That of a release which only `infer` ran comes from `of_release`.
+fn signatures(
+    selection: &Selection,
+    name: &str,
+    of_release: &dyn Fn(&RecordId) -> Option<String>,
+) -> BTreeMap<RecordId, Signature> {
+    let signature = |model: &ServedModel| {
+        let manifest = model.manifest.clone().or_else(|| of_release(&model.id))?;
+        Some((model.id, Signature::of(&Manifest::parse(&manifest).ok()?)))
+    };
+    selection
+        .models
+        .values()
+        .flatten()
+        .filter(|model| is_named(model, name))
+        .filter_map(signature)
+        .collect()
+}
+
+impl Labelled {
+    /// Writes the labelled requests to `name` or `name@version`, newest first. `manifest` returns the manifest of a release.
+    ///
+    /// # Errors
+    /// There are none that can be evaluated, or the store or the file fails.
+    pub fn write(
+        store: &dyn Read,
+        data_dir: &Path,
+        name: &str,
+        manifest: &dyn Fn(&RecordId) -> Option<String>,
+    ) -> anyhow::Result<Self> {
+        let selection = Selection::of(store, name)?;
+        let (signatures, all) = (signatures(&selection, name, manifest), selection.requests.len());
+        let latest = selection
+            .requests
+            .last()
+            .context("there are no labelled requests")?
+            .2;
+        let signature = signatures.get(&latest).cloned();
+        let is_taken = signature
+            .iter()
+            .flat_map(Signature::columns)
+            .any(|column| alike(&column, "label"));
+        let label = if is_taken { "feedback_label" } else { "label" };
+        let converter = Converter {
+            store,
+            selection: &selection,
+            signatures,
+            latest,
+            label,
+        };
+        remove_stale(data_dir);
+        let file = tempfile::Builder::new()
+            .prefix(FILE_PREFIX)
+            .suffix(".parquet")
+            .tempfile_in(data_dir);
+        let file = file.with_context(|| format!("{}: cannot create a temporary file", data_dir.display()))?;
+        file.as_file().lock()?;
+        let (mut rows, mut skipped) = (None::<Rows>, BTreeMap::<&str, usize>::new());
+        let (mut has_gaps, mut failed) = (false, 0);
+        for (_, id, _) in selection.requests.iter().rev() {
+            let Some(kept) = served::prediction(store, id)? else {
+                continue;
+            };
+            let row = converter.row(&kept)?;
+            if let (None, Ok(row)) = (&rows, &row) {
+                rows = Some(Rows::new(file.as_file().try_clone()?, row)?);
+            }
+            match (row, &mut rows) {
+                (Ok(row), Some(rows)) if rows.fits(&row) => {
+                    has_gaps |= row.iter().any(|(_, cell)| matches!(cell, Cell::Number(None)));
+                    failed += usize::from(kept.is_unanswered);
+                    rows.push(row)?;
+                }
+                (Ok(_), _) if kept.release == latest => anyhow::bail!(
+                    "the requests to '{name}' vary in size, so they do not form a table; evaluate a file with the original records"
+                ),
+                (row, _) => *skipped.entry(row.err().unwrap_or(OTHER_INPUTS)).or_default() += 1,
+            }
+        }
+        let note =
+            |(why, count): (&str, usize)| format!("{count} of {all} labelled requests were skipped: {why}");
+        let mut notes: Vec<String> = skipped.into_iter().map(note).collect();
+        let mut rows =
+            rows.with_context(|| format!("{PREFIX}{name} has no records; {}", notes.join("; ")))?;
+        rows.flush()?;
+        rows.writer.finish()?;
+        notes.extend((failed > 0).then(|| {
+            format!("{failed} labelled requests failed when they were served; `feedback show` counts them as incorrect, and here they are run again")
+        }));
+        let slices = selection.rules(&mut notes);
+        Ok(Self {
+            file,
+            label,
+            columns: rows.names,
+            slices,
+            has_gaps,
+            signature,
+            notes,
+        })
+    }
+
+    /// The file. It exists as long as this value does.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        self.file.path()
+    }
+
+    /// The user's options, completed with what the file's columns mean.
+    ///
+    /// # Errors
+    /// `usage` if the user chose an id or label column.
+    pub fn reading(&self, stated: ReadOptions) -> Result<ReadOptions, CommandError> {
+        if stated.id.is_some() || stated.label.is_some() {
+            let message =
+                "--id and --label do not apply to recorded traffic, which has its own ids and labels";
+            return Err(CommandError::new("usage", message));
+        }
+        let column = |name: &str| self.columns.iter().find(|column| *column == name).cloned();
+        Ok(ReadOptions {
+            id: Some(ID.to_owned()),
+            label: Some(self.label.to_owned()),
+            text: stated.text.clone().or_else(|| column(cells::TEXT)),
+            text_pair: stated.text_pair.clone().or_else(|| column(TEXT_PAIR)),
+            fill: stated.fill.or(self.has_gaps.then_some(f64::NAN)),
+            slices: [self.slices.as_slice(), stated.slices.as_slice()].concat(),
+            ..stated
+        })
+    }
+}

@@ -1,0 +1,74 @@
+"""The ids and slices under which `predict` has its rows recorded."""
+
+import json
+import os
+from collections.abc import Iterable
+from dataclasses import dataclass
+from numbers import Integral, Real
+from pathlib import Path
+from typing import Any
+from uuid import uuid4
+
+from fieldmark.program import FieldmarkError
+from fieldmark.table import Row
+
+
+@dataclass(frozen=True)
+class Caller:
+    """One id and slice for a batch, or a pair for each row."""
+
+    pairs: list[tuple[str, str | None]]
+    is_batch: bool
+
+    def options(self, folder: Path) -> list[str]:
+        """Returns the options of `fieldmark infer`, and writes the file that they name to `folder`."""
+        if self.is_batch:
+            id, slice = self.pairs[0]
+            return [f"--id={id}", *([] if slice is None else [f"--slice={slice}"])]
+        (folder / "ids.json").write_text(json.dumps(self.pairs), "utf-8")
+        return [f"--row-ids={folder / 'ids.json'}"]
+
+    def added_to(self, rows: list[Row]) -> list[Row]:
+        """Returns the predictions with their ids, and with their row numbers if they are a batch of several."""
+        if not self.is_batch:
+            return [{"id": id, **row} for (id, _), row in zip(self.pairs, rows, strict=True)]
+        return [{"id": self.pairs[0][0], **({"row": at} if len(rows) > 1 else {}), **row} for at, row in enumerate(rows)]
+
+
+def identify(data: Any, id: Any, slice: Any) -> tuple[Any, Caller | None]:
+    """Returns the data without its id column, and its ids and slices. Ids are generated if only slices are given."""
+    if id is None and slice is None:
+        return data, None
+    if hasattr(data, "to_pandas"):
+        data = data.to_pandas()
+    columns = list(getattr(data, "columns", ()))
+    if isinstance(slice, str) and slice in columns:
+        slice = data[slice]
+    if isinstance(id, str) and id in columns:
+        id, data = data[id], data.drop(columns=id)
+    if id is None and (_is_sequence(slice) or not isinstance(data, str | os.PathLike)):
+        slice = list(slice) if _is_sequence(slice) else slice
+        id = [uuid4().hex for _ in range(len(slice if _is_sequence(slice) else data))]
+    if not _is_sequence(id):
+        if _is_sequence(slice):
+            raise FieldmarkError("a batch with one id has one slice; pass an id for each row", "usage")
+        return data, Caller([(_text(id) or uuid4().hex, _text(slice))], is_batch=True)
+    ids = [_text(one) or "" for one in id]
+    slices = [_text(one) for one in slice] if _is_sequence(slice) else [_text(slice)] * len(ids)
+    if len(slices) != len(ids):
+        raise FieldmarkError(f"there are {len(ids)} ids but {len(slices)} slices", "usage")
+    if "" in ids or len(set(ids)) < len(ids):
+        raise FieldmarkError("every row needs its own id, but some are missing or repeated", "usage")
+    return data, Caller(list(zip(ids, slices, strict=True)), is_batch=False)
+
+
+def _is_sequence(value: object) -> bool:
+    return isinstance(value, Iterable) and not isinstance(value, str)
+
+
+def _text(value: Any) -> str | None:
+    """Returns a value as `feedback` reads it: a missing one is None, and 7.0 is "7"."""
+    if isinstance(value, Real) and not isinstance(value, Integral):
+        number = float(value)
+        return None if number != number else str(int(number)) if number.is_integer() else str(value)
+    return None if value is None or type(value).__name__ in ("NAType", "NaTType") else str(value).strip() or None
