@@ -144,7 +144,7 @@ const LAYERS: &[Layer] = &[
     layer(
         SUPERVISOR,
         "node/runtime/supervisor",
-        &[&[PROTO, PROTOCOL, TENSORS, GPUS]],
+        &[&[PROTO, PROTOCOL, TENSORS, GPUS, SKIP]],
     ),
     layer(
         SERVING,

@@ -124,7 +124,7 @@ pub enum InferError {
     #[error("release {name}: its process exited during the request: {cause}")]
     Crashed {
         name: String,
-        /// Exit status or signal, and the last words.
+        /// Exit status or signal; with the last output only if the process was given no other request.
         cause: String,
     },
     /// The process was killed because the request took too long. The next request starts a new one.
@@ -142,7 +142,7 @@ pub enum InferError {
     #[error("release {name}: the process that evaluates private records has exited: {cause}")]
     Gone {
         name: String,
-        /// Exit status or signal, and the last words.
+        /// Exit status or signal.
         cause: String,
     },
     /// The model asked for more memory than allowed.

@@ -1,13 +1,19 @@
 //! Language models: releases in GGUF, which llama.cpp's server runs behind the same layers as every runner.
 //!
 //! The server takes HTTP on a Unix socket ([`server`]) and answers several requests at once. Texts that come alone are put to
-//! it by [`asking`]; requests of the OpenAI protocol are passed on as they are. Private records each meet a server of their
-//! own ([`fresh`]). What it answers is as untrusted as the frames of other runners ([`events`]).
+//! it by [`asking`]; requests of the OpenAI protocol are passed on by [`generation`]. Both wait until the context has room for
+//! them ([`admission`]). Private records each meet a server of their own ([`fresh`]).
+//! What it answers is as untrusted as the frames of other runners ([`events`]).
 
+pub(crate) mod admission;
 pub(crate) mod asking;
 mod events;
 pub(crate) mod fresh;
+mod generation;
 pub(crate) mod server;
+mod splice;
+#[cfg(test)]
+mod tests;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf, absolute};

@@ -65,9 +65,9 @@ pub(crate) struct Facts {
 }
 
 impl Facts {
-    /// How it ended, for a person.
-    pub(crate) fn cause(&self) -> String {
-        let end = match &self.end {
+    /// How it ended, without anything that it wrote.
+    pub(crate) fn ending(&self) -> String {
+        match &self.end {
             Some(End::Exited(code)) => format!("it exited with status {code}"),
             Some(End::Signal(9)) => {
                 "it was killed (signal 9) by another process, or by the kernel for exceeding memory or CPU time"
@@ -76,7 +76,19 @@ impl Facts {
             Some(End::Signal(signal)) => format!("it crashed (signal {signal}{})", signal_name(*signal)),
             Some(End::Layer { layer, message }) => format!("{layer}: {message}"),
             Some(End::Unknown) | None => "the launcher has exited".to_owned(),
-        };
+        }
+    }
+
+    /// Writes its last output to the log, which only the owner reads.
+    pub(crate) fn log(&self, name: &str) {
+        if !self.last_words.trim().is_empty() {
+            tracing::warn!(release = name, cause = self.cause(), "a runner exited");
+        }
+    }
+
+    /// How it ended, with its last output. That may quote any request that the process was given, so it is not for other callers.
+    pub(crate) fn cause(&self) -> String {
+        let end = self.ending();
         let last = self.last_words.lines().rfind(|line| !line.trim().is_empty());
         // llama-server says why first, and then several times that it ends.
         let why = self

@@ -60,6 +60,8 @@ pub(crate) struct Process {
     pace: Option<Pace>,
     /// What requests go to where the process is a server.
     serving: Option<Arc<Serving>>,
+    /// Requests that it has been given.
+    requests: u64,
 }
 
 impl Process {
@@ -151,6 +153,7 @@ impl Process {
             signs,
             pace: None,
             serving: None,
+            requests: 0,
         }
     }
 
@@ -290,8 +293,19 @@ impl Process {
         Ok(())
     }
 
+    /// Records that it is given a request.
+    pub(crate) fn count_request(&mut self) {
+        self.requests += 1;
+    }
+
+    /// Whether its standard error may hold lines about more than one request.
+    pub(crate) fn has_shared_log(&self) -> bool {
+        self.requests > 1
+    }
+
     /// Sends one request and waits for its answer until `deadline`.
     pub(crate) async fn ask(&mut self, request: &[u8], deadline: Instant) -> Result<Response, Fault> {
+        self.count_request();
         self.signs.begin();
         let exchange = self.before(deadline, async |process| {
             process.channel.write(request).await?;

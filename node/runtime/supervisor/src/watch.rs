@@ -141,7 +141,7 @@ impl Watch {
                 _ = ticks.tick() => false,
             };
             if ended {
-                return self.note_end();
+                return self.note_end().await;
             }
             if self.socket.strong_count() == 0 {
                 return;
@@ -194,13 +194,13 @@ impl Watch {
     }
 
     /// An end in the middle of a request is told by the request.
-    fn note_end(&self) {
+    async fn note_end(&mut self) {
         if self.signs.is_busy() || self.socket.strong_count() == 0 {
             return;
         }
         let (pid, cause) = {
             let facts = self.facts.borrow();
-            (facts.pid, facts.cause())
+            (facts.pid, facts.ending())
         };
         self.shared_status.update(|status| {
             if status.pid != pid {
@@ -211,6 +211,9 @@ impl Watch {
             status.memory_bytes = 0;
             status.last_failure = Some(idle_end(&status.name, &cause));
         });
+        if let Ok(facts) = self.facts.wait_for(|facts| facts.over).await {
+            facts.log(&self.shared_status.read().name);
+        }
     }
 }
 

@@ -147,7 +147,9 @@ impl Worker {
                 let error = self.rejected(failed);
                 if leaves {
                     self.discard().await;
-                    self.note_failure(error.to_string());
+                    // The message is the model's, and may quote the request.
+                    tracing::warn!(%error, "a device failed");
+                    self.note_failure(format!("release {}: its device failed", self.spec.name));
                 }
                 Err(error)
             }
@@ -252,7 +254,8 @@ impl Worker {
                     Some(process) => process.end().await,
                     None => Facts::default(),
                 };
-                let cause = facts.cause();
+                facts.log(&name);
+                let cause = facts.ending();
                 self.note_failure(cause.clone());
                 Err(InferError::Gone { name, cause })
             }
@@ -282,7 +285,7 @@ impl Worker {
                 // Not this caller's doing: it is recorded, and a new process serves.
                 Some(Fault::Ended) => {
                     let facts = process.end().await;
-                    self.note_failure(idle_end(&self.spec.name, &facts.cause()));
+                    self.note_failure(idle_end(&self.spec.name, &facts.ending()));
                 }
                 Some(fault) => drop(self.fault(process, fault).await),
             }
@@ -326,8 +329,13 @@ impl Worker {
     }
 
     /// Ends the process and turns what happened into the one error the caller gets.
+    ///
+    /// The process's last output goes to the log. The caller sees it only if the process was given no other request, and the
+    /// recorded failure, which later callers see, never has it.
     async fn fault(&mut self, process: Process, fault: Fault) -> InferError {
+        let may_quote = matches!(fault, Fault::Ended) && !process.has_shared_log();
         let facts = process.end().await;
+        facts.log(&self.spec.name);
         let name = self.spec.name.clone();
         let limit_bytes = self.limits.memory_bytes_max;
         let error = match fault {
@@ -346,11 +354,17 @@ impl Worker {
             }
             Fault::Ended => InferError::Crashed {
                 name,
-                cause: facts.cause(),
+                cause: facts.ending(),
             },
         };
         self.note_failure(error.to_string());
-        error
+        match error {
+            InferError::Crashed { name, .. } if may_quote => InferError::Crashed {
+                name,
+                cause: facts.cause(),
+            },
+            error => error,
+        }
     }
 
     fn rejected(&self, failed: RunnerFailed) -> InferError {

@@ -135,6 +135,31 @@ fn a_client_that_leaves_frees_its_slot_and_a_killed_llama_server_is_replaced() -
 }
 
 #[test]
+fn the_error_after_a_crash_does_not_quote_what_another_request_logged() -> Result<()> {
+    let Some((folder, package, programs)) = package()? else {
+        return Ok(());
+    };
+    let server = Server::start(&programs, folder.path(), &[package], &["--threads", "1"])?;
+    // llama-server logs a grammar that it cannot parse, whether or not its version then rejects the request.
+    let other = ureq::post(format!("http://{}/v1/completions", server.http)).content_type("application/json");
+    drop(other.send(r#"{"prompt": "a", "max_tokens": 1, "grammar": "confidential"}"#));
+    let mut broken = endless(&server)?;
+    kill(llama_below(server.process())?)?;
+    let mut rest = String::new();
+    broken.read_to_string(&mut rest)?;
+    ensure!(rest.contains("signal 9"), "{rest}");
+    for public in [rest, after_an_answer(&server)?.to_string()] {
+        ensure!(
+            !public.contains("last output") && !public.contains("grammar"),
+            "{public}"
+        );
+    }
+    let log = server.last_words();
+    ensure!(log.contains("last output") && log.contains("grammar"), "{log}");
+    Ok(())
+}
+
+#[test]
 fn a_server_that_is_killed_while_it_loads_leaves_nothing() -> Result<()> {
     let Some((folder, package, programs)) = package()? else {
         return Ok(());

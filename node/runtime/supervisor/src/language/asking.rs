@@ -13,14 +13,16 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::admission::{Admission, count_tokens};
 use super::events::Reading;
+use super::generation::Generation;
 use super::server::{Server, Trouble};
 use super::{Answers, Endpoint, LanguageRelease, Listener};
 use crate::FailureCode;
 use crate::status::SharedStatus;
 
 /// Stands for the text in the template.
-const PLACEHOLDER: &str = "fieldmark7f3a9c1e";
+pub(super) const PLACEHOLDER: &str = "fieldmark7f3a9c1e";
 
 /// Tokens of free text that a model is timed on. It is scored by exact match, so a correct response is short.
 const TIMED_TOKENS: u32 = 64;
@@ -74,6 +76,8 @@ impl Prompt {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asking<'a> {
     pub(crate) server: &'a Server,
+    /// None where requests share no context: for a private record, and for an embedding model.
+    pub(crate) admission: Option<&'a Admission>,
     pub(crate) prompt: &'a Prompt,
     pub(crate) release: &'a LanguageRelease,
     /// The name of the one output.
@@ -140,12 +144,17 @@ impl Asking<'_> {
         } else {
             *tokens_max
         };
+        // A label has at most one token per byte, and one that ends it.
+        let longest = labels.iter().map(|label| label.len() + 1).max();
+        let tokens = longest
+            .and_then(|longest| u32::try_from(longest).ok())
+            .map_or(tokens, |longest| longest.min(tokens));
         let settings = json!({
-            "n_predict": tokens, "ignore_eos": is_forced, "grammar": grammar(labels), "stream": true,
+            "ignore_eos": is_forced, "grammar": grammar(labels), "stream": true,
             // The same text gets the same answer, whatever was asked before.
             "temperature": 0, "seed": 0, "cache_prompt": false,
         });
-        let write = |text| self.in_time(self.write(text, settings.clone(), pieces.as_ref()));
+        let write = |text| self.in_time(self.write(text, tokens, settings.clone(), pieces.as_ref()));
         let answers: Vec<String> = texts.map(write).buffered(at_once).try_collect().await?;
         Ok(vec![Tensor::texts(self.output, [rows], answers)])
     }
@@ -159,17 +168,29 @@ impl Asking<'_> {
     async fn write(
         self,
         text: String,
+        mut limit: u32,
         mut settings: Value,
         pieces: Option<&mpsc::Sender<String>>,
     ) -> Result<String, Trouble> {
         let Prompt { before, after } = self.prompt;
-        if let Some(settings) = settings.as_object_mut() {
-            settings.insert("prompt".to_owned(), format!("{before}{text}{after}").into());
+        let prompt = Value::from(format!("{before}{text}{after}"));
+        let mut reservation = None;
+        if let Some(admission) = self.admission {
+            let demand = admission.demand(vec![count_tokens(self.server, &prompt).await?], 1)?;
+            limit = limit.min(demand.room);
+            reservation = Some((admission, demand.tokens(limit)));
         }
-        let reply = self
-            .server
-            .post("/completion", settings.to_string().into())
-            .await?;
+        if let Some(settings) = settings.as_object_mut() {
+            settings.extend([
+                ("prompt".to_owned(), prompt),
+                ("n_predict".to_owned(), limit.into()),
+            ]);
+        }
+        let (path, body) = ("/completion", settings.to_string().into());
+        let reply = match reservation {
+            Some((admission, tokens)) => admission.post(self.server, path, body, tokens).await?,
+            None => self.server.post(path, body).await?,
+        };
         let (mut reading, mut sent) = (Reading::new(reply, self.status), 0);
         while reading.next().await?.is_some() {
             let Some(pieces) = pieces else { continue };
@@ -177,7 +198,7 @@ impl Asking<'_> {
             let piece = reading.text.trim().get(sent..).unwrap_or_default();
             sent += piece.len();
             if !piece.is_empty() && pieces.send(piece.to_owned()).await.is_err() {
-                return Err(left());
+                return Err(disconnected());
             }
         }
         Ok(reading.text.trim().to_owned())
@@ -198,21 +219,37 @@ impl Asking<'_> {
         body: Bytes,
         answer: mpsc::Sender<Bytes>,
     ) -> Result<Vec<Tensor>, Trouble> {
-        let writes = endpoint != Endpoint::Embeddings;
-        if writes && self.release.answers == Answers::Vector {
-            let message = "it does not generate text; use /v1/embeddings".to_owned();
-            return Err(Trouble::Refused(FailureCode::Input, message));
+        let refused = |message: &str| Trouble::Refused(FailureCode::Input, message.to_owned());
+        if endpoint == Endpoint::Embeddings {
+            // A model that generates text computes embeddings in the same context. A token has at least one byte.
+            let tokens = u32::try_from(body.len()).unwrap_or(u32::MAX);
+            let reply = match self.admission {
+                Some(admission) => admission.post(self.server, endpoint.path(), body, tokens).await?,
+                None => self.server.post(endpoint.path(), body).await?,
+            };
+            let whole = Reading::new(reply, self.status).next().await?;
+            answer
+                .send(whole.unwrap_or_default())
+                .await
+                .map_err(|_| disconnected())?;
+            return Ok(Vec::new());
         }
-        let mut reading = Reading::new(self.server.post(endpoint.path(), body).await?, self.status);
-        while let Some(bytes) = reading.next().await? {
-            answer.send(bytes).await.map_err(|_| left())?;
-        }
-        let text = writes.then(|| Tensor::texts(self.output, [1], [reading.text.trim()]));
-        Ok(text.into_iter().collect())
+        let generation = Generation {
+            server: self.server,
+            admission: self
+                .admission
+                .ok_or_else(|| refused("it does not generate text; use /v1/embeddings"))?,
+            status: self.status,
+            endpoint,
+            body,
+            client: answer,
+        };
+        let text = Box::pin(generation.run()).await?;
+        Ok(vec![Tensor::texts(self.output, [1], [text.trim()])])
     }
 }
 
-fn left() -> Trouble {
+pub(super) fn disconnected() -> Trouble {
     Trouble::Refused(FailureCode::Input, "the client disconnected".to_owned())
 }
 

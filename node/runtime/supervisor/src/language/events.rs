@@ -25,6 +25,7 @@ struct Said {
 #[serde(default)]
 struct Choice {
     index: u32,
+    finish_reason: Option<String>,
     text: Option<String>,
     #[serde(alias = "delta")]
     message: Message,
@@ -63,6 +64,8 @@ pub(super) struct Reading<'a> {
     tokens: (u64, u64),
     /// The text so far, of the first choice.
     pub(super) text: String,
+    /// Whether a choice ended at a limit of tokens.
+    pub(super) is_truncated: bool,
 }
 
 impl<'a> Reading<'a> {
@@ -74,7 +77,13 @@ impl<'a> Reading<'a> {
             searched: 0,
             tokens: (0, 0),
             text: String::new(),
+            is_truncated: false,
         }
+    }
+
+    /// Output tokens so far.
+    pub(super) fn generated(&self) -> u64 {
+        self.tokens.1
     }
 
     /// The next event as it came, or the whole of an answer that is no stream; nothing at the end.
@@ -102,6 +111,7 @@ impl<'a> Reading<'a> {
 
     /// What is no such object, as the last event of a stream, says nothing.
     fn note(&mut self, json: &[u8]) -> Result<(), Trouble> {
+        self.reply.note_heard();
         let said: Said = serde_json::from_slice(json).unwrap_or_default();
         if let Some(error) = said.error {
             let status = error.get("code").and_then(Value::as_u64);
@@ -111,6 +121,8 @@ impl<'a> Reading<'a> {
                 &serde_json::json!({ "error": error }),
             ));
         }
+        let is_truncated = |choice: &Choice| choice.finish_reason.as_deref() == Some("length");
+        self.is_truncated |= said.choices.iter().any(is_truncated);
         let first = said.choices.into_iter().find(|choice| choice.index == 0);
         let text = first.and_then(|choice| choice.text.or(choice.message.content));
         if let Some(text) = text.or(said.content).filter(|text| !text.is_empty()) {

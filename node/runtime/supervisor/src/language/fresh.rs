@@ -138,6 +138,7 @@ impl Fresh {
     async fn watched(&self, origin: Origin<'_>, process: &Process, inputs: &[Tensor]) -> Outcome {
         let asking = Asking {
             server: &process.serving().ok_or(Trouble::Broken)?.server,
+            admission: None,
             prompt: &self.prompt,
             release: origin.release,
             output: origin.spec.output(),

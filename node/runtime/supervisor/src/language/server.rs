@@ -1,6 +1,6 @@
 //! The socket of one `llama-server`, and HTTP over it.
 
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -12,9 +12,12 @@ use hyper::header::{CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use rustix::fs::{FileType, Mode, OFlags};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
+use tokio::runtime::Handle;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::FailureCode;
 
@@ -27,6 +30,8 @@ const MESSAGE_MAX: usize = 600;
 /// Pause between two looks at a server that starts: a twentieth of the time so far, within these.
 const LOOK_MIN: Duration = Duration::from_millis(2);
 const LOOK_MAX: Duration = Duration::from_millis(100);
+/// How long the server may take to notice that a request was cancelled; it checks once a second.
+const CANCEL_WITHIN: Duration = Duration::from_secs(5);
 
 /// Why a request was not answered.
 #[derive(Debug)]
@@ -46,7 +51,7 @@ pub(crate) enum Trouble {
 pub(crate) struct Server {
     /// The socket itself, not its name: whatever the server does to its folder leads nowhere else.
     socket: OwnedFd,
-    /// When it last sent something.
+    /// When it last sent output of the model. It tokenizes and applies templates even if the model hangs.
     heard: Mutex<Instant>,
 }
 
@@ -61,12 +66,29 @@ pub(super) struct Reply<'a> {
 }
 
 #[derive(Debug)]
-struct Connection(JoinHandle<()>);
+struct Connection {
+    task: JoinHandle<()>,
+    /// The request's tokens of the context, with a duplicate of the socket.
+    reserved: Option<(OwnedSemaphorePermit, OwnedFd)>,
+}
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.0.abort();
+        self.task.abort();
+        if let (Some((tokens, socket)), Ok(runtime)) = (self.reserved.take(), Handle::try_current()) {
+            runtime.spawn(async move {
+                drop(timeout(CANCEL_WITHIN, hang_up(socket)).await);
+                drop(tokens);
+            });
+        }
     }
+}
+
+/// Returns when the server has closed its end, by which time it has finished or cancelled the request.
+async fn hang_up(socket: OwnedFd) -> std::io::Result<u64> {
+    let mut socket = UnixStream::from_std(socket.into())?;
+    socket.shutdown().await?;
+    tokio::io::copy(&mut socket, &mut tokio::io::sink()).await
 }
 
 impl Server {
@@ -81,7 +103,7 @@ impl Server {
             }
         };
         loop {
-            let health = server.send(Method::GET, "/health", Bytes::new()).await;
+            let health = server.send(Method::GET, "/health", Bytes::new(), None).await;
             if health.is_ok_and(|reply| reply.status.is_success()) {
                 return server;
             }
@@ -97,14 +119,24 @@ impl Server {
         (kind == FileType::Socket).then_some(Self { socket, heard })
     }
 
-    /// When it last sent something, to anybody.
+    /// When it last sent output of the model, to anybody.
     pub(crate) fn heard(&self) -> Instant {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Posts JSON, and returns an answer that is no refusal.
     pub(super) async fn post(&self, path: &str, body: Bytes) -> Result<Reply<'_>, Trouble> {
-        let mut reply = self.send(Method::POST, path, body).await?;
+        self.post_reserved(path, body, None).await
+    }
+
+    /// The same, and releases `tokens` once the server has stopped working on the request.
+    pub(super) async fn post_reserved(
+        &self,
+        path: &str,
+        body: Bytes,
+        tokens: Option<OwnedSemaphorePermit>,
+    ) -> Result<Reply<'_>, Trouble> {
+        let mut reply = self.send(Method::POST, path, body, tokens).await?;
         if reply.status.is_success() {
             return Ok(reply);
         }
@@ -112,13 +144,23 @@ impl Server {
         Err(refusal(reply.status.as_u16(), &said))
     }
 
-    async fn send(&self, method: Method, path: &str, body: Bytes) -> Result<Reply<'_>, Trouble> {
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Bytes,
+        tokens: Option<OwnedSemaphorePermit>,
+    ) -> Result<Reply<'_>, Trouble> {
         let socket = UnixStream::connect(format!("/proc/self/fd/{}", self.socket.as_raw_fd())).await;
-        let socket = TokioIo::new(socket.map_err(|_| Trouble::Broken)?);
-        let opened = hyper::client::conn::http1::handshake(socket).await;
+        let socket = socket.map_err(|_| Trouble::Broken)?;
+        let reserved =
+            tokens.map(|tokens| socket.as_fd().try_clone_to_owned().map(|socket| (tokens, socket)));
+        let reserved = reserved.transpose().map_err(|_| Trouble::Broken)?;
+        let opened = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await;
         let (mut sender, connection) = opened.map_err(|_| Trouble::Broken)?;
         // What goes wrong with it is told to whoever waits for the answer.
-        let connection = Connection(tokio::spawn(async { drop(connection.await) }));
+        let task = tokio::spawn(async { drop(connection.await) });
+        let connection = Connection { task, reserved };
         let request = Request::builder().method(method).uri(path);
         let request = request
             .header(HOST, "localhost")
@@ -137,11 +179,15 @@ impl Server {
 }
 
 impl Reply<'_> {
+    /// Records that the model is making progress.
+    pub(super) fn note_heard(&self) {
+        *self.server.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+    }
+
     /// The next bytes; nothing at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Trouble> {
         while let Some(frame) = self.body.frame().await {
             if let Ok(bytes) = frame.map_err(|_| Trouble::Broken)?.into_data() {
-                *self.server.heard.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
                 return Ok(Some(bytes));
             }
         }

@@ -16,9 +16,10 @@ use tokio::time::timeout;
 
 use super::{Fault, Process};
 use crate::frame::Broken;
-use crate::language::LanguageRelease;
+use crate::language::admission::Admission;
 use crate::language::asking::Prompt;
 use crate::language::server::{Server, Trouble};
+use crate::language::{Answers, LanguageRelease};
 use crate::status::SharedStatus;
 use crate::watch::Signs;
 use crate::{FailureCode, Isolation, RunnerSpec, SupervisorConfig};
@@ -34,6 +35,8 @@ pub(crate) enum Template {
 #[derive(Debug)]
 pub(crate) struct Serving {
     pub(crate) server: Server,
+    /// None for an embedding model, whose server runs only as many inputs together as fit.
+    pub(crate) admission: Option<Admission>,
     pub(crate) prompt: Prompt,
     pub(crate) signs: Arc<Signs>,
     /// Whether it has answered since the worker last looked.
@@ -79,6 +82,7 @@ impl Process {
         };
         self.serving = Some(Arc::new(Serving {
             server,
+            admission: (release.answers != Answers::Vector).then(|| Admission::new(release)),
             prompt,
             signs: self.signs.clone(),
             has_answered: AtomicBool::new(false),

@@ -38,6 +38,7 @@ impl Lent {
         let asking = Asking {
             is_timed: false,
             server: &self.serving.server,
+            admission: self.serving.admission.as_ref(),
             prompt: &self.serving.prompt,
             release: &self.release,
             output: &self.output,
@@ -78,7 +79,8 @@ impl Worker {
         {
             drop(self.fault(process, Fault::TimedOut).await);
         }
-        let process = self.take_process().await?;
+        let mut process = self.take_process().await?;
+        process.count_request();
         let serving = self.process.insert(process).serving().cloned();
         let serving = serving.ok_or_else(|| InferError::Stopped {
             name: self.spec.name.clone(),
