@@ -2,7 +2,8 @@
 //!
 //! `cargo xtask bench serving -- [--only PART]` prints one line for each number: {name, value, unit, baseline,
 //! baseline_name, ratio}; a ratio is value over baseline, and every baseline but the goals is measured in
-//! the same run. PART is a part of a name, such as `json` or `batching`.
+//! the same run. PART is a part of a name, such as `json`, `feedback` or `feedback/import`. A line with a `goal` should
+//! have at least that ratio. `--requests N` is the number of requests of `feedback/limits`, by default ten million.
 //!
 //! `--forward-us N` is the time of the same forward called in process, which `cargo xtask bench serving` measures
 //! first (`node/runtime/runners/torch/benches/forward.rs`), because only the runner's package reaches libtorch.
@@ -23,6 +24,8 @@ use serde_json::json;
 mod batching;
 #[path = "serving/echo.rs"]
 mod echo;
+#[path = "serving/feedback.rs"]
+mod feedback;
 #[path = "serving/idle.rs"]
 mod idle;
 #[path = "serving/json.rs"]
@@ -42,6 +45,7 @@ struct Options {
     json: bool,
     only: String,
     forward_us: Option<f64>,
+    requests: usize,
 }
 
 /// One number beside its baseline.
@@ -52,6 +56,8 @@ struct Row {
     unit: &'static str,
     baseline: f64,
     baseline_name: &'static str,
+    /// The least ratio that is aimed at.
+    goal: Option<f64>,
 }
 
 impl Row {
@@ -68,6 +74,14 @@ impl Row {
             unit,
             baseline,
             baseline_name,
+            goal: None,
+        }
+    }
+
+    fn with_goal(self, ratio: f64) -> Self {
+        Self {
+            goal: Some(ratio),
+            ..self
         }
     }
 
@@ -78,16 +92,20 @@ impl Row {
             unit,
             baseline,
             baseline_name,
+            goal,
         } = self;
         let ratio = value / baseline;
         if as_json {
             let line = json!({
                 "name": name, "value": value, "unit": unit, "baseline": baseline,
-                "baseline_name": baseline_name, "ratio": ratio,
+                "baseline_name": baseline_name, "ratio": ratio, "goal": goal,
             });
             println!("{line}");
         } else {
-            println!("{name:<44} {value:>10.3} {unit:<10} {ratio:>7.3} of {baseline:.3} ({baseline_name})");
+            let goal = goal.map(|goal| format!(", goal {goal}")).unwrap_or_default();
+            println!(
+                "{name:<44} {value:>10.3} {unit:<10} {ratio:>7.3} of {baseline:.3} ({baseline_name}){goal}"
+            );
         }
     }
 }
@@ -95,13 +113,17 @@ impl Row {
 /// One of the benches, by the name that `--only` selects.
 type Bench = (&'static str, fn(&Options) -> Result<Vec<Row>>);
 
-const BENCHES: [Bench; 6] = [
+const BENCHES: [Bench; 10] = [
     ("ready", ready::rows),
     ("json", json_requests::rows),
     ("upload", upload::rows),
     ("batching", batching::rows),
     ("idle", idle::rows),
     ("tokens", tokens::rows),
+    ("feedback/throughput", feedback::throughput),
+    ("feedback/upstream", feedback::upstream::rows),
+    ("feedback/import", feedback::import),
+    ("feedback/limits", feedback::limits::rows),
 ];
 
 fn main() -> ExitCode {
@@ -113,7 +135,12 @@ fn main() -> ExitCode {
         let at = arguments.iter().position(|argument| argument == name)?;
         arguments.get(at + 1).cloned()
     };
+    let Ok(requests) = value("--requests").map_or(Ok(10_000_000), |text| text.parse()) else {
+        eprintln!("--requests must be a whole number");
+        return ExitCode::FAILURE;
+    };
     let options = Options {
+        requests,
         json: arguments.iter().any(|argument| argument == "--json"),
         only: value("--only").unwrap_or_default(),
         forward_us: value("--forward-us").and_then(|text| text.parse().ok()),

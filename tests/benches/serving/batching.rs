@@ -1,26 +1,15 @@
 //! The demo's convolutional network at 32 connections, with requests run one by one and put together.
 
 use anyhow::Result;
-use fieldmark_tests::{Programs, packages, user_cache};
 
-use crate::load::{closed, json_body, message, percentile, server};
+use crate::load::{closed, digits, json_body, message, percentile, server};
 use crate::{Options, Row};
 
 const CONNECTIONS: usize = 32;
 const MODEL: &str = "digits-cnn";
-/// What setup keeps in the cache.
-const DATA: &str = "data/digits.csv.gz";
-const TRAINING_ROWS: &str = "0..560";
 
 pub(crate) fn rows(_: &Options) -> Result<Vec<Row>> {
-    let cache = user_cache()?;
-    let made = packages(
-        &Programs::beside_this_test()?,
-        &cache,
-        &cache.join(DATA),
-        TRAINING_ROWS,
-    )?;
-    let package = made.of("cnn");
+    let package = digits("cnn")?;
     let mut measured = Vec::new();
     for batch_max in ["1", "32"] {
         let (server, _scratch) = server(std::slice::from_ref(&package), &["--batch-max", batch_max])?;

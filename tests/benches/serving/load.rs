@@ -8,10 +8,19 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_loadgen::http::{HttpSystem, Message};
 use fieldmark_loadgen::{Options, Report, Scenario, run};
-use fieldmark_tests::{Programs, Server};
+use fieldmark_tests::{Programs, Server, packages, user_cache};
 
 /// Length of one measurement.
 const LENGTH: Duration = Duration::from_secs(6);
+/// What setup keeps in the cache.
+const DIGITS: &str = "data/digits.csv.gz";
+const TRAINING_ROWS: &str = "0..560";
+
+/// The package of one of the demo's classifiers.
+pub(crate) fn digits(model: &str) -> Result<PathBuf> {
+    let (programs, cache) = (Programs::beside_this_test()?, user_cache()?);
+    Ok(packages(&programs, &cache, &cache.join(DIGITS), TRAINING_ROWS)?.of(model))
+}
 
 /// A reference package.
 pub(crate) fn reference(name: &str) -> PathBuf {
@@ -53,8 +62,13 @@ pub(crate) fn json_body(input: &str, shape: &[usize]) -> Vec<u8> {
 
 /// Loads with so many connections, each asking again when it is answered.
 pub(crate) fn closed(message: Message, connections: usize) -> Result<Report> {
+    closed_for(message, connections, LENGTH)
+}
+
+/// The same for a given time.
+pub(crate) fn closed_for(message: Message, connections: usize, length: Duration) -> Result<Report> {
     let options = Options {
-        length: LENGTH,
+        length,
         warm_up: 200,
         streams: connections,
         ..Options::default()
