@@ -217,7 +217,7 @@ fn wait_until_counted(company: &Participant, number: usize, records: usize) -> R
     );
     let waited = until(&what, LIMIT, || {
         last = window(company, number)?.unwrap_or_default();
-        let state = last["state"].as_str().unwrap_or_default();
+        let state = text(&last, "/state").unwrap_or_default();
         ensure!(
             !["skipped", "refused", "refunded", "failed", "lost"].contains(&state),
             "it is {state}"
@@ -230,7 +230,7 @@ fn wait_until_counted(company: &Participant, number: usize, records: usize) -> R
     });
     waited.with_context(|| format!("{what}: {last}"))?;
     ensure!(
-        last["records"] == records && last["labelled"] == records,
+        count(&last, "/records")? == records && count(&last, "/labelled")? == records,
         "{what} should have {records} labelled records: {last}"
     );
     Ok(())

@@ -94,7 +94,7 @@ impl Company {
             self.name,
             &SERIES.join(&format!("--model triage --model {} {trust}", self.chat().1)),
         )?;
-        ensure!(joined["mode"] == self.mode, "{}: {joined}", self.name);
+        ensure!(at(&joined, "/mode")? == self.mode, "{}: {joined}", self.name);
         Ok(joined)
     }
 
@@ -163,7 +163,7 @@ fn import(network: &Consortium, window: usize) -> Result<()> {
             &format!("feedback import {company}.csv --id ticket --label category --row row"),
         )?;
         ensure!(
-            outcome["accepted"] == TICKETS && outcome["unknown_labels"] == json!({}),
+            at(&outcome, "/accepted")? == TICKETS && at(&outcome, "/unknown_labels")? == &json!({}),
             "{company}'s labels for window {window}: {outcome}"
         );
         Ok(())
@@ -178,7 +178,7 @@ fn check_board(network: &Consortium, window: usize, challenge: &str, models: &[C
     }
     let board = network.board(challenge)?;
     ensure!(
-        board["contributors"] == COMPANIES.len() && list(&board, "/models")?.len() == models.len(),
+        at(&board, "/contributors")? == COMPANIES.len() && list(&board, "/models")?.len() == models.len(),
         "{board}"
     );
     for model in models {
@@ -267,7 +267,7 @@ fn the_traffic_of_three_companies_ranks_two_models_and_reveals_a_regression() ->
 
     sleep_until(second);
     check_board(&network, 1, "triage-in-use-w1", &[TRIAGE, RIVAL, WORSE_TRIAGE])?;
-    // The loss of 0.45 on 300 records is about three times the half-width of its interval.
+    // The loss of 0.45 on 300 records is several times the half-width of its interval.
     wait_for_news(&network, &mut news, "regression", "2.0.0")?;
     for ((before, limit), (after, _)) in charged.into_iter().zip(spent(&network)?) {
         // The noise for a third model is rounded anew, which can add a trace.

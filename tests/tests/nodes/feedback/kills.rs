@@ -65,7 +65,7 @@ fn id(ticket: Ticket) -> String {
 fn label(ticket: Ticket, served_by: usize, (process, address): &(usize, String)) -> Option<Acknowledged> {
     let feedback = json!({ "id": id(ticket), "label": ticket.label() });
     let (status, outcome) = post(address, "/v1/feedback", &[], &feedback).ok()?;
-    (status == 202 || status == 200 && outcome["accepted"] == 1).then_some(Acknowledged {
+    (status == 202 || status == 200 && count(&outcome, "/accepted").ok() == Some(1)).then_some(Acknowledged {
         ticket,
         status,
         is_request_known: status == 200 || *process == served_by,
@@ -176,7 +176,7 @@ fn check_labels(predictions: &[Value], acknowledged: &[Acknowledged]) -> Result<
         );
     }
     let is_lost = |label: &&Acknowledged| match by_id.get(id(label.ticket).as_str()) {
-        Some(prediction) => prediction["truth"]["label"] != label.ticket.label(),
+        Some(prediction) => text(prediction, "/truth/label").ok() != Some(label.ticket.label()),
         None => label.is_request_known,
     };
     let lost: Vec<&Acknowledged> = acknowledged.iter().filter(is_lost).collect();

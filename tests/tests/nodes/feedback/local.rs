@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::tickets::{RIVAL, SLICES, TRIAGE, Ticket, send_text};
 use super::{LIMIT, count, list, number, post, serve, wait_until_stored};
-use crate::modes::{at, mentions};
+use crate::modes::{at, mentions, row};
 
 const TICKETS: usize = 100;
 
@@ -89,11 +89,19 @@ fn imported_labels_give_the_known_accuracy_in_show_and_in_evaluate() -> Result<(
             "the {run} import: {outcome}"
         );
     }
-    let (labelled, correct) = company.tally()?;
+    assert_eq!(company.tally()?, (TICKETS, 75));
+    let shown = company.ask("feedback show triage")?;
+    let report = row(&shown, &TRIAGE.title())?;
     assert_eq!(
-        (labelled, correct as f64 / labelled as f64),
-        (TICKETS, TRIAGE.accuracy(None))
+        number(report, "/accuracy/value")?,
+        TRIAGE.accuracy(None),
+        "{report}"
     );
+    ensure!(list(report, "/slices")?.len() == SLICES.len(), "{report}");
+    for slice in list(report, "/slices")? {
+        let expected = TRIAGE.accuracy(slice["name"].as_str());
+        assert_eq!(number(slice, "/accuracy/value")?, expected, "{slice}");
+    }
 
     company.ask("feedback show triage --html report.html")?;
     let page = fs::read_to_string(company.folder.path().join("report.html"))?;

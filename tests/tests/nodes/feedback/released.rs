@@ -147,7 +147,7 @@ fn report_together(is_upgrade: bool) -> Result<()> {
     for company in [&acme.user, &globex.user] {
         wait_until_counted(company, 0, RECORDS)?;
         let board = company.ask(&["leaderboard", SERIES.name])?;
-        ensure!(board["contributors"] == 2, "{board}");
+        ensure!(at(&board, "/contributors")? == 2, "{board}");
         ensure_contains(at(&board, "/models/0/slices/field")?, 0.875)?;
     }
     // The new operator opens the next window in a form that the released node accepts.

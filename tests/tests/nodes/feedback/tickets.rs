@@ -66,7 +66,7 @@ pub(super) fn send_text(address: &str, id: &str, slice: &str, text: &str) -> Res
     let headers = [("X-Request-Id", id), ("X-Fieldmark-Slice", slice)];
     let (status, response) = post(address, "/v2/models/triage/infer", &headers, &body)?;
     ensure!(
-        status == 200 && response["id"] == id,
+        status == 200 && response.get("id") == Some(&id.into()),
         "request {id}: {status} {response}"
     );
     Ok(())
@@ -124,7 +124,8 @@ impl Classifier {
         for ((keyword, _), decoy) in KEYWORDS.into_iter().zip(DECOYS).take(self.confused) {
             (vocabulary[keyword], vocabulary[decoy]) = (vocabulary[decoy].take(), vocabulary[keyword].take());
         }
-        let labels = Value::from_iter((0..10).map(|class: u8| config["id2label"][class.to_string()].clone()));
+        let labels =
+            Value::from_iter((0..10).map(|class: u8| config.pointer(&format!("/id2label/{class}")).cloned()));
         let Self { name, version, .. } = self;
         let manifest = format!(
             "[model]\nname = '{name}'\nversion = '{version}'\nruntime = 'onnx'\nartifact = 'model.onnx'\nlabels = {labels}\n\
