@@ -89,7 +89,7 @@ pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, Sli
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use raw::{RawTable, located_table, raw_table};
 pub use request::{RequestRows, request_rows};
-pub use roles::alike;
+pub use roles::{alike, is_total};
 pub use sample::{SampleColumn, sample_columns};
 pub use source::{Preference, SliceName, Source, Target, TargetKind, View};
 pub use summary::{DataKind, Summary};

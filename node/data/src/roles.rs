@@ -324,7 +324,8 @@ fn known_labels(options: &ReadOptions) -> Vec<String> {
 }
 
 /// Whether an id is that of a row which adds others up.
-pub(crate) fn is_total(id: &str) -> bool {
+#[must_use]
+pub fn is_total(id: &str) -> bool {
     let id = id.trim_end_matches(':');
     id.len() <= 12
         && id.starts_with(|c: char| c.is_alphabetic())

@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::served::report::{ROWS_MAX, is_named};
 use fieldmark_node_core::served::{self, Prediction, view};
-use fieldmark_node_data::{ReadOptions, SliceRule, alike};
+use fieldmark_node_data::{ReadOptions, SliceRule, alike, is_gap, is_total};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::{Manifest, TEXT_PAIR};
@@ -217,10 +217,13 @@ impl Rows {
     }
 }
 
-/// The caller's id, with the row if the request had several.
+/// The caller's id, with the row if the request had several, or if a reader would take it for a missing value, a totals row or a float.
 fn record_id(kept: &Prediction) -> String {
+    let is_float =
+        |id: &str| id.replace(',', ".").parse::<f64>().is_ok() && id.contains(['.', ',', 'e', 'E']);
+    let is_misread = |id: &str| is_gap(id) || is_total(id) || is_float(id) || id.trim() != id;
     match &kept.origin {
-        Some(origin) if origin.rows > 1 => format!("{}#{}", origin.id, origin.row),
+        Some(origin) if origin.rows > 1 || is_misread(&origin.id) => format!("{}#{}", origin.id, origin.row),
         Some(origin) => origin.id.clone(),
         None => kept.request_id.to_string(),
     }

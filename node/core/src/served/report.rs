@@ -74,8 +74,10 @@ impl Histogram {
                 answers.scored(0, [f64::from(*step) / f64::from(STEPS)]);
             }
         }
+        let steps: u64 = self.0.iter().map(|(step, count)| u64::from(*step) * count).sum();
         answers.score(0).map(|score| TrafficEstimate {
-            value: score.value,
+            // One division, so that 9 of 10 is exactly 0.9.
+            value: steps as f64 / (self.count() * u64::from(STEPS)) as f64,
             lo: score.low,
             hi: score.high,
         })

@@ -1,5 +1,6 @@
 //! From the stored inputs of a request to the cells of a table, from which the pipeline makes the same inputs again.
 
+use fieldmark_fl::corrupt::text::TEXT_BYTES_MAX;
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
 use fieldmark_tables::Values;
 use fieldmark_tensors::{Datatype, Tensor, packed};
@@ -15,7 +16,7 @@ const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 const TOO_WIDE: &str =
     "they have more than 16,384 values, as preprocessed images do; evaluate the original files instead";
 const NO_COLUMNS: &str = "the model's inputs do not correspond to the columns of a table";
-const NO_VALUE: &str = "they contain binary data, an empty text, an infinite number, an integer above 2^53 or an unknown category";
+const NO_VALUE: &str = "they contain binary data, a text that is empty or above 1 MiB, an infinite number, an integer above 2^53 or an unknown category";
 
 /// A value; `None` is a missing one.
 #[derive(Debug, Clone, PartialEq)]
@@ -128,10 +129,11 @@ pub(super) fn of(mut stored: Stored, inputs: &[Input]) -> Result<Vec<(String, Ce
         {
             let cell =
                 value.and_then(|cell| decoded(cell, input.and_then(|input| input.categories.get(&name))));
-            let is_blank = |cell: &Cell| {
-                name == TEXT && matches!(cell, Cell::Text(Some(text)) if text.trim().is_empty())
+            let is_unreadable = |cell: &Cell| {
+                name == TEXT
+                    && matches!(cell, Cell::Text(Some(text)) if text.trim().is_empty() || text.len() > TEXT_BYTES_MAX)
             };
-            let cell = cell.filter(|cell| !is_blank(cell)).ok_or(NO_VALUE)?;
+            let cell = cell.filter(|cell| !is_unreadable(cell)).ok_or(NO_VALUE)?;
             // Several inputs may take one column.
             match cells.iter().take(earlier).find(|(other, _)| *other == name) {
                 Some((_, other)) if *other == cell => {}
