@@ -36,6 +36,7 @@ mod node;
 mod pages;
 mod preview;
 mod receipts;
+mod report;
 mod runs;
 mod served;
 #[cfg(test)]
@@ -126,6 +127,7 @@ fn about_data() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(served::feedback))
         .routes(routes!(served::labels).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
         .routes(routes!(served::erase))
+        .routes(routes!(report::traffic_report))
         .routes(routes!(explanations::show))
         .routes(routes!(windows::list))
 }

@@ -2,6 +2,8 @@
 //!
 //! A spool file is removed only after the core has stored it. Storing is idempotent, so a kill in between loses and doubles nothing.
 
+pub mod dataset;
+pub mod import;
 mod recordable;
 
 use std::time::{Duration, Instant};
@@ -38,14 +40,19 @@ fn unexpected() -> CommandError {
 async fn blocking<T: Send + 'static, E: std::fmt::Display + Send + 'static>(
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, CommandError> {
-    tokio::task::spawn_blocking(work).await.map_err(storage)?.map_err(storage)
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(storage)?
+        .map_err(storage)
 }
 
 /// Reads the spool and applies the retention limits, for as long as the node runs.
 pub(crate) async fn follow(node: NodeHandle) {
     // A spool that cannot be read must not hold up the windows for ever.
     let mut failure = catch_up(&node).await.err().map(|error| error.message);
-    failure.iter().for_each(|error| tracing::warn!(error, "cannot read the spool of served requests"));
+    failure
+        .iter()
+        .for_each(|error| tracing::warn!(error, "cannot read the spool of served requests"));
     let _ = node.command(Command::CaughtUp).await;
     let (mut expires_at, mut purged_at, mut has_expired) = (Instant::now(), None::<Instant>, false);
     loop {
@@ -56,7 +63,9 @@ pub(crate) async fn follow(node: NodeHandle) {
         failure = read;
         if Instant::now() >= expires_at {
             expires_at = Instant::now() + EXPIRY;
-            has_expired |= delete(&node, || Command::Record(Recorded::default())).await.is_ok_and(|count| count > 0);
+            has_expired |= delete(&node, || Command::Record(Recorded::default()))
+                .await
+                .is_ok_and(|count| count > 0);
             if has_expired && purged_at.is_none_or(|at| at.elapsed() > PURGE) && purge(&node).await.is_ok() {
                 (purged_at, has_expired) = (Some(Instant::now()), false);
             }
@@ -75,7 +84,8 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
     let mut turn = node.spooling.lock().await;
     // Labels come after the requests that they are for.
     let files = blocking(move || spool.claim()).await?;
-    let has_room = files.iter().map(fieldmark_spool::Claimed::bytes).sum::<u64>() < fieldmark_spool::BYTES_MAX / 4;
+    let has_room =
+        files.iter().map(fieldmark_spool::Claimed::bytes).sum::<u64>() < fieldmark_spool::BYTES_MAX / 4;
     for file in files {
         let started = Instant::now();
         let (content, file) = blocking(move || file.read().map(|content| (content, file))).await?;
@@ -105,9 +115,16 @@ pub(crate) async fn give(node: &NodeHandle, items: Vec<Feedback>) -> Result<Feed
     store(node, items, false).await
 }
 
-async fn store(node: &NodeHandle, items: Vec<Feedback>, was_queued: bool) -> Result<FeedbackOutcome, CommandError> {
+async fn store(
+    node: &NodeHandle,
+    items: Vec<Feedback>,
+    was_queued: bool,
+) -> Result<FeedbackOutcome, CommandError> {
     let (keys, mut outcome) = (Keys::new(&node.home.dataset_secret), FeedbackOutcome::default());
-    let mut items = items.into_iter().map(|item| (keys.prefix(&item.id), item)).peekable();
+    let mut items = items
+        .into_iter()
+        .map(|item| (keys.prefix(&item.id), item))
+        .peekable();
     while items.peek().is_some() {
         let given = Given {
             items: items.by_ref().take(LABELS_AT_ONCE).collect(),
@@ -156,7 +173,10 @@ async fn delete(node: &NodeHandle, command: impl Fn() -> Command) -> Result<u64,
 }
 
 async fn purge(node: &NodeHandle) -> Result<(), CommandError> {
-    let (turn, store) = (std::sync::Arc::clone(&node.spooling).lock_owned().await, node.store.clone());
+    let (turn, store) = (
+        std::sync::Arc::clone(&node.spooling).lock_owned().await,
+        node.store.clone(),
+    );
     blocking(move || {
         let _turn = turn;
         store.purge_served()

@@ -233,7 +233,9 @@ impl Draft<'_> {
         let recurrence = self.feedback.as_ref().map(feedback::recurrence);
         let task = Task {
             version: recurrence
-                .map_or(1, |series| series.least_version(&statistics).max(EXCHANGE_VERSION))
+                .map_or(1, |series| {
+                    series.least_version(&statistics).max(EXCHANGE_VERSION)
+                })
                 .max(statistics.extra.least_version()),
             name: self.name.clone(),
             committee,

@@ -33,6 +33,7 @@ use crate::{author, budgets, datasets, params};
 
 mod following;
 mod forecast;
+pub mod offers;
 mod series;
 
 pub(crate) use following::agreed;
@@ -121,7 +122,9 @@ impl Feedback {
     }
 
     fn review(&mut self, ctx: &Context<'_>) -> Result<(), StoreError> {
-        tasks::tasks(&ctx.view)?.iter().try_for_each(|task| self.task(ctx, task))
+        tasks::tasks(&ctx.view)?
+            .iter()
+            .try_for_each(|task| self.task(ctx, task))
     }
 
     /// The shell has read the spool to its end.
@@ -246,7 +249,10 @@ impl Feedback {
     /// Joins the series of a task, once everything that would refuse its windows has been checked.
     pub(crate) fn enrol(&mut self, ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> CommandResult {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
-            return refuse("not-found", format!("task {} not found on this node", task.short()));
+            return refuse(
+                "not-found",
+                format!("task {} not found on this node", task.short()),
+            );
         };
         let (name, before) = (&view.task.name, enrolment(&ctx.view, &view)?);
         let enrolment = Enrolment {
@@ -260,10 +266,16 @@ impl Feedback {
             task: Some(task),
         };
         let Some(series) = Series::of(&view.task, &enrolment) else {
-            return refuse("invalid", format!("'{name}' is not a feedback series; join it with `fieldmark challenge join`"));
+            return refuse(
+                "invalid",
+                format!("'{name}' is not a feedback series; join it with `fieldmark challenge join`"),
+            );
         };
         let Some((_, opens_at_ms)) = series.next(ctx.now) else {
-            return refuse("refused", format!("the series '{name}' has no further window for requests that are served now"));
+            return refuse(
+                "refused",
+                format!("the series '{name}' has no further window for requests that are served now"),
+            );
         };
         if let Err(error) = joinable(ctx, &view, &enrolment, &joining.budget)? {
             return Ok(Err(error));
@@ -289,7 +301,11 @@ impl Feedback {
 fn traffic(store: &dyn Read, task: &Task, chosen: Vec<String>) -> Result<Vec<String>, StoreError> {
     let statistics = &task.statistics;
     if task.reports_ratings() {
-        let external = statistics.extra.external.iter().map(|model| model.name.trim_end_matches(":latest"));
+        let external = statistics
+            .extra
+            .external
+            .iter()
+            .map(|model| model.name.trim_end_matches(":latest"));
         return Ok(external.map(str::to_owned).collect());
     }
     let mut names = chosen;
@@ -317,17 +333,29 @@ fn joinable(
     let is_others = |other: &&Enrolment| other.dataset == enrolment.dataset && other.operator != view.author;
     if let Some(other) = enrolments(&ctx.view)?.iter().find(is_others) {
         let operator = other.operator.short();
-        return refused("conflict", format!("this node already reports to a series of this name, by the operator {operator}"));
+        return refused(
+            "conflict",
+            format!("this node already reports to a series of this name, by the operator {operator}"),
+        );
     }
-    let (filter, cost) = match (budgets::of_source(&ctx.view, &enrolment.dataset, budget)?, params::check(&view.task)) {
+    let (filter, cost) = match (
+        budgets::of_source(&ctx.view, &enrolment.dataset, budget)?,
+        params::check(&view.task),
+    ) {
         (Ok((filter, _)), Ok(cost)) => (filter, cost),
         (Err(error), _) => return Ok(Err(error)),
         (_, Err(error)) => return refused("refused", format!("invalid task parameters: {error}")),
     };
-    if filter.cost_under(params::relation(&view.task), cost).is_ok_and(|cost| cost <= filter.limit()) {
+    if filter
+        .cost_under(params::relation(&view.task), cost)
+        .is_ok_and(|cost| cost <= filter.limit())
+    {
         return Ok(Ok(()));
     }
-    let (asked, limit) = (&view.task.privacy, (filter.epsilon().value(), filter.delta().value()));
+    let (asked, limit) = (
+        &view.task.privacy,
+        (filter.epsilon().value(), filter.delta().value()),
+    );
     refused(
         "budget",
         format!(
@@ -386,7 +414,12 @@ fn take_part(
         served::write(&mut writes, served::key(MEMBERS, &[&batch.key()]), &chosen);
         ctx.persist(writes);
     }
-    if let Err(error) = contributor.join_in(ctx, blobs, (batch.task, &enrolment.dataset), (enrolment.mode, None))? {
+    if let Err(error) = contributor.join_in(
+        ctx,
+        blobs,
+        (batch.task, &enrolment.dataset),
+        (enrolment.mode, None),
+    )? {
         skip(ctx, batch, "refused", error.message);
     }
     Ok(())

@@ -4,12 +4,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::feedback;
 use fieldmark_api::challenges::{Mode, ScoredSums};
 pub use fieldmark_api::datasets::Dataset;
-pub use fieldmark_api::node::Event;
 use fieldmark_api::feedback::ErasedRequests;
-use fieldmark_results::traffic::{FeedbackOutcome, Recorded};
-use crate::feedback;
+pub use fieldmark_api::node::Event;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 pub use fieldmark_ledger::frontier::Holdings;
 use fieldmark_protocol::aggregation::BatchId;
@@ -23,6 +22,7 @@ use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 pub use fieldmark_results::CommandError;
+use fieldmark_results::traffic::{FeedbackOutcome, Recorded};
 
 use crate::campaigns;
 use crate::compute::{Job, JobResult};
@@ -332,14 +332,8 @@ pub enum Command {
     },
     /// About a campaign.
     Campaign(campaigns::Request),
-    /// The truth about a served prediction.
-    Label {
-        request_id: ServedId,
-        /// A label of its release.
-        label: String,
-        /// Whether it was given in the least-certain-first order.
-        local: bool,
-    },
+    /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.
+    Label(ServedId, String, bool),
     /// Forget what was served before this time.
     Forget {
         /// Milliseconds since 1970.

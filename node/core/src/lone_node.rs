@@ -94,7 +94,12 @@ impl Node {
     }
 
     /// Stores a request to a release, and then its response.
-    pub(crate) fn serve_with(&mut self, release: RecordId, bytes: usize, (answer, probabilities): (&str, &[f32])) -> ServedId {
+    pub(crate) fn serve_with(
+        &mut self,
+        release: RecordId,
+        bytes: usize,
+        (answer, probabilities): (&str, &[f32]),
+    ) -> ServedId {
         let requests = vec![NewRequest {
             input: json!({ "x": [[1.0, 2.0]] }),
             exact: vec![7; bytes],
@@ -124,7 +129,10 @@ impl Node {
 
     pub(crate) fn tally(&self, release: RecordId) -> view::Tally {
         let mut tally = view::Tally::default();
-        let of_release = self.predictions().into_iter().filter(|kept| kept.release == release);
+        let of_release = self
+            .predictions()
+            .into_iter()
+            .filter(|kept| kept.release == release);
         of_release.for_each(|kept| view::count(&mut tally, &kept));
         tally
     }
@@ -135,11 +143,7 @@ impl Node {
         label: &str,
         local: bool,
     ) -> Result<Reply, CommandError> {
-        self.command(Command::Label {
-            request_id,
-            label: label.into(),
-            local,
-        })
+        self.command(Command::Label(request_id, label.into(), local))
     }
 
     pub(crate) fn store(&self) -> &MemoryStore {

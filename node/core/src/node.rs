@@ -1,6 +1,6 @@
 //! One node: its machines put together, and who gets which input.
 
-use fieldmark_api::challenges::Mode;
+use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::aggregation::BatchId;
@@ -17,7 +17,7 @@ use crate::author::{self, Introduction};
 use crate::blobs::Blobs;
 use crate::campaigns::Campaigns;
 use crate::compute::JobResult;
-use crate::context::{Context, Keys, Loopback, Policy, Purpose, Shared, Work};
+use crate::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
 use crate::contributor::{self, Contributor};
 use crate::feedback::Feedback;
 use crate::held;
@@ -392,10 +392,7 @@ impl Machines {
             } => self.contributor.refund(ctx, task, one_that_aborted_is_honest)?,
             Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, task, &dataset)?,
             Command::Leave { task } => self.contributor.leave(ctx, task)?,
-            Command::JoinScored { dataset, scored } => {
-                let joined = (scored.task, dataset.as_str());
-                (self.contributor).join_in(ctx, &mut self.blobs, joined, (Mode::Trusted, Some(scored)))?
-            }
+            Command::JoinScored { dataset, scored } => self.join_scored(ctx, &dataset, scored)?,
             Command::Preview { task, dataset, mode } => contributor::preview(ctx, task, &dataset, mode)?,
             Command::OpenIssue(issue) => issues::open(ctx, &issue)?,
             Command::Comment { issue, body, opens } => issues::comment(ctx, issue, &body, opens)?,
@@ -414,15 +411,15 @@ impl Machines {
             Command::ConfirmNews { subscription, items } => {
                 self.subscriptions.confirm(ctx, subscription, &items)?
             }
-            Command::Serve { release, requests } => served::serve(ctx, release, requests, self.feedback.windows(ctx.now))?,
-            Command::Record(recorded) => served::traffic::record(ctx, recorded, self.feedback.windows(ctx.now))?,
+            Command::Serve { release, requests } => {
+                served::serve(ctx, release, requests, self.feedback.windows(ctx.now))?
+            }
+            Command::Record(recorded) => {
+                served::traffic::record(ctx, recorded, self.feedback.windows(ctx.now))?
+            }
             Command::CaughtUp => Ok(self.feedback.caught_up()),
             Command::Feedback(given) => labels::give(ctx, given)?,
-            Command::Label {
-                request_id,
-                label,
-                local,
-            } => labels::label(ctx, request_id, label, local)?,
+            Command::Label(served, label, local) => labels::label(ctx, served, label, local)?,
             Command::Erase(requests) => labels::erase(ctx, requests)?,
             Command::Forget { before_ms } => served::forget(ctx, before_ms)?,
             Command::Enrol { task, joining } => self.feedback.enrol(ctx, task, joining)?,
@@ -444,6 +441,15 @@ impl Machines {
         };
         ctx.reply(id, result);
         Ok(())
+    }
+
+    fn join_scored(&mut self, ctx: &mut Context<'_>, dataset: &str, scored: ScoredSums) -> CommandResult {
+        (self.contributor).join_in(
+            ctx,
+            &mut self.blobs,
+            (scored.task, dataset),
+            (Mode::Trusted, Some(scored)),
+        )
     }
 
     fn pull(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {

@@ -15,6 +15,7 @@ pub mod entry;
 pub mod keep;
 pub mod labels;
 pub mod prediction;
+pub mod report;
 pub mod text;
 pub mod traffic;
 pub mod view;

@@ -125,7 +125,9 @@ impl Feedback {
     /// What is wrong with it, and what to send instead.
     pub fn from_json(item: &Value, at_ms: u64) -> Result<Self, String> {
         const KEYS: [&str; 6] = ["id", "label", "rating", "scale", "row", "model"];
-        let fields = item.as_object().ok_or("expected an object with \"id\", and \"label\" or \"rating\"")?;
+        let fields = item
+            .as_object()
+            .ok_or("expected an object with \"id\", and \"label\" or \"rating\"")?;
         if let Some(key) = fields.keys().find(|key| !KEYS.contains(&key.as_str())) {
             let key: String = key.chars().take(40).collect();
             return Err(format!("unknown key {key:?}; expected {}", KEYS.join(", ")));
@@ -146,7 +148,9 @@ impl Feedback {
             row: whole("row")?,
             model: text("model")?,
             label: text("label")?,
-            satisfaction: text("rating")?.map(|rating| satisfaction(&rating, scale)).transpose()?,
+            satisfaction: text("rating")?
+                .map(|rating| satisfaction(&rating, scale))
+                .transpose()?,
             at_ms,
         };
         feedback.check().map(|()| feedback)
@@ -164,7 +168,10 @@ impl Feedback {
             "there is neither a label nor a rating".to_owned()
         } else if label.is_some_and(|label| label.trim().is_empty() || label.len() > TEXT_BYTES_MAX) {
             format!("a label must have 1 to {TEXT_BYTES_MAX} bytes")
-        } else if self.satisfaction.is_some_and(|score| !(0.0..=1.0).contains(&score)) {
+        } else if self
+            .satisfaction
+            .is_some_and(|score| !(0.0..=1.0).contains(&score))
+        {
             "satisfaction must be between 0 and 1".to_owned()
         } else {
             return Ok(());
@@ -179,14 +186,21 @@ impl Feedback {
 /// The ratings that are expected.
 pub fn satisfaction(rating: &str, scale: Option<u16>) -> Result<f64, String> {
     let word = rating.trim().to_lowercase();
-    let (number, shown) = (word.parse::<f64>().ok(), word.chars().take(40).collect::<String>());
+    let (number, shown) = (
+        word.parse::<f64>().ok(),
+        word.chars().take(40).collect::<String>(),
+    );
     match scale.map(f64::from) {
         Some(..2.0) => Err("the scale must be at least 2".to_owned()),
         Some(best) => (number.filter(|number| (1.0..=best).contains(number)))
             .map(|number| (number - 1.0) / (best - 1.0))
             .ok_or_else(|| format!("the rating {shown:?} is not between 1 and {best}")),
         None if number == Some(1.0) || ["up", "true", "yes", "👍"].contains(&word.as_str()) => Ok(1.0),
-        None if matches!(number, Some(0.0 | -1.0)) || ["down", "false", "no", "👎"].contains(&word.as_str()) => Ok(0.0),
+        None if matches!(number, Some(0.0 | -1.0))
+            || ["down", "false", "no", "👎"].contains(&word.as_str()) =>
+        {
+            Ok(0.0)
+        }
         None => Err(format!(
             "the rating {shown:?} is not a thumb (1 or up; 0, -1 or down); for ratings from 1 to 5, set the scale to 5"
         )),
@@ -229,7 +243,8 @@ impl FeedbackOutcome {
     pub fn add_rejected(&mut self, id: &str, reason: String) {
         self.rejected += 1;
         if self.rejected_ids.len() < LISTED_MAX {
-            self.rejected_ids.insert(id.chars().take(ID_BYTES_MAX).collect(), reason);
+            self.rejected_ids
+                .insert(id.chars().take(ID_BYTES_MAX).collect(), reason);
         }
     }
 
@@ -252,7 +267,8 @@ impl FeedbackOutcome {
         self.unknown_ids.extend(other.unknown_ids);
         self.unknown_ids.truncate(LISTED_MAX);
         let room = LISTED_MAX.saturating_sub(self.rejected_ids.len());
-        self.rejected_ids.extend(other.rejected_ids.into_iter().take(room));
+        self.rejected_ids
+            .extend(other.rejected_ids.into_iter().take(room));
         for (label, count) in other.unknown_labels {
             self.add_unknown_label(&label, count);
         }

@@ -106,7 +106,9 @@ pub(crate) async fn measure(
         let models: Vec<Model> = prepared.models.iter().map(|timed| timed.model.clone()).collect();
         return match prepared.scored {
             Some(sums) => sums.finish(),
-            None => served::window(node, &task, (&models, false), &members.unwrap_or_default()).await?.finish(),
+            None => served::window(node, &task, (&models, false), &members.unwrap_or_default())
+                .await?
+                .finish(),
         };
     };
     let mut sums = empty_sums(node, &task)?;

@@ -50,9 +50,15 @@ pub(crate) fn runnable(
         }
     }
     if spec.feedback.is_some() {
-        let known = |name: &String| node.runners.signature(catalogue::resolve(&node.store, name).ok()?).ok();
+        let known = |name: &String| {
+            node.runners
+                .signature(catalogue::resolve(&node.store, name).ok()?)
+                .ok()
+        };
         let signatures: Vec<_> = spec.models.iter().filter_map(known).collect();
-        let pairs = signatures.iter().flat_map(|served| signatures.iter().map(move |other| (served, other)));
+        let pairs = signatures
+            .iter()
+            .flat_map(|served| signatures.iter().map(move |other| (served, other)));
         let mut reasons = pairs.filter_map(|(served, other)| super::served::mismatch(served, other));
         mistakes.extend(reasons.next().map(|why| Mistake::new("models", why)));
     }

@@ -41,7 +41,10 @@ fn member(store: &dyn Read, id: &ServedId) -> Result<Option<served::Prediction>,
 }
 
 /// The label and input of a member; `None` if either is missing.
-fn labelled(store: &dyn Read, kept: &served::Prediction) -> Result<Option<(Source, Vec<Tensor>)>, CommandError> {
+fn labelled(
+    store: &dyn Read,
+    kept: &served::Prediction,
+) -> Result<Option<(Source, Vec<Tensor>)>, CommandError> {
     let Some(truth) = kept.reported_truth() else {
         return Ok(None);
     };
@@ -53,7 +56,9 @@ fn labelled(store: &dyn Read, kept: &served::Prediction) -> Result<Option<(Sourc
         attributes: std::collections::BTreeMap::new(),
         views: std::iter::empty().collect(),
     };
-    Ok(input.and_then(|bytes| packed::decode(bytes.into()).ok()).map(|inputs| (source, inputs)))
+    Ok(input
+        .and_then(|bytes| packed::decode(bytes.into()).ok())
+        .map(|inputs| (source, inputs)))
 }
 
 /// A model of a series.
@@ -97,9 +102,18 @@ impl Challenger<'_> {
 }
 
 /// Trusted mode: scores a window with ordinary runners, one request at a time, or adds up its ratings.
-pub(super) async fn trusted(node: &NodeHandle, task: &Task, members: &[ServedId]) -> Result<Sums, CommandError> {
+pub(super) async fn trusted(
+    node: &NodeHandle,
+    task: &Task,
+    members: &[ServedId],
+) -> Result<Sums, CommandError> {
     let mut models = Vec::new();
-    for id in task.statistics.releases.iter().filter(|_| !task.reports_ratings()) {
+    for id in task
+        .statistics
+        .releases
+        .iter()
+        .filter(|_| !task.reports_ratings())
+    {
         models.push(Box::pin(node.runners.on_gpu(*id)).await?);
     }
     window(node, task, (&models, true), members).await
@@ -127,13 +141,19 @@ pub(super) async fn window(
     }
     let (mut sums, columns) = (empty_sums(node, task)?, challengers.len().max(1));
     for id in members {
-        let Some(kept) = member(&node.store, id)? else { continue };
+        let Some(kept) = member(&node.store, id)? else {
+            continue;
+        };
         let (mut source, mut outcomes) = (None, Vec::new());
         if task.reports_ratings() {
-            outcomes.extend(kept.rating.map(|rating| ViewOutcome::of_score(rating.satisfaction)));
+            outcomes.extend(
+                kept.rating
+                    .map(|rating| ViewOutcome::of_score(rating.satisfaction)),
+            );
         } else if let Some((labelled, mut inputs)) = labelled(&node.store, &kept)? {
             let limit = Some(statistics.extra.text_bytes_max).filter(|limit| *limit > 0 && !is_trusted);
-            sums.counts.truncated += u64::from(limit.is_some_and(|limit| truncate(&mut inputs, limit as usize)));
+            sums.counts.truncated +=
+                u64::from(limit.is_some_and(|limit| truncate(&mut inputs, limit as usize)));
             for challenger in &challengers {
                 let restarts = if is_trusted { RESTARTS } else { 0 };
                 outcomes.push(challenger.view(&question, (&labelled, &inputs), restarts).await?);
@@ -141,26 +161,46 @@ pub(super) async fn window(
             source = Some(labelled);
         }
         let views = views(&question, columns, &outcomes, kept.slice.as_deref());
-        sums.add_outcome(&outcome(&question, source.as_ref(), &views), views.chunks(question.slices.len().max(1)));
+        sums.add_outcome(
+            &outcome(&question, source.as_ref(), &views),
+            views.chunks(question.slices.len().max(1)),
+        );
     }
     Ok(sums)
 }
 
 /// The outcome of each model in the slices that the request is in, by model and then by slice.
-fn views(question: &Question<'_>, models: usize, outcomes: &[ViewOutcome], slice: Option<&str>) -> Vec<Option<ViewOutcome>> {
+fn views(
+    question: &Question<'_>,
+    models: usize,
+    outcomes: &[ViewOutcome],
+    slice: Option<&str>,
+) -> Vec<Option<ViewOutcome>> {
     let of_model = |model: usize| {
-        let view = move |name: &String| outcomes.get(model).copied().filter(|_| feedback::is_in(name, slice));
+        let view = move |name: &String| {
+            outcomes
+                .get(model)
+                .copied()
+                .filter(|_| feedback::is_in(name, slice))
+        };
         question.slices.iter().map(view)
     };
     (0..models).flat_map(of_model).collect()
 }
 
 /// What a request adds to a window. The windows of release 0.1.0 that have no place for an unlabelled one do not take its outcome.
-fn outcome(question: &Question<'_>, labelled: Option<&Source>, views: &[Option<ViewOutcome>]) -> RecordOutcome {
+fn outcome(
+    question: &Question<'_>,
+    labelled: Option<&Source>,
+    views: &[Option<ViewOutcome>],
+) -> RecordOutcome {
     let counted = labelled.and_then(|source| question.outcome(source, views, &[]));
     counted.unwrap_or_else(|| {
         RecordOutcome::detailed(Details {
-            views: views.chunks(question.slices.len().max(1)).map(<[_]>::to_vec).collect(),
+            views: views
+                .chunks(question.slices.len().max(1))
+                .map(<[_]>::to_vec)
+                .collect(),
             ..Details::default()
         })
     })
@@ -170,7 +210,9 @@ fn outcome(question: &Question<'_>, labelled: Option<&Source>, views: &[Option<V
 fn truncate(inputs: &mut [Tensor], most: usize) -> bool {
     let mut is_cut = false;
     for input in inputs {
-        let Elements::Texts(texts) = &mut input.elements else { continue };
+        let Elements::Texts(texts) = &mut input.elements else {
+            continue;
+        };
         for text in texts.iter_mut().filter(|text| text.len() > most) {
             let starts = |at: &usize| text.get(*at).is_none_or(|byte| byte & 0xC0 != 0x80);
             text.truncate((0..=most).rfind(starts).unwrap_or(0));
@@ -207,38 +249,66 @@ fn adapted(stored: &[Tensor], inputs: &[Input]) -> Option<Vec<Tensor>> {
 pub(super) fn mismatch(served: &Signature, other: &Signature) -> Option<String> {
     let differs = |input: &Input| {
         let Some(stored) = counterpart(input, other.inputs.len(), &served.inputs, |input| &input.name) else {
-            return Some(format!("takes an input '{}' that the requests do not have", input.name));
+            return Some(format!(
+                "takes an input '{}' that the requests do not have",
+                input.name
+            ));
         };
         let sizes = |input: &Input| Vec::from_iter(input.shape.iter().copied().filter(|size| *size > 1));
         let is_free = |input: &Input| input.shape.iter().skip(1).any(|size| *size < 0);
         let is_flat = sizes(input).len() <= 1 || sizes(stored).len() <= 1;
-        let is_reshaped = is_flat && sizes(input).iter().product::<i64>() == sizes(stored).iter().product::<i64>();
-        let is_shaped = sizes(input) == sizes(stored) || is_reshaped || is_free(input) && input.shape.len() == stored.shape.len();
+        let is_reshaped =
+            is_flat && sizes(input).iter().product::<i64>() == sizes(stored).iter().product::<i64>();
+        let is_shaped = sizes(input) == sizes(stored)
+            || is_reshaped
+            || is_free(input) && input.shape.len() == stored.shape.len();
         let are_named = !input.columns.is_empty() && !stored.columns.is_empty();
         if input.datatype != stored.datatype || !is_shaped {
             let (ours, theirs) = ((&input.datatype, &input.shape), (&stored.datatype, &stored.shape));
-            Some(format!("takes {} {:?}, but the requests are {} {:?}", ours.0, ours.1, theirs.0, theirs.1))
-        } else if are_named && input.datatype != "BYTES" && (&input.columns, &input.categories) != (&stored.columns, &stored.categories) {
+            Some(format!(
+                "takes {} {:?}, but the requests are {} {:?}",
+                ours.0, ours.1, theirs.0, theirs.1
+            ))
+        } else if are_named
+            && input.datatype != "BYTES"
+            && (&input.columns, &input.categories) != (&stored.columns, &stored.categories)
+        {
             Some("takes other columns or categories".to_owned())
         } else {
             let pictures = input.picture.as_ref().zip(stored.picture.as_ref());
-            pictures.filter(|(ours, theirs)| ours != theirs).map(|_| "preprocesses images differently".to_owned())
+            pictures
+                .filter(|(ours, theirs)| ours != theirs)
+                .map(|_| "preprocesses images differently".to_owned())
         }
     };
     let why = other.inputs.iter().find_map(differs)?;
-    Some(format!("requests to {} cannot be replayed on {}, which {why}", served.title, other.title))
+    Some(format!(
+        "requests to {} cannot be replayed on {}, which {why}",
+        served.title, other.title
+    ))
 }
 
 /// Checks that the traffic of these models can be replayed on the releases of a series, as far as this node knows both.
 pub(crate) fn replayable(node: &NodeHandle, task: &Task, traffic: &[String]) -> Result<(), CommandError> {
     let known = |id: &RecordId| node.runners.signature(*id).ok();
-    let releases = task.statistics.releases.iter().filter(|_| !task.reports_ratings());
+    let releases = task
+        .statistics
+        .releases
+        .iter()
+        .filter(|_| !task.reports_ratings());
     let releases: Vec<_> = releases.filter_map(known).collect();
     let models = served::traffic::models(&node.store).map_err(storage)?;
     for name in traffic {
-        let manifests = models.iter().filter(|model| model.name == *name).filter_map(|model| model.manifest.as_ref());
+        let manifests = models
+            .iter()
+            .filter(|model| model.name == *name)
+            .filter_map(|model| model.manifest.as_ref());
         let versions = manifests.filter_map(|text| Manifest::parse(text).ok());
-        let why = |manifest: Manifest| releases.iter().find_map(|other| mismatch(&Signature::of(&manifest), other));
+        let why = |manifest: Manifest| {
+            releases
+                .iter()
+                .find_map(|other| mismatch(&Signature::of(&manifest), other))
+        };
         // Earlier versions may have had other inputs.
         if let Some(Some(why)) = versions.map(why).min() {
             return Err(invalid(why));

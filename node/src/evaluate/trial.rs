@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use fieldmark_api::challenges::{Allowance, Mode, RunTime};
 use fieldmark_node_core::contributor::{self, available_ms};
-use fieldmark_node_core::feedback;
 use fieldmark_node_core::datasets::Pinned;
+use fieldmark_node_core::feedback;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataKind, Picture, View};
 use fieldmark_prediction::{Preparation, Record};
@@ -43,7 +43,7 @@ pub(super) struct Prepared {
     /// How encoded images are decoded.
     pub(super) images: Option<Images>,
     /// The sums of a feedback window in trusted mode, which is scored before it is charged.
-    pub(super) scored: Option<Sums>,
+    pub(super) scored: Option<Box<Sums>>,
     /// Milliseconds that a report takes at most.
     work_ms: u64,
 }
@@ -101,7 +101,7 @@ pub(super) async fn prepare_batch(
         Some(members) => Ok(Prepared {
             models: Vec::new(),
             images: None,
-            scored: Some(served::trusted(node, task, &members).await?),
+            scored: Some(Box::new(served::trusted(node, task, &members).await?)),
             work_ms: 0,
         }),
         None => prepare(node, task, data.map(Declared::of).as_ref()).await,
@@ -173,14 +173,8 @@ pub(super) async fn prepare(
         Some(options) => Some(Images::timed(options, Some(task), room).await?),
         None => None,
     };
-    let has_long_targets = task.recurrence.is_some() || data.is_some_and(|data| data.has_text_targets);
-    let scoring = if has_long_targets {
-        SCORING_LONG
-    } else {
-        SCORING_SHORT
-    };
     // A served request has one input, whatever its slices.
-    let view_count = if task.recurrence.is_some() { 1 } else { statistics.slices.len() };
+    let view_count = task.recurrence.map_or(statistics.slices.len(), |_| 1);
     let views = u32::try_from(view_count).unwrap_or(u32::MAX);
     let mut models = Vec::new();
     for (id, preparation) in releases.zip(preparations) {
@@ -202,11 +196,7 @@ pub(super) async fn prepare(
         let (model, record, outputs) = node.runners.private(*id, &largest, room).await?;
         let decoded = decoder.decode(&outputs, 1);
         decoded.map_err(|error| unfit(format!("the model fails on its own sample input: {error}")))?;
-        let scoring = if signature.writes() {
-            scoring
-        } else {
-            Duration::ZERO
-        };
+        let scoring = scoring(task, data, signature.writes());
         models.push(Timed {
             model,
             pixels_max,
@@ -222,6 +212,16 @@ pub(super) async fn prepare(
         scored: None,
         work_ms,
     })
+}
+
+/// The time planned for scoring one prediction.
+fn scoring(task: &Task, data: Option<&Declared>, is_free_text: bool) -> Duration {
+    let has_long_targets = task.recurrence.is_some() || data.is_some_and(|data| data.has_text_targets);
+    match (is_free_text, has_long_targets) {
+        (false, _) => Duration::ZERO,
+        (true, false) => SCORING_SHORT,
+        (true, true) => SCORING_LONG,
+    }
 }
 
 /// Times a model's preprocessing on the largest images. Returns the time allowed for one view, the most pixels that it may make of

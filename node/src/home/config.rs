@@ -156,7 +156,9 @@ impl Serving {
         let ppm = (self.rate.clamp(0.0, 1.0) * 1e6).round() as u32;
         let defaults = Keeping::default();
         Keeping {
-            age_ms_max: self.days.map_or(defaults.age_ms_max, |days| u64::from(days) * 86_400_000),
+            age_ms_max: self
+                .days
+                .map_or(defaults.age_ms_max, |days| u64::from(days) * 86_400_000),
             bytes_max: self.bytes_max.unwrap_or(defaults.bytes_max),
             has_spool: true,
             inputs_max: self.keep,

@@ -104,7 +104,12 @@ pub(super) async fn create(
     .await?;
     let mut notes = committee::for_operator(&handle, &task).await?;
     let forecast = fieldmark_node_core::feedback::forecast(&task, task.statistics.records_max, now_ms);
-    notes.extend(forecast.iter().filter(|forecast| forecast.half_width.is_none()).map(super::windows::too_few));
+    notes.extend(
+        forecast
+            .iter()
+            .filter(|forecast| forecast.half_width.is_none())
+            .map(super::windows::too_few),
+    );
     let reply = handle
         .command(Command::CreateChallenge { task, challenge })
         .await?;
@@ -268,7 +273,11 @@ fn aborts(batch: &BatchView) -> Vec<ChallengeAbort> {
     aborts.collect()
 }
 
-pub(super) fn detail(store: &dyn Read, found: &Found, trust: &TrustPolicy) -> Result<ChallengeDetail, Failure> {
+pub(super) fn detail(
+    store: &dyn Read,
+    found: &Found,
+    trust: &TrustPolicy,
+) -> Result<ChallengeDetail, Failure> {
     let task = &found.task.task;
     let (entries, mode) = entries(store, &found.task, trust)?;
     let extra = &task.statistics.extra;

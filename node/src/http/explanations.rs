@@ -60,7 +60,8 @@ fn inputs(store: &dyn Read, id: &ServedId) -> Result<(RecordId, Value, Vec<Value
             "the input of prediction {id} was pruned, or was too large to store"
         ))
     };
-    let newest = |other: &Prediction| Ok((other.release == release).then_some(std::cmp::Reverse(other.at_ms)));
+    let newest =
+        |other: &Prediction| Ok((other.release == release).then_some(std::cmp::Reverse(other.at_ms)));
     let mut others = Vec::new();
     for other in view::first(store, OTHERS_MAX, newest)? {
         others.extend(super::served::shown_input(store, &other)?);

@@ -160,7 +160,11 @@ pub(super) async fn planned_run_time(
     timed(&handle, &task, None).await
 }
 
-pub(super) async fn timed(handle: &NodeHandle, task: &Task, data: Option<&Dataset>) -> Result<Json<RunTime>, Failure> {
+pub(super) async fn timed(
+    handle: &NodeHandle,
+    task: &Task,
+    data: Option<&Dataset>,
+) -> Result<Json<RunTime>, Failure> {
     contributor::supports(task, Mode::Isolated)?;
     let all = contributor::contributions(&handle.store)?;
     // It would delay a report.

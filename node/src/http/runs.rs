@@ -124,7 +124,10 @@ impl Asked {
             };
             handle.command(Command::Record(recorded)).await?;
         }
-        let (signature, request_ids) = (handle.runners.signature(id)?, rows.iter().map(|(_, id)| *id).collect());
+        let (signature, request_ids) = (
+            handle.runners.signature(id)?,
+            rows.iter().map(|(_, id)| *id).collect(),
+        );
         let mut predictions = predictions(&signature, &inferred.outputs);
         predictions.truncate(self.records);
         Ok(Inferred {

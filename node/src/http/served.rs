@@ -7,8 +7,8 @@ use axum::http::HeaderValue;
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::feedback::{
-    AskServed, EntersWindow, EraseRequests, ErasedRequests, FeedbackOutcome, ForgetServed, ForgottenServed, GiveFeedback,
-    GiveTruth, ReleaseTally, Served, ServedPrediction, Tally, Truth, WaitingPrediction,
+    AskServed, EntersWindow, EraseRequests, ErasedRequests, FeedbackOutcome, ForgetServed, ForgottenServed,
+    GiveFeedback, GiveTruth, ReleaseTally, Served, ServedPrediction, Tally, Truth, WaitingPrediction,
 };
 use fieldmark_fl::drift::Calibration;
 use fieldmark_ledger::catalogue;
@@ -58,10 +58,18 @@ pub(super) async fn keep(
             _ => Err(super::models::unexpected()),
         };
     };
-    if [&id, &slice].into_iter().flatten().any(|text| text.is_empty() || text.len() > ID_BYTES_MAX) {
-        return Err(Failure::invalid(format!("an id or slice must have 1 to {ID_BYTES_MAX} bytes")));
+    if [&id, &slice]
+        .into_iter()
+        .flatten()
+        .any(|text| text.is_empty() || text.len() > ID_BYTES_MAX)
+    {
+        return Err(Failure::invalid(format!(
+            "an id or slice must have 1 to {ID_BYTES_MAX} bytes"
+        )));
     }
-    let id = id.map_or_else(fieldmark_spool::new_id, Ok).map_err(|error| Failure::internal(error.to_string()))?;
+    let id = id
+        .map_or_else(fieldmark_spool::new_id, Ok)
+        .map_err(|error| Failure::internal(error.to_string()))?;
     let request = Request {
         id: &id,
         slice: slice.as_deref(),
@@ -122,7 +130,9 @@ pub(super) async fn feedback(
 ) -> Result<Json<ServedPrediction>, Failure> {
     let request_id = feedback.request_id;
     let label = match (feedback.right, feedback.truth.is_empty()) {
-        (None, false) => super::read(&handle, move |store| spelled(store, &request_id, feedback.truth)).await?,
+        (None, false) => {
+            super::read(&handle, move |store| spelled(store, &request_id, feedback.truth)).await?
+        }
         (Some(right), true) => super::read(&handle, move |store| judged(store, &request_id, right)).await?,
         _ => {
             return Err(Failure::invalid(
@@ -130,11 +140,7 @@ pub(super) async fn feedback(
             ));
         }
     };
-    let command = Command::Label {
-        request_id,
-        label,
-        local: feedback.local,
-    };
+    let command = Command::Label(request_id, label, feedback.local);
     match handle.command(command).await? {
         Reply::Labelled(kept) => Ok(Json(shown(*kept))),
         _ => Err(super::models::unexpected()),
@@ -145,7 +151,9 @@ pub(super) async fn feedback(
 fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<String, Failure> {
     let model = served::prediction(store, id)?.map(|kept| served::model(store, &kept.release));
     let labels = model.transpose()?.flatten().map(|model| model.labels);
-    Ok(labels.and_then(|labels| traffic::matching_class(&label, &labels)).unwrap_or(label))
+    Ok(labels
+        .and_then(|labels| traffic::matching_class(&label, &labels))
+        .unwrap_or(label))
 }
 
 /// Records labels and ratings for requests, by the ids that their callers gave them. It can be repeated, and later feedback replaces
@@ -277,7 +285,10 @@ pub(super) fn shown_input(store: &dyn Read, kept: &Prediction) -> Result<Option<
 /// Name and labels of a release.
 fn about(store: &dyn Read, release: &RecordId) -> Result<(String, Vec<String>), Failure> {
     let model = served::model(store, release)?;
-    Ok(model.map_or_else(|| (release.short(), Vec::new()), |model| (model.title(), model.labels)))
+    Ok(model.map_or_else(
+        || (release.short(), Vec::new()),
+        |model| (model.title(), model.labels),
+    ))
 }
 
 /// Deletes the predictions served before a given time.

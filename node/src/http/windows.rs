@@ -35,7 +35,7 @@ pub(super) async fn enrol(
         Ok((found.task, mode))
     })
     .await?;
-    let joining = Joining {
+    let mut joining = Joining {
         budget: SourceBudget {
             epsilon: asked.epsilon,
             delta: asked.delta,
@@ -45,8 +45,13 @@ pub(super) async fn enrol(
         traffic: asked.traffic,
         is_dry_run: true,
     };
-    let enrol = |joining| handle.command(Command::Enrol { task: view.id, joining });
-    let Reply::Enrolled { enrolment, opens_at_ms } = enrol(joining.clone()).await? else {
+    let task = view.id;
+    let enrol = |joining| handle.command(Command::Enrol { task, joining });
+    let Reply::Enrolled {
+        enrolment,
+        opens_at_ms,
+    } = enrol(joining.clone()).await?
+    else {
         return Err(super::models::unexpected());
     };
     let (node, task, traffic) = (handle.clone(), view.task.clone(), enrolment.traffic.clone());
@@ -57,11 +62,6 @@ pub(super) async fn enrol(
         Ok(outlook(store, &task, &traffic, expected.as_ref())?)
     })
     .await?;
-    let hopeless = forecast.as_ref().filter(|forecast| forecast.half_width.is_none() && !forecast.may_have_more);
-    if let Some(forecast) = hopeless.filter(|_| !asked.force && !asked.dry_run) {
-        let message = format!("{}; nothing was charged. To join anyway, pass --force", too_few(forecast));
-        return Err(CommandError::new("refused", message).into());
-    }
     let run_time = match run_time(&handle, &view.task, joining.mode).await {
         Err(failure) if failure.code == "conflict" => {
             warnings.push(failure.message);
@@ -69,17 +69,14 @@ pub(super) async fn enrol(
         }
         timed => timed?,
     };
-    if let Some(time) = run_time.as_ref().filter(|time| !time.fits && !asked.force && !asked.dry_run) {
-        let message = format!(
-            "in isolated mode a report takes {:.0} s on this machine, but a window leaves {:.0} s for it; nothing was charged. If \
-             you trust the models, join with --trust-models; otherwise the series needs longer windows or a smaller `records_max`",
-            time.seconds.ceil(),
-            time.available_seconds.floor()
-        );
+    if let Some(why) = futile(forecast.as_ref(), run_time.as_ref()).filter(|_| !asked.force && !asked.dry_run)
+    {
+        let message = format!("{why}. Nothing was charged; to join anyway, pass --force");
         return Err(CommandError::new("refused", message).into());
     }
     if !asked.dry_run {
-        enrol(Joining { is_dry_run: false, ..joining }).await?;
+        joining.is_dry_run = false;
+        enrol(joining).await?;
     }
     Ok(Json(EnrolledRelease {
         enrolled: view.id,
@@ -92,12 +89,22 @@ pub(super) async fn enrol(
     }))
 }
 
+/// Why no window would show a score from this node, whatever its traffic is.
+fn futile(forecast: Option<&Forecast>, run_time: Option<&RunTime>) -> Option<String> {
+    let hopeless = forecast.filter(|forecast| forecast.half_width.is_none() && !forecast.may_have_more);
+    hopeless.map(too_few).or_else(|| {
+        let time = run_time.filter(|time| !time.fits)?;
+        Some(format!(
+            "in isolated mode a report takes {:.0} s on this machine, but a window leaves {:.0} s for it. If you trust the \
+             models, join with --trust-models; otherwise the series needs longer windows or a smaller `records_max`",
+            time.seconds.ceil(),
+            time.available_seconds.floor()
+        ))
+    })
+}
+
 /// How long a window takes in isolated mode, if its models are here.
-async fn run_time(
-    handle: &NodeHandle,
-    task: &Task,
-    mode: Mode,
-) -> Result<Option<RunTime>, Failure> {
+async fn run_time(handle: &NodeHandle, task: &Task, mode: Mode) -> Result<Option<RunTime>, Failure> {
     let is_here = |release| blobs::is_complete(&handle.store, release).is_ok_and(|is_here| is_here);
     if mode == Mode::Trusted || !task.statistics.releases.iter().all(is_here) {
         return Ok(None);
@@ -132,9 +139,18 @@ fn outlook(
     let (mut stored, mut in_slices, mut recent, mut labelled) = (0u64, 0u64, 0u64, 0u64);
     view::each(store, |kept| {
         if is_taken(kept.release) {
-            let is_in = task.statistics.slices.iter().any(|slice| feedback::is_in(slice, kept.slice.as_deref()));
-            let is_recent = is_in && (until_ms.saturating_sub(series.period_ms)..until_ms).contains(&kept.at_ms);
-            let has_feedback = if task.reports_ratings() { kept.rating.is_some() } else { kept.truth.is_some() };
+            let is_in = task
+                .statistics
+                .slices
+                .iter()
+                .any(|slice| feedback::is_in(slice, kept.slice.as_deref()));
+            let is_recent =
+                is_in && (until_ms.saturating_sub(series.period_ms)..until_ms).contains(&kept.at_ms);
+            let has_feedback = if task.reports_ratings() {
+                kept.rating.is_some()
+            } else {
+                kept.truth.is_some()
+            };
             stored += 1;
             in_slices += u64::from(is_in);
             recent += u64::from(is_recent);
@@ -179,22 +195,32 @@ pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Window
 }
 
 /// `None` for a window from before the enrolment, and for one whose report is not due yet.
-fn window(store: &dyn Read, view: &TaskView, enrolment: &Enrolment) -> Result<Option<FilledWindow>, StoreError> {
+fn window(
+    store: &dyn Read,
+    view: &TaskView,
+    enrolment: &Enrolment,
+) -> Result<Option<FilledWindow>, StoreError> {
     let (task, batch) = (&view.task, view.batch());
-    let is_missed = feedback::covers_until_ms(task) > enrolment.since_ms && now_ms() + SKEW_MS >= task.closes_at_ms;
+    let is_missed =
+        feedback::covers_until_ms(task) > enrolment.since_ms && now_ms() + SKEW_MS >= task.closes_at_ms;
     let (state, detail) = match (contributor::kept(store, batch)?, feedback::skipped(store, batch)?) {
         (Some(contribution), _) => (contribution.name(), contribution.explained()),
         (None, Some(reason)) => ("skipped", reason),
-        (None, None) if is_missed => ("skipped", "this node was stopped or disconnected until the window closed; nothing was charged".to_owned()),
+        (None, None) if is_missed => (
+            "skipped",
+            "this node was stopped or disconnected until the window closed; nothing was charged".to_owned(),
+        ),
         (None, None) => return Ok(None),
     };
     let members = feedback::members(store, batch)?.unwrap_or_default();
     let mut labelled = 0;
     for id in &members {
-        labelled += usize::from(served::prediction(store, id)?.is_some_and(|kept| match task.reports_ratings() {
-            true => kept.rating.is_some(),
-            false => kept.reported_truth().is_some(),
-        }));
+        labelled += usize::from(served::prediction(store, id)?.is_some_and(
+            |kept| match task.reports_ratings() {
+                true => kept.rating.is_some(),
+                false => kept.reported_truth().is_some(),
+            },
+        ));
     }
     Ok(Some(FilledWindow {
         series: enrolment.name.clone(),

@@ -50,10 +50,15 @@ impl Recordable {
             labels => labels,
         };
         let (name, version) = signature.title.split_once('@').unwrap_or((&signature.title, ""));
-        let batched = signature.outputs.iter().filter(|output| output.shape.len() > 1 || output.shape == [-1]);
+        let batched = signature
+            .outputs
+            .iter()
+            .filter(|output| output.shape.len() > 1 || output.shape == [-1]);
         Some(Self {
             model: described(release, (name, version), labels.to_vec(), manifest),
-            batch_sizes: batched.filter_map(|output| output.shape.first().copied()).collect(),
+            batch_sizes: batched
+                .filter_map(|output| output.shape.first().copied())
+                .collect(),
             decoder,
             bins,
         })
@@ -108,7 +113,10 @@ impl Recordable {
         let sample = |row: u16| {
             let tensors = Self::row(inputs, row.into(), rows);
             let input = packed::encode(&tensors).filter(|input| input.len() <= INPUT_BYTES_MAX);
-            let (id, input) = (keys.id(request.id, &self.model.name, row), input.unwrap_or_default());
+            let (id, input) = (
+                keys.id(request.id, &self.model.name, row),
+                input.unwrap_or_default(),
+            );
             let draw = keys.draw(&id, &input);
             is_sampled(draw, request.rate_ppm).then(|| Sample {
                 id,
@@ -124,7 +132,10 @@ impl Recordable {
                 input,
             })
         };
-        (0..=u16::MAX).take(rows.min(ROWS_MAX)).filter_map(sample).collect()
+        (0..=u16::MAX)
+            .take(rows.min(ROWS_MAX))
+            .filter_map(sample)
+            .collect()
     }
 
     /// The responses to these rows. A row without a valid prediction has none.

@@ -73,7 +73,12 @@ impl Recurrence {
             u64::from(WINDOWS_MAX),
             u64::from(self.windows),
         )?;
-        range("the label delay in milliseconds", 0, PERIOD_MS.1, self.label_delay_ms)?;
+        range(
+            "the label delay in milliseconds",
+            0,
+            PERIOD_MS.1,
+            self.label_delay_ms,
+        )?;
         range("the window's number", 0, u64::from(self.windows) - 1, window)?;
         range(
             "the sampling rate (in millionths)",

@@ -49,16 +49,39 @@ pub(super) fn check(spec: &ChallengeSpec) -> Result<(), SpecError> {
     let is_delay = |seconds: u64| (1..=PERIOD_MS.1 / 1_000).contains(&seconds);
     let is_rated = ratings(spec).is_some();
     let is_preference = spec.metric.as_deref() == Some(ScoreKind::Preference.name());
-    let (key, message) = if !series.label_delay.as_ref().is_none_or(|delay| delay.seconds().is_some_and(is_delay)) {
-        ("feedback", "`label_delay` must be between 1 second and a year, such as \"90m\", \"12h\" or \"3d\"")
+    let (key, message) = if !series
+        .label_delay
+        .as_ref()
+        .is_none_or(|delay| delay.seconds().is_some_and(is_delay))
+    {
+        (
+            "feedback",
+            "`label_delay` must be between 1 second and a year, such as \"90m\", \"12h\" or \"3d\"",
+        )
     } else if spec.task.is_some() || spec.scoring.is_some() || is_preference {
-        ("feedback", "a series is scored against labels, or by `metric = \"rating\"`; it takes no `task`, preferences or supplied scores")
+        (
+            "feedback",
+            "a series is scored against labels, or by `metric = \"rating\"`; it takes no `task`, preferences or supplied scores",
+        )
     } else if is_rated && (spec.models.len() != 1 || series.follow_releases) {
-        ("models", "ratings belong to the response that was served, so a series of ratings has one model and follows no releases")
+        (
+            "models",
+            "ratings belong to the response that was served, so a series of ratings has one model and follows no releases",
+        )
     } else if !is_rated && Draft(spec).releases().count() != spec.models.len() {
-        ("models", "stored requests are replayed on releases only; an external model needs `metric = \"rating\"`")
-    } else if spec.pin.iter().any(|pin| !pin.digest.is_empty() || !pin.quantization.is_empty()) {
-        ("pin", "the weights behind served traffic cannot be checked, so a series pins none; remove [[pin]]")
+        (
+            "models",
+            "stored requests are replayed on releases only; an external model needs `metric = \"rating\"`",
+        )
+    } else if spec
+        .pin
+        .iter()
+        .any(|pin| !pin.digest.is_empty() || !pin.quantization.is_empty())
+    {
+        (
+            "pin",
+            "the weights behind served traffic cannot be checked, so a series pins none; remove [[pin]]",
+        )
     } else {
         return Ok(());
     };

@@ -287,7 +287,10 @@ fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreErr
     // For a series, what counts is the window that the owner agreed to last.
     let joined = match feedback::enrolment(&ctx.view, view)?.and_then(|enrolment| enrolment.task) {
         Some(agreed) => vec![agreed],
-        None => contributions(&ctx.view)?.iter().map(|joined| joined.task).collect(),
+        None => contributions(&ctx.view)?
+            .iter()
+            .map(|joined| joined.task)
+            .collect(),
     };
     for joined in joined.iter().filter(|joined| **joined != view.id) {
         let Some(before) = tasks::task(&ctx.view, joined)? else {
@@ -321,7 +324,9 @@ fn difference(before: &Task, now: &Task) -> Option<String> {
     let promise = |privacy: &Privacy| (privacy.epsilon_micro, privacy.delta_pico);
     let mut now = now.clone();
     // New releases change the noise too. `feedback::agreed` checks them.
-    let follows = before.recurrence.is_some_and(|recurrence| recurrence.follows_releases);
+    let follows = before
+        .recurrence
+        .is_some_and(|recurrence| recurrence.follows_releases);
     if follows && promise(&before.privacy) == promise(&now.privacy) {
         now.statistics.releases.clone_from(&before.statistics.releases);
         now.privacy = before.privacy;

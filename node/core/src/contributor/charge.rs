@@ -21,7 +21,12 @@ pub(super) fn reserved(
 ) -> Result<Result<Filter, CommandError>, StoreError> {
     let cost = match params::check(&view.task) {
         Ok(cost) => cost,
-        Err(error) => return Ok(Err(CommandError::new("refused", format!("invalid task parameters: {error}")))),
+        Err(error) => {
+            return Ok(Err(CommandError::new(
+                "refused",
+                format!("invalid task parameters: {error}"),
+            )));
+        }
     };
     let (mut due, mut covering) = (cost, Vec::new());
     for (id, rho) in of_other_windows(store, view.batch(), source)? {
@@ -30,26 +35,46 @@ pub(super) fn reserved(
             covering.push(id);
         }
     }
-    let charged = budgets::charged(store, source, charge_id(view.batch()), params::relation(&view.task), due)?;
+    let charged = budgets::charged(
+        store,
+        source,
+        charge_id(view.batch()),
+        params::relation(&view.task),
+        due,
+    )?;
     Ok(charged.and_then(|mut filter| {
         // This window relies on them, so no abort of their own windows may refund them any more.
         for id in &covering {
-            filter.commit(id).map_err(|error| CommandError::new("budget", error.to_string()))?;
+            filter
+                .commit(id)
+                .map_err(|error| CommandError::new("budget", error.to_string()))?;
         }
         Ok(filter)
     }))
 }
 
 /// The standing charges of the other feedback windows of a source; none if the batch is not a feedback window.
-fn of_other_windows(store: &dyn Read, batch: BatchId, source: &str) -> Result<Vec<(ChargeId, Rho)>, StoreError> {
+fn of_other_windows(
+    store: &dyn Read,
+    batch: BatchId,
+    source: &str,
+) -> Result<Vec<(ChargeId, Rho)>, StoreError> {
     let is_window = |batch| Ok::<_, StoreError>(feedback::members(store, batch)?.is_some());
-    let (true, Ok(Some(filter))) = (is_window(batch)?, budgets::closed(budgets::filter(store, source))?) else {
+    let (true, Ok(Some(filter))) = (
+        is_window(batch)?,
+        budgets::closed(budgets::filter(store, source))?,
+    ) else {
         return Ok(Vec::new());
     };
     let mut found = Vec::new();
-    for other in contributions(store)?.iter().map(super::Contribution::batch).filter(|other| *other != batch) {
+    for other in contributions(store)?
+        .iter()
+        .map(super::Contribution::batch)
+        .filter(|other| *other != batch)
+    {
         let charge = filter.charge(&charge_id(other));
-        let standing = charge.filter(|charge| charge.state != ChargeState::Refunded && charge.rho > Rho::ZERO);
+        let standing =
+            charge.filter(|charge| charge.state != ChargeState::Refunded && charge.rho > Rho::ZERO);
         if let Some(charge) = standing
             && is_window(other)?
         {

@@ -106,7 +106,9 @@ impl Contributor {
         let any = |ending| guardians.iter().any(|one| one.ending == ending);
         if (charge.is_some() && !reserved) || any(Ending::Published) {
             commit(ctx, contribution)?;
-            let detail = match any(Ending::Published) || feedback::members(&ctx.view, contribution.batch())?.is_none() {
+            let detail = match any(Ending::Published)
+                || feedback::members(&ctx.view, contribution.batch())?.is_none()
+            {
                 true => format!("{ABORTED_LATE}, so the charge stays: {}", abort.detail),
                 false => format!("aborted; its charge pays for the later windows: {}", abort.detail),
             };

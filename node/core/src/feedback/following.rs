@@ -24,7 +24,9 @@ fn succeeds(new: &ReleaseView, old: &ReleaseView) -> bool {
 }
 
 fn views(store: &dyn Read, ids: &[RecordId]) -> Result<Vec<ReleaseView>, StoreError> {
-    ids.iter().filter_map(|id| catalogue::release(store, id).transpose()).collect()
+    ids.iter()
+        .filter_map(|id| catalogue::release(store, id).transpose())
+        .collect()
 }
 
 /// The task with the new releases of its models. Each such model keeps its previously newest release beside them, so that the
@@ -40,11 +42,15 @@ pub(super) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, St
         let Some(newest) = all.iter().filter(is_original).find(is_entered) else {
             continue;
         };
-        let newer = all.iter().take_while(|view| view.id != newest.id).filter(is_original);
+        let newer = all
+            .iter()
+            .take_while(|view| view.id != newest.id)
+            .filter(is_original);
         let newer = newer.filter(|view| view.withdrawn.is_none() && succeeds(view, newest));
         let newer: Vec<RecordId> = newer.take(NEW_MAX).map(|view| view.id).collect();
         if !newer.is_empty() {
-            let is_older = |id: &RecordId| *id != newest.id && all.iter().filter(is_original).any(|view| view.id == *id);
+            let is_older =
+                |id: &RecordId| *id != newest.id && all.iter().filter(is_original).any(|view| view.id == *id);
             releases.retain(|id| !is_older(id));
             releases.extend(newer.iter().rev());
         }
@@ -54,23 +60,32 @@ pub(super) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, St
     }
     let mut next = task.clone();
     next.statistics.releases = releases;
-    let privacy = Schema::new(&params::schema_params(&next)).ok().and_then(|schema| {
-        let promised = (task.privacy.epsilon(), task.privacy.delta());
-        params::promise(promised, params::sensitivity_squared(&next, &schema), 1).ok()
-    });
+    let privacy = Schema::new(&params::schema_params(&next))
+        .ok()
+        .and_then(|schema| {
+            let promised = (task.privacy.epsilon(), task.privacy.delta());
+            params::promise(promised, params::sensitivity_squared(&next, &schema), 1).ok()
+        });
     let next = privacy.map(|privacy| Task { privacy, ..next });
-    Ok(next.filter(|next| next.check().is_ok() && params::check(next).is_ok()).unwrap_or(task))
+    Ok(next
+        .filter(|next| next.check().is_ok() && params::check(next).is_ok())
+        .unwrap_or(task))
 }
 
 /// Checks that a window measures only the releases that the owner agreed to, or their successors. Its releases must be known.
-pub(crate) fn agreed(store: &dyn Read, view: &tasks::TaskView) -> Result<Result<(), CommandError>, StoreError> {
+pub(crate) fn agreed(
+    store: &dyn Read,
+    view: &tasks::TaskView,
+) -> Result<Result<(), CommandError>, StoreError> {
     let joined = enrolment(store, view)?.and_then(|enrolment| enrolment.task);
     let Some(joined) = joined.map(|id| tasks::task(store, &id)).transpose()?.flatten() else {
         return Ok(Ok(()));
     };
     let agreed = views(store, &joined.task.statistics.releases)?;
     let measured = views(store, &view.task.statistics.releases)?;
-    let stranger = measured.iter().find(|new| !agreed.iter().any(|old| succeeds(new, old)));
+    let stranger = measured
+        .iter()
+        .find(|new| !agreed.iter().any(|old| succeeds(new, old)));
     Ok(stranger.map_or(Ok(()), |stranger| {
         let message = format!(
             "the window measures {}, which is not a new release of a model that you agreed to; run `fieldmark feedback join` \

@@ -20,18 +20,31 @@ pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
         Eligibility::List(list) => u32::try_from(list.len()).ok(),
         _ => None,
     };
-    let most = Some(task.reports_expected).filter(|expected| *expected > 0).or(listed);
+    let most = Some(task.reports_expected)
+        .filter(|expected| *expected > 0)
+        .or(listed);
     let reports = most.or_else(|| u32::try_from(task.reports_needed()).ok())?;
     let assumed = Assumed::of(task)?;
     // The smallest number that shows a score, by bisection.
     let (mut low, mut high) = (0u64, 1 << 32);
     while high - low > 1 {
         let middle = low.midpoint(high);
-        (low, high) = if assumed.half_width(middle).is_some() { (low, middle) } else { (middle, high) };
+        (low, high) = if assumed.half_width(middle).is_some() {
+            (low, middle)
+        } else {
+            (middle, high)
+        };
     }
-    let (sensitivity, delta) = (assumed.schema.l2_exchange_squared(), Delta::new(task.privacy.delta()).ok()?);
-    let passed = now_ms.saturating_add(recurrence.label_delay_ms).checked_sub(task.opens_at_ms);
-    let passed = task.window.saturating_add(passed.map_or(0, |ms| ms / recurrence.period_ms.max(1) + 1));
+    let (sensitivity, delta) = (
+        assumed.schema.l2_exchange_squared(),
+        Delta::new(task.privacy.delta()).ok()?,
+    );
+    let passed = now_ms
+        .saturating_add(recurrence.label_delay_ms)
+        .checked_sub(task.opens_at_ms);
+    let passed = task
+        .window
+        .saturating_add(passed.map_or(0, |ms| ms / recurrence.period_ms.max(1) + 1));
     Some(Forecast {
         reports,
         may_have_more: most.is_none(),
@@ -42,7 +55,9 @@ pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
             true => task.privacy.epsilon(),
             false => privacy::epsilon_at(sensitivity, task.privacy.sigma_squared, delta),
         },
-        windows: recurrence.windows.saturating_sub(u32::try_from(passed).unwrap_or(u32::MAX)),
+        windows: recurrence
+            .windows
+            .saturating_sub(u32::try_from(passed).unwrap_or(u32::MAX)),
     })
 }
 
@@ -64,13 +79,17 @@ impl<'a> Assumed<'a> {
         let layout = params::schema_params(task);
         let outcome = |(slice, at): (&String, usize)| {
             let view = ViewOutcome::of_score(f64::from(u8::from(at > 0)));
-            let views = slices.iter().map(|other| super::is_in(other, Some(slice)).then_some(view));
+            let views = slices
+                .iter()
+                .map(|other| super::is_in(other, Some(slice)).then_some(view));
             RecordOutcome::detailed(Details {
                 views: vec![views.collect(); usize::from(layout.models)],
                 ..Details::default()
             })
         };
-        let requests = named.iter().flat_map(|slice| (0..GROUP).map(move |at| (*slice, at)));
+        let requests = named
+            .iter()
+            .flat_map(|slice| (0..GROUP).map(move |at| (*slice, at)));
         let outcomes: Vec<RecordOutcome> = requests.map(outcome).collect();
         let cap = layout.cap.max(u32::try_from(outcomes.len()).ok()?);
         let roomy = Schema::new(&SchemaParams { cap, ..layout }).ok()?;
@@ -86,9 +105,16 @@ impl<'a> Assumed<'a> {
     fn half_width(&self, records: u64) -> Option<f64> {
         let scaled = |entry: &i128| entry * i128::from(records) / self.records as i128;
         let vector: Vec<i128> = self.vector.iter().map(scaled).collect();
-        let release = Release::new(&self.schema, &vector, self.task.privacy.sigma_squared, params::noises(self.task));
+        let release = Release::new(
+            &self.schema,
+            &vector,
+            self.task.privacy.sigma_squared,
+            params::noises(self.task),
+        );
         let slices = ModelScores::of(&release.ok()?, 0).slices;
-        let mut widths = slices.iter().map(|score| score.full().map(|full| full.high.to_f64() - full.low.to_f64()));
+        let mut widths = slices
+            .iter()
+            .map(|score| score.full().map(|full| full.high.to_f64() - full.low.to_f64()));
         widths.try_fold(0.0, |widest, width| Some(f64::max(widest, width? / 2.0)))
     }
 }

@@ -63,7 +63,10 @@ impl Series {
             [] => model.id == self.release,
             names => names.contains(&model.name),
         };
-        let has_slice = self.slices.iter().any(|slice| is_in(slice, request.slice.as_deref()));
+        let has_slice = self
+            .slices
+            .iter()
+            .any(|slice| is_in(slice, request.slice.as_deref()));
         let (window, opens_at_ms) = self.next(request.at_ms)?;
         (is_of_model && has_slice && request.at_ms >= self.since_ms).then(|| Entry {
             dataset: self.dataset.clone(),
@@ -75,11 +78,16 @@ impl Series {
 
     /// The number and opening time of the window that covers a time: the first to open after its label delay.
     pub(super) fn next(&self, at_ms: u64) -> Option<(u64, u64)> {
-        let window = match at_ms.saturating_add(self.label_delay_ms).checked_sub(self.first_opens_at_ms) {
+        let window = match at_ms
+            .saturating_add(self.label_delay_ms)
+            .checked_sub(self.first_opens_at_ms)
+        {
             None => 0,
             Some(passed) => passed.checked_div(self.period_ms)?.saturating_add(1),
         };
-        let opens_at_ms = window.saturating_mul(self.period_ms).saturating_add(self.first_opens_at_ms);
+        let opens_at_ms = window
+            .saturating_mul(self.period_ms)
+            .saturating_add(self.first_opens_at_ms);
         (window < u64::from(self.windows)).then_some((window, opens_at_ms))
     }
 }
@@ -105,5 +113,6 @@ pub fn reports_at_ms(task: &Task) -> u64 {
     }
     let length = task.closes_at_ms.saturating_sub(task.opens_at_ms);
     let labelling = (length / 100).saturating_mul(LABELLING_PERCENT);
-    task.opens_at_ms.saturating_add(labelling.min(length.saturating_sub(3 * SKEW_MS)))
+    task.opens_at_ms
+        .saturating_add(labelling.min(length.saturating_sub(3 * SKEW_MS)))
 }

@@ -250,26 +250,26 @@ fn spent(node: &Node) -> (f64, usize) {
 
 /// Evaluates whatever is asked for, as a shell does: one record, nothing right.
 fn tell(node: &mut Node) {
-        let mut inputs = vec![Input::Timer];
-        while let Some(input) = inputs.pop() {
-            for output in node.driver.step([(node.now, input)]).unwrap() {
-                let Output::Compute { job, work } = output else {
-                    continue;
-                };
-                let result = match *work {
-                    Job::Trial { .. } => JobResult::Tried(Ok(500)),
-                    Job::Evaluate { schema, .. } => {
-                        let length = Schema::new(&schema).unwrap().len();
-                        let mut values = vec![0; length];
-                        values[0] = 1;
-                        JobResult::Evaluated(Ok(values))
-                    }
-                    _ => continue,
-                };
-                inputs.push(Input::Done { job, result });
-            }
+    let mut inputs = vec![Input::Timer];
+    while let Some(input) = inputs.pop() {
+        for output in node.driver.step([(node.now, input)]).unwrap() {
+            let Output::Compute { job, work } = output else {
+                continue;
+            };
+            let result = match *work {
+                Job::Trial { .. } => JobResult::Tried(Ok(500)),
+                Job::Evaluate { schema, .. } => {
+                    let length = Schema::new(&schema).unwrap().len();
+                    let mut values = vec![0; length];
+                    values[0] = 1;
+                    JobResult::Evaluated(Ok(values))
+                }
+                _ => continue,
+            };
+            inputs.push(Input::Done { job, result });
         }
     }
+}
 
 #[test]
 fn a_clock_that_jumps_charges_nothing_twice() {
@@ -323,8 +323,13 @@ fn an_input_stays_until_its_window_closes_whatever_else_is_served() {
     for _ in 0..32 {
         node.serve(&[0.5, 0.5]);
     }
-    let entering = node.predictions().into_iter().filter(|kept| kept.enters.is_some());
-    let entering: [ServedId; 2] = Vec::from_iter(entering.map(|kept| kept.request_id)).try_into().unwrap();
+    let entering = node
+        .predictions()
+        .into_iter()
+        .filter(|kept| kept.enters.is_some());
+    let entering: [ServedId; 2] = Vec::from_iter(entering.map(|kept| kept.request_id))
+        .try_into()
+        .unwrap();
     let kept = |node: &Node| entering.map(|id| entry::input(node.store(), &id).unwrap().is_some());
     assert_eq!(kept(&node), [true; 2]);
     pass(&mut node, 139_000);

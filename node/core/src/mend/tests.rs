@@ -32,7 +32,7 @@ fn read_everything(store: &dyn Read) -> Result<(), StoreError> {
     contributor::contributions(store)?;
     datasets::datasets(store)?;
     spending::budgets(store)?;
-    served::view::predictions(store, None)?;
+    served::view::each(store, |_| Ok(()))?;
     feedback::enrolments(store)?;
     subscriptions::subscriptions(store)?;
     assert_eq!(unreadable(store)?, []);

@@ -111,12 +111,20 @@ impl<'a> Windows<'a> {
         // Each series has its own budget, so a request enters only one. The lowest bits of its draw choose.
         let chosen = draw.checked_rem(candidates.len() as u64);
         let chosen = chosen.map(|at| candidates.swap_remove(usize::try_from(at).unwrap_or(0)));
-        if let Some(rate) = chosen.as_ref().and_then(|(series, _)| Rate::from_ppm(series.rate_ppm).ok()) {
+        if let Some(rate) = chosen
+            .as_ref()
+            .and_then(|(series, _)| Rate::from_ppm(series.rate_ppm).ok())
+        {
             // A server has already dropped what is beyond its own rate.
-            kept.rate = if kept.origin.is_some() { rate.min(kept.rate) } else { rate };
+            kept.rate = if kept.origin.is_some() {
+                rate.min(kept.rate)
+            } else {
+                rate
+            };
         }
         kept.counted = is_sampled(draw, kept.rate.ppm());
-        let Some((series, entry)) = chosen.filter(|(_, entry)| kept.counted && self.now < entry.closes_at_ms) else {
+        let Some((series, entry)) = chosen.filter(|(_, entry)| kept.counted && self.now < entry.closes_at_ms)
+        else {
             return Ok(());
         };
         let id = kept.request_id;
@@ -161,7 +169,10 @@ impl<'a> Windows<'a> {
             let Some((largest, _)) = store.scan(Column::Served, &draws, &from, 1)?.pop() else {
                 return Ok(false);
             };
-            let (bound, member) = largest.get(draws.len()..).and_then(<[u8]>::split_first_chunk).unzip();
+            let (bound, member) = largest
+                .get(draws.len()..)
+                .and_then(<[u8]>::split_first_chunk)
+                .unzip();
             filling.bound = bound.map_or(0, |bound| u64::from_be_bytes(*bound));
             if own <= largest {
                 return Ok(false);
@@ -179,7 +190,12 @@ impl<'a> Windows<'a> {
 }
 
 /// Takes a prediction out of its window, which has closed or found a smaller draw. One that has expired meanwhile is deleted.
-fn release(store: &dyn Read, writes: &mut Batch, id: &ServedId, is_displaced: bool) -> Result<(), StoreError> {
+fn release(
+    store: &dyn Read,
+    writes: &mut Batch,
+    id: &ServedId,
+    is_displaced: bool,
+) -> Result<(), StoreError> {
     let Some(mut kept) = prediction(store, id)? else {
         return Ok(());
     };

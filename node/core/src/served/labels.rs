@@ -69,7 +69,12 @@ impl Classes {
     }
 
     /// A label in the spelling of a prediction's model; `None` if it is none of its classes.
-    fn spelled(&mut self, store: &dyn Read, kept: &Prediction, label: &str) -> Result<Option<String>, StoreError> {
+    fn spelled(
+        &mut self,
+        store: &dyn Read,
+        kept: &Prediction,
+        label: &str,
+    ) -> Result<Option<String>, StoreError> {
         let matcher = self.matcher;
         Ok(match self.model(store, kept.release)? {
             Some(model) if !model.labels.is_empty() => matcher(label.trim(), &model.labels),
@@ -121,18 +126,31 @@ fn addressed(
     let mut found = Vec::new();
     for kept in stored {
         let model = classes.model(store, kept.release)?;
-        let is_named = |name: &String| model.is_some_and(|model| model.name == *name || model.title() == *name);
+        let is_named =
+            |name: &String| model.is_some_and(|model| model.name == *name || model.title() == *name);
         if !item.model.as_ref().is_none_or(is_named) {
             continue;
         }
-        if let Some(origin) = kept.origin.as_ref().filter(|origin| origin.rows > 1 && item.row.is_none()) {
-            return Ok(Err(format!("the request had {} rows; give the row, counted from 0", origin.rows)));
+        if let Some(origin) = kept
+            .origin
+            .as_ref()
+            .filter(|origin| origin.rows > 1 && item.row.is_none())
+        {
+            return Ok(Err(format!(
+                "the request had {} rows; give the row, counted from 0",
+                origin.rows
+            )));
         }
-        let label = item.label.as_ref().map(|label| classes.spelled(store, &kept, label));
+        let label = item
+            .label
+            .as_ref()
+            .map(|label| classes.spelled(store, &kept, label));
         found.push((kept, label.transpose()?.flatten()));
     }
     if found.len() > 1 && item.satisfaction.is_some() {
-        return Ok(Err("several models responded to this request; name the model that was rated".to_owned()));
+        return Ok(Err(
+            "several models responded to this request; name the model that was rated".to_owned(),
+        ));
     }
     // Models with different classes answer different questions about one request.
     let knows = |(kept, label): &Addressed| label.is_some() && !kept.is_free_text;
@@ -150,21 +168,38 @@ fn apply(
 ) -> Result<Batch, StoreError> {
     let (mut writes, at_ms) = (Batch::new(), item.at_ms);
     let (mut is_corrected, mut is_late) = (false, false);
-    if let Some(label) = item.label.as_ref().filter(|_| found.iter().all(|(_, label)| label.is_none())) {
+    if let Some(label) = item
+        .label
+        .as_ref()
+        .filter(|_| found.iter().all(|(_, label)| label.is_none()))
+    {
         outcome.add_unknown_label(label.trim(), 1);
     }
     for (mut kept, spelled) in found {
         let mut is_changed = false;
         let label = spelled.or_else(|| Some(item.label.as_ref()?.trim().to_owned()));
-        let is_newer = kept.truth.as_ref().is_none_or(|old| old.at_ms <= at_ms || old.local);
+        let is_newer = kept
+            .truth
+            .as_ref()
+            .is_none_or(|old| old.at_ms <= at_ms || old.local);
         if let Some(label) = label.filter(|_| is_newer) {
             let old = kept.truth.take();
             is_changed |= old.as_ref().is_none_or(|old| old.label != label);
             is_corrected |= is_changed && old.is_some();
-            totals.grow(&mut kept, label.len().saturating_sub(old.map_or(0, |old| old.label.len())));
-            kept.truth = Some(Truth { label, at_ms, local: false });
+            totals.grow(
+                &mut kept,
+                label.len().saturating_sub(old.map_or(0, |old| old.label.len())),
+            );
+            kept.truth = Some(Truth {
+                label,
+                at_ms,
+                local: false,
+            });
         }
-        if let Some(satisfaction) = item.satisfaction.filter(|_| kept.rating.is_none_or(|old| old.at_ms <= at_ms)) {
+        if let Some(satisfaction) = item
+            .satisfaction
+            .filter(|_| kept.rating.is_none_or(|old| old.at_ms <= at_ms))
+        {
             let old = kept.rating.replace(Rating { satisfaction, at_ms });
             let differs = old.map(|old| old.satisfaction != satisfaction);
             is_changed |= differs != Some(false);

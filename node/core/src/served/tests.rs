@@ -4,9 +4,9 @@ use serde_json::json;
 
 use super::view::{LabelOrder, waiting};
 use super::*;
-use fieldmark_protocol::release::Release;
 use crate::io::Command;
 use crate::lone_node::Node;
+use fieldmark_protocol::release::Release;
 
 #[test]
 fn a_truth_is_kept_over_a_crash_and_tallied() {

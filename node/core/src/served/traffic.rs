@@ -67,7 +67,9 @@ impl Totals {
 
     /// Deletes a prediction with its input, also from its window.
     pub(super) fn remove(&mut self, writes: &mut Batch, kept: &Prediction) {
-        self.bytes = self.bytes.saturating_sub(kept.origin.as_ref().map_or(0, |origin| origin.bytes));
+        self.bytes = self
+            .bytes
+            .saturating_sub(kept.origin.as_ref().map_or(0, |origin| origin.bytes));
         writes.delete(Column::Served, key_of(kept));
         writes.delete(Column::Served, input_key(kept));
         entry::remove(writes, kept);
@@ -102,7 +104,11 @@ pub fn models(store: &dyn Read) -> Result<Vec<ServedModel>, StoreError> {
     let decode = |(at, value): (Vec<u8>, Vec<u8>)| {
         serde_json::from_slice(&value).map_err(|e| StoreError::damaged(Column::Served, &at, e))
     };
-    store.scan_all(Column::Served, &[MODEL])?.into_iter().map(decode).collect()
+    store
+        .scan_all(Column::Served, &[MODEL])?
+        .into_iter()
+        .map(decode)
+        .collect()
 }
 
 /// Stores what a server recorded, and deletes what is beyond the limits.
@@ -125,7 +131,9 @@ pub(crate) fn record(ctx: &mut Context<'_>, recorded: Recorded, mut windows: Win
     }
     let most = DELETED_AT_ONCE + recorded.samples.len();
     for sample in recorded.samples {
-        let Some(model) = models.get(&sample.model) else { continue };
+        let Some(model) = models.get(&sample.model) else {
+            continue;
+        };
         if let Some(first) = read::<Prediction>(&ctx.view, &key(TRAFFIC, &[sample.id.as_bytes()]))? {
             // A retry after a failure only supplies the response.
             totals.duplicates += u64::from(first.at_ms != sample.at_ms && !first.is_unanswered);
@@ -176,7 +184,12 @@ fn add(
     };
     totals.bytes += bytes;
     let mut writes = Batch::new();
-    windows.admit(store, &mut writes, (&mut kept, model), (sample.draw, &sample.input))?;
+    windows.admit(
+        store,
+        &mut writes,
+        (&mut kept, model),
+        (sample.draw, &sample.input),
+    )?;
     if let Some(response) = response {
         totals.respond(&mut kept, response);
     }
@@ -208,7 +221,11 @@ fn delete_oldest(
     let mut count = 0;
     while count < most {
         // Usually nothing is due, and one input is enough to see that.
-        let limit = if count == 0 { 1 } else { READ_AT_ONCE.min(most - count) };
+        let limit = if count == 0 {
+            1
+        } else {
+            READ_AT_ONCE.min(most - count)
+        };
         let oldest = ctx.view.scan(Column::Served, &[INPUT], &totals.oldest, limit)?;
         if oldest.is_empty() {
             break;
@@ -222,8 +239,17 @@ fn delete_oldest(
             let id = at.get(9..).unwrap_or_default();
             let mut writes = Batch::new();
             match read::<Prediction>(&ctx.view, &key(TRAFFIC, &[id]))? {
-                Some(mut kept) if spares_windows && kept.enters.as_ref().is_some_and(|entry| entry.closes_at_ms > ctx.now) => {
-                    let bytes = kept.origin.as_mut().map_or(0, |origin| std::mem::take(&mut origin.bytes));
+                Some(mut kept)
+                    if spares_windows
+                        && kept
+                            .enters
+                            .as_ref()
+                            .is_some_and(|entry| entry.closes_at_ms > ctx.now) =>
+                {
+                    let bytes = kept
+                        .origin
+                        .as_mut()
+                        .map_or(0, |origin| std::mem::take(&mut origin.bytes));
                     totals.bytes = totals.bytes.saturating_sub(bytes);
                     put(&mut writes, &kept);
                 }

@@ -39,7 +39,8 @@ pub fn each(
             let page = store.scan(Column::Served, &[tag], &from, PAGE)?;
             let Some((last, _)) = page.last() else { break };
             from = [last.as_slice(), &[0]].concat();
-            page.iter().try_for_each(|(at, value)| visit(decode(at, value)?))?;
+            page.iter()
+                .try_for_each(|(at, value)| visit(decode(at, value)?))?;
         }
     }
     Ok(())
@@ -87,7 +88,11 @@ pub fn waiting(
         Ok(Some(match order {
             LabelOrder::Field => (!kept.counted, u32::from(kept.enters.is_none()), kept.at_ms),
             // Language models have no confidence. The bits of non-negative numbers are in the order of the numbers.
-            LabelOrder::Uncertain => (kept.probabilities.is_empty(), kept.certainty().to_bits(), kept.at_ms),
+            LabelOrder::Uncertain => (
+                kept.probabilities.is_empty(),
+                kept.certainty().to_bits(),
+                kept.at_ms,
+            ),
         }))
     })
 }

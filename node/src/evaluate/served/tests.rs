@@ -141,21 +141,42 @@ fn a_stored_row_is_replayed_under_other_names_and_shapes_but_never_converted() {
     let stored = [Tensor::fp32("x", [1, 4], &[1.0, 2.0, 3.0, 4.0])];
     let square = signature("square", "pixels", "FP32", &[-1, 1, 2, 2]);
     assert_eq!(mismatch(&served, &square), None);
-    assert_eq!(adapted(&stored, &square.inputs).unwrap(), [Tensor::fp32("pixels", [1, 1, 2, 2], &[1.0, 2.0, 3.0, 4.0])]);
+    assert_eq!(
+        adapted(&stored, &square.inputs).unwrap(),
+        [Tensor::fp32("pixels", [1, 1, 2, 2], &[1.0, 2.0, 3.0, 4.0])]
+    );
     for (datatype, shape) in [("FP32", [-1, 5]), ("FP64", [-1, 4]), ("BYTES", [-1, 1])] {
         let why = mismatch(&served, &signature("other", "x", datatype, &shape)).unwrap();
-        assert!(why.contains("cannot be replayed on other") && why.contains(datatype), "{why}");
+        assert!(
+            why.contains("cannot be replayed on other") && why.contains(datatype),
+            "{why}"
+        );
     }
-    let (first, last) = (signature("a", "x", "FP32", &[-1, 3, 8, 8]), signature("b", "x", "FP32", &[-1, 8, 8, 3]));
-    assert!(mismatch(&first, &last).is_some(), "the channels would be mixed up");
+    let (first, last) = (
+        signature("a", "x", "FP32", &[-1, 3, 8, 8]),
+        signature("b", "x", "FP32", &[-1, 8, 8, 3]),
+    );
+    assert!(
+        mismatch(&first, &last).is_some(),
+        "the channels would be mixed up"
+    );
 }
 
 #[test]
 fn a_request_has_a_view_in_its_own_slice_and_in_field() {
     let (slices, extra) = (["field", "web", "phone"].map(str::to_owned), Extra::default());
     let question = Question::new(&slices, &extra, 6);
-    let present = |outcomes: &[ViewOutcome]| Vec::from_iter(views(&question, 2, outcomes, Some("Phone")).iter().map(Option::is_some));
-    assert_eq!(present(&[ViewOutcome::default(); 2]), [true, false, true, true, false, true]);
+    let present = |outcomes: &[ViewOutcome]| {
+        Vec::from_iter(
+            views(&question, 2, outcomes, Some("Phone"))
+                .iter()
+                .map(Option::is_some),
+        )
+    };
+    assert_eq!(
+        present(&[ViewOutcome::default(); 2]),
+        [true, false, true, true, false, true]
+    );
     assert_eq!(present(&[]), [false; 6]);
 }
 

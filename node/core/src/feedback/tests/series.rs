@@ -27,7 +27,13 @@ fn a_window_takes_the_requests_of_its_slices_from_before_its_label_delay() {
         task.statistics.slices = vec!["web".to_owned(), "phone".to_owned()];
         series.label_delay_ms = 70_000;
     });
-    let requests = [(20_000, Some("web")), (20_000, Some("fax")), (20_000, None), (29_999, Some("Phone")), (30_000, Some("web"))];
+    let requests = [
+        (20_000, Some("web")),
+        (20_000, Some("fax")),
+        (20_000, None),
+        (29_999, Some("Phone")),
+        (30_000, Some("web")),
+    ];
     let samples = (0..).zip(requests).map(|(draw, (at_ms, slice))| Sample {
         at_ms,
         slice: slice.map(str::to_owned),
@@ -36,9 +42,16 @@ fn a_window_takes_the_requests_of_its_slices_from_before_its_label_delay() {
     let samples: Vec<Sample> = samples.collect();
     let ids: Vec<ServedId> = samples.iter().map(|sample| sample.id).collect();
     record(&mut node, samples, &[0.9, 0.1]);
-    assert_eq!(pass(&mut node, 101_000).len(), 1, "the labels have had their time when the window opens");
+    assert_eq!(
+        pass(&mut node, 101_000).len(),
+        1,
+        "the labels have had their time when the window opens"
+    );
     pass(&mut node, 162_000);
-    assert_eq!((entered(&node, 0), entered(&node, 1)), ([ids[0], ids[3]].into(), [ids[4]].into()));
+    assert_eq!(
+        (entered(&node, 0), entered(&node, 1)),
+        ([ids[0], ids[3]].into(), [ids[4]].into())
+    );
 }
 
 #[test]
@@ -63,19 +76,32 @@ fn a_series_is_charged_once_and_no_abort_refunds_what_a_later_window_relies_on()
     // The first report has left, and its committee has not concluded.
     let first = window(&node, 0).batch();
     let mut contribution = contributor::kept(node.store(), first).unwrap().unwrap();
-    (contribution.state, contribution.schedule.held_back) = (contributor::State::Uploaded { received_at_ms: 1 }, false);
+    (contribution.state, contribution.schedule.held_back) =
+        (contributor::State::Uploaded { received_at_ms: 1 }, false);
     let (mut store, mut writes) = (node.store().clone(), Batch::new());
-    writes.put(Column::Contributions, [b"s", &first.key()[..]].concat(), serde_json::to_vec(&contribution).unwrap());
+    writes.put(
+        Column::Contributions,
+        [b"s", &first.key()[..]].concat(),
+        serde_json::to_vec(&contribution).unwrap(),
+    );
     fieldmark_protocol::machine::Store::commit(&mut store, &writes).unwrap();
     node.start_from(store);
     for now in [401_000, 626_000] {
         node.now = now;
         tell(&mut node);
     }
-    assert!(cost > 0.0 && spent(&node) == (cost, 2), "{cost} {:?}", spent(&node));
+    assert!(
+        cost > 0.0 && spent(&node) == (cost, 2),
+        "{cost} {:?}",
+        spent(&node)
+    );
     let budgets = crate::spending::budgets(node.store()).unwrap();
     assert_eq!(budgets[0].rho_committed, cost);
-    node.command(Command::Abort { batch: first, detail: String::new() }).unwrap();
+    node.command(Command::Abort {
+        batch: first,
+        detail: String::new(),
+    })
+    .unwrap();
     tell(&mut node);
     assert_eq!(spent(&node).0, cost);
 }
@@ -104,8 +130,11 @@ fn a_new_release_enters_the_next_window_beside_its_predecessor() {
     assert_eq!(pass(&mut node, 191_000), [view.batch()]);
     // A contributor accepts successors only.
     let mut stranger = view.clone();
-    stranger.task.statistics.releases = vec![node.learn(&SecretKey::from_seed(&[77; 32]), Kind::Release, original.encode())];
-    assert!(agreed(node.store(), &view).unwrap().is_ok() && agreed(node.store(), &stranger).unwrap().is_err());
+    stranger.task.statistics.releases =
+        vec![node.learn(&SecretKey::from_seed(&[77; 32]), Kind::Release, original.encode())];
+    assert!(
+        agreed(node.store(), &view).unwrap().is_ok() && agreed(node.store(), &stranger).unwrap().is_err()
+    );
 }
 
 #[test]
@@ -113,12 +142,19 @@ fn the_forecast_is_the_leaderboards_own_threshold() {
     let node = current(|task, _| task.reports_expected = 2);
     let task = window(&node, 0).task;
     let needed = forecast(&task, 1, 0).unwrap().records_needed;
-    let half_width = |all: u64| forecast(&task, u32::try_from(all / 2).unwrap(), 0).unwrap().half_width;
+    let half_width = |all: u64| {
+        forecast(&task, u32::try_from(all / 2).unwrap(), 0)
+            .unwrap()
+            .half_width
+    };
     assert_eq!(half_width(needed - 2), None);
     assert!(half_width(needed + 2) > half_width(10 * needed));
     // Without noise, 0.8 of 20,000 has a half-width of 0.0055.
     assert!((0.0055..0.008).contains(&half_width(20_000).unwrap()));
-    assert_eq!([0, 100_000, 500_000].map(|now| forecast(&task, 1, now).unwrap().windows), [3, 2, 0]);
+    assert_eq!(
+        [0, 100_000, 500_000].map(|now| forecast(&task, 1, now).unwrap().windows),
+        [3, 2, 0]
+    );
 }
 
 #[test]
@@ -130,13 +166,20 @@ fn a_budget_that_pays_for_no_window_is_refused_when_joining() {
         name: task.name.clone(),
         ..challenge
     };
-    node.command(Command::CreateChallenge { task, challenge }).unwrap();
-    let dear = tasks::tasks(node.store()).unwrap().into_iter().find(|view| view.task.name == "dear");
+    node.command(Command::CreateChallenge { task, challenge })
+        .unwrap();
+    let dear = tasks::tasks(node.store())
+        .unwrap()
+        .into_iter()
+        .find(|view| view.task.name == "dear");
     let budget = SourceBudget {
         epsilon: Some(0.5),
         ..SourceBudget::default()
     };
     let error = node.command(enrol(dear.unwrap().id, budget)).unwrap_err();
-    assert!(error.code == "budget" && error.message.contains("--epsilon"), "{error:?}");
+    assert!(
+        error.code == "budget" && error.message.contains("--epsilon"),
+        "{error:?}"
+    );
     assert_eq!(enrolments(node.store()).unwrap().len(), 1);
 }

@@ -1,6 +1,8 @@
 //! The traffic of servers: storing it again, labels, retention and erasure, and which requests a full window keeps.
 
-use fieldmark_results::traffic::{Feedback, FeedbackOutcome, Recorded, Response, Sample, ServedModel, satisfaction};
+use fieldmark_results::traffic::{
+    Feedback, FeedbackOutcome, Recorded, Response, Sample, ServedModel, satisfaction,
+};
 use serde_json::{Value, json};
 
 use super::*;
@@ -8,7 +10,9 @@ use crate::served::labels::{Given, Prefix};
 use crate::served::traffic::Totals;
 
 fn prefix(id: &str) -> Prefix {
-    ContentHash::of(id.as_bytes()).as_bytes()[..10].try_into().unwrap()
+    ContentHash::of(id.as_bytes()).as_bytes()[..10]
+        .try_into()
+        .unwrap()
 }
 
 fn id_of(request: &str, row: u16) -> ServedId {
@@ -41,7 +45,11 @@ pub(super) fn record(node: &mut Node, samples: Vec<Sample>, probabilities: &[f32
     };
     let recorded = Recorded {
         models: vec![model],
-        responses: samples.iter().filter(|_| !probabilities.is_empty()).map(respond).collect(),
+        responses: samples
+            .iter()
+            .filter(|_| !probabilities.is_empty())
+            .map(respond)
+            .collect(),
         samples,
         dropped: 0,
     };
@@ -55,7 +63,12 @@ fn give(node: &mut Node, at_ms: u64, items: &[Value]) -> FeedbackOutcome {
     };
     let given = Given {
         items: items.iter().map(item).collect(),
-        matcher: |label, classes| classes.iter().find(|class| class.eq_ignore_ascii_case(label)).cloned(),
+        matcher: |label, classes| {
+            classes
+                .iter()
+                .find(|class| class.eq_ignore_ascii_case(label))
+                .cloned()
+        },
         was_queued: false,
     };
     match node.command(Command::Feedback(given)).unwrap() {
@@ -98,16 +111,26 @@ fn a_spool_that_is_read_twice_changes_nothing_and_a_retry_supplies_the_response(
 
 #[test]
 fn a_full_window_keeps_the_smallest_draws_in_any_order_and_whatever_the_model_does() {
-    for (order, probabilities) in [([9, 1, 7, 3, 5, 2], &[0.9, 0.1][..]), ([1, 2, 3, 5, 7, 9], &[]), ([9, 7, 5, 3, 2, 1], &[])] {
+    for (order, probabilities) in [
+        ([9, 1, 7, 3, 5, 2], &[0.9, 0.1][..]),
+        ([1, 2, 3, 5, 7, 9], &[]),
+        ([9, 7, 5, 3, 2, 1], &[]),
+    ] {
         let mut node = with_room(3);
         for (at, draws) in order.chunks(2).enumerate() {
-            let samples = draws.iter().map(|draw| sample(&node, &format!("r{draw}"), *draw)).collect();
+            let samples = draws
+                .iter()
+                .map(|draw| sample(&node, &format!("r{draw}"), *draw))
+                .collect();
             record(&mut node, samples, probabilities);
             node = if at == 1 { node.restart() } else { node };
         }
         assert_eq!(node.store().scan_all(Column::Served, b"x").unwrap().len(), 3);
         pass(&mut node, 131_000);
-        assert_eq!(entered(&node, 0), ["r1", "r2", "r3"].map(|request| id_of(request, 0)).into());
+        assert_eq!(
+            entered(&node, 0),
+            ["r1", "r2", "r3"].map(|request| id_of(request, 0)).into()
+        );
     }
 }
 
@@ -131,29 +154,54 @@ fn labels_are_idempotent_corrected_by_later_ones_and_matched() {
     ];
     let outcome = give(&mut node, 10, &items);
     assert_eq!((outcome.accepted, outcome.corrected, outcome.rejected), (3, 0, 1));
-    assert_eq!((&outcome.unknown_ids[..], outcome.unknown_labels["bird"]), (&["gone".to_owned()][..], 1));
+    assert_eq!(
+        (&outcome.unknown_ids[..], outcome.unknown_labels["bird"]),
+        (&["gone".to_owned()][..], 1)
+    );
     assert!(outcome.rejected_ids["batch"].contains("2 rows"));
     assert_eq!(give(&mut node, 11, &items), outcome);
-    let correct = |node: &Node| [("a", 0), ("b", 0), ("batch", 0), ("batch", 1)].map(|(id, row)| stored(node, id, row).unwrap().correct());
+    let correct = |node: &Node| {
+        [("a", 0), ("b", 0), ("batch", 0), ("batch", 1)]
+            .map(|(id, row)| stored(node, id, row).unwrap().correct())
+    };
     assert_eq!(correct(&node), [Some(true), Some(false), None, Some(false)]);
     assert_eq!(stored(&node, "b", 0).unwrap().rating.unwrap().satisfaction, 0.75);
     // A label that was queued earlier does not undo a correction.
-    assert_eq!(give(&mut node, 20, &[json!({ "id": "a", "label": "dog" })]).corrected, 1);
+    assert_eq!(
+        give(&mut node, 20, &[json!({ "id": "a", "label": "dog" })]).corrected,
+        1
+    );
     give(&mut node, 15, &items);
     let mut node = node.restart();
     assert_eq!(correct(&node)[0], Some(false));
     pass(&mut node, 131_000);
-    assert_eq!(give(&mut node, 30, &[json!({ "id": "a", "label": "cat" })]).late, 1);
+    assert_eq!(
+        give(&mut node, 30, &[json!({ "id": "a", "label": "cat" })]).late,
+        1
+    );
 }
 
 #[test]
 fn the_scale_of_a_rating_is_never_guessed() {
-    let read = [("1", None), ("down", None), ("-1", None), ("1", Some(5)), ("5.0", Some(5))];
-    assert_eq!(read.map(|(rating, scale)| satisfaction(rating, scale).unwrap()), [1.0, 0.0, 0.0, 0.0, 1.0]);
+    let read = [
+        ("1", None),
+        ("down", None),
+        ("-1", None),
+        ("1", Some(5)),
+        ("5.0", Some(5)),
+    ];
+    assert_eq!(
+        read.map(|(rating, scale)| satisfaction(rating, scale).unwrap()),
+        [1.0, 0.0, 0.0, 0.0, 1.0]
+    );
     for (rating, scale) in [("4", None), ("0", Some(5)), ("NaN", Some(5)), ("1", Some(1))] {
         assert!(satisfaction(rating, scale).is_err(), "{rating} {scale:?}");
     }
-    assert!(Feedback::from_json(&json!({ "id": "a", "lable": "cat" }), 0).unwrap_err().contains("lable"));
+    assert!(
+        Feedback::from_json(&json!({ "id": "a", "lable": "cat" }), 0)
+            .unwrap_err()
+            .contains("lable")
+    );
 }
 
 #[test]
@@ -167,7 +215,10 @@ fn the_disk_limit_deletes_the_oldest_but_takes_nothing_from_a_window() {
         assert!(Totals::read(node.store()).unwrap().bytes <= 10_000);
     }
     assert!(stored(&node, "r2", 0).is_none() && stored(&node, "r99", 0).is_some());
-    assert_eq!(give(&mut node, 1, &[json!({ "id": "r0", "label": "cat" })]).accepted, 1);
+    assert_eq!(
+        give(&mut node, 1, &[json!({ "id": "r0", "label": "cat" })]).accepted,
+        1
+    );
     pass(&mut node, 131_000);
     assert_eq!(entered(&node, 0), [id_of("r0", 0), id_of("r1", 0)].into());
     assert!(entry::input(node.store(), &id_of("r0", 0)).unwrap().is_some());
@@ -175,7 +226,13 @@ fn the_disk_limit_deletes_the_oldest_but_takes_nothing_from_a_window() {
     assert_eq!(stored(&node, "r0", 0), None);
     node.now += 31 * 86_400_000;
     node.command(Command::Record(Recorded::default())).unwrap();
-    assert_eq!((node.predictions().len(), Totals::read(node.store()).unwrap().bytes), (0, 0));
+    assert_eq!(
+        (
+            node.predictions().len(),
+            Totals::read(node.store()).unwrap().bytes
+        ),
+        (0, 0)
+    );
     assert!(node.store().scan_all(Column::Served, b"y").unwrap().is_empty());
 }
 
@@ -188,11 +245,17 @@ fn an_erased_request_leaves_the_store_and_its_window_and_admits_no_other() {
     let Reply::Erased(erased) = node.command(Command::Erase(requests)).unwrap() else {
         panic!("requests are erased")
     };
-    assert_eq!((erased.forgotten, erased.unknown_ids), (1, vec!["never".to_owned()]));
+    assert_eq!(
+        (erased.forgotten, erased.unknown_ids),
+        (1, vec!["never".to_owned()])
+    );
     let samples = vec![sample(&node, "c", 3)];
     record(&mut node, samples, &[0.9, 0.1]);
     let inputs = |tag: &[u8]| node.store().scan_all(Column::Served, tag).unwrap().len();
-    assert_eq!((inputs(b"x"), inputs(b"y"), stored(&node, "private", 0)), (1, 2, None));
+    assert_eq!(
+        (inputs(b"x"), inputs(b"y"), stored(&node, "private", 0)),
+        (1, 2, None)
+    );
     pass(&mut node, 131_000);
     assert_eq!(entered(&node, 0), [id_of("b", 0)].into());
 }
