@@ -309,7 +309,7 @@ pub(crate) struct Evaluate {
     /// Write package directories and model files as paths, such as ./risk.onnx.
     #[arg(required_unless_present_any = ["scores", "forget", "save_task", "example"], value_name = "MODEL")]
     pub(crate) references: Vec<String>,
-    /// Registered dataset, a data file or directory, or feedback:MODEL for labelled traffic
+    /// Registered dataset, a data file or directory, or feedback:MODEL
     #[arg(long, value_name = "NAME|PATH", required_unless_present_any = ["scores", "forget", "task", "example"])]
     pub(crate) dataset: Option<String>,
     /// Evaluate on N evenly spaced records, for a quick test
