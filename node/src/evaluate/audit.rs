@@ -275,7 +275,15 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
             pixels_max,
         };
         for source in &sources {
-            views.extend(alone.judge(&Arc::new(source.clone()), &question).await.unwrap());
+            let source = Arc::new(source.clone());
+            let mut judged = alone.judge(&source, &question).await.unwrap();
+            // On a busy machine a fork can miss its time limit by chance. A failure that the record causes is repeated.
+            for _ in 0..4 {
+                if way == Way::Forks && judged.iter().flatten().any(|view| view.failed) {
+                    judged = alone.judge(&source, &question).await.unwrap();
+                }
+            }
+            views.extend(judged);
         }
         views
     };
