@@ -147,7 +147,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(preview::preview))
         .routes(routes!(receipts::receipt))
         .routes(routes!(next::next))
-        .routes(routes!(windows::enrol))
+        .routes(routes!(windows::enrol, windows::leave))
         .routes(routes!(trends::json::own, trends::json::under))
         .routes(routes!(trends::csv::own, trends::csv::under))
         .routes(routes!(trends::parquet::own, trends::parquet::under))

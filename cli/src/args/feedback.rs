@@ -58,6 +58,12 @@ pub(crate) enum FeedbackAction {
                             fieldmark feedback join triage-in-use --epsilon 8"
     )]
     Join(JoinWindows),
+    /// Stop reporting to a series
+    #[command(after_help = "Example:\n  fieldmark feedback leave triage-in-use")]
+    Leave {
+        /// Name of the series
+        series: String,
+    },
     /// List the series this node reports to, and what became of each window
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,

@@ -61,6 +61,7 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Give(args) => give(global, args, out),
         FeedbackAction::Show(args) => show::show(global, args, out),
         FeedbackAction::Join(args) => series::join(global, args, out),
+        FeedbackAction::Leave { series } => series::leave(global, series, out),
         FeedbackAction::Windows => series::windows(global, out),
         FeedbackAction::Request(args) => series::request(global, args, out),
         FeedbackAction::Forget(Forget { days: Some(days), .. }) | FeedbackAction::Prune(Prune { days }) => {

@@ -19,7 +19,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fieldmark_protocol::machine::{Batch, Column, Entry, Read, Store, StoreError};
-use rocksdb::{BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, Direction, IteratorMode, ReadOptions, WriteBatch, WriteOptions};
+use rocksdb::{
+    BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, Direction, IteratorMode, ReadOptions,
+    WriteBatch, WriteOptions,
+};
 
 pub use open::OpenError;
 pub use owner::owner;
@@ -167,9 +170,14 @@ impl RocksReader {
         let mut whole = CompactOptions::default();
         whole.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         collect(1.0)?;
-        self.db.compact_range_cf_opt(served, None::<&[u8]>, None::<&[u8]>, &whole);
+        self.db
+            .compact_range_cf_opt(served, None::<&[u8]>, None::<&[u8]>, &whole);
         collect(tuning::SERVED_GC_CUTOFF)?;
-        match self.db.property_int_value("rocksdb.background-errors").map_err(failed)? {
+        match self
+            .db
+            .property_int_value("rocksdb.background-errors")
+            .map_err(failed)?
+        {
             None | Some(0) => Ok(()),
             Some(_) => self.db.flush_cf(served).map_err(failed),
         }

@@ -37,7 +37,7 @@ use crate::context::{CommandResult, Context, Work};
 use crate::io::{CommandError, Event, Reply};
 use crate::{campaigns, own_log, params};
 
-pub(crate) use admission::{affordable, reportable, suited};
+pub(crate) use admission::{affordable, reportable, suited, unchanged};
 pub use admission::{counts, measurable, supports, target};
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use preview::preview;

@@ -118,6 +118,7 @@ impl Feedback {
     /// Takes up the series that the ledger and the enrolments know.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         self.is_behind = ctx.shared.policy.keeping.has_spool;
+        pin_earlier_enrolments(ctx)?;
         self.review(ctx)
     }
 
@@ -161,7 +162,7 @@ impl Feedback {
         if is_covered && ctx.now.saturating_add(SKEW_MS) < view.task.closes_at_ms {
             self.due.insert(view.batch(), reports_at_ms(&view.task));
         }
-        let is_agreed = enrolment.task.is_none_or(|task| task == view.id);
+        let is_agreed = enrolment.task == Some(view.id);
         if let Some(series) = Series::of(&view.task, &enrolment).filter(|_| is_agreed) {
             self.series.retain(|known| known.dataset != series.dataset);
             self.series.push(series);
@@ -246,6 +247,35 @@ impl Feedback {
         opens.chain(joins).min().unwrap_or(u64::MAX).min(self.drop_at_ms)
     }
 
+    /// Stops reporting to the series of a task, and withdraws any report that has not left. Its budget stays as it is.
+    pub(crate) fn leave(
+        &mut self,
+        ctx: &mut Context<'_>,
+        contributor: &mut Contributor,
+        task: RecordId,
+    ) -> CommandResult {
+        let known = tasks::task(&ctx.view, &task)?.map(|view| enrolment(&ctx.view, &view));
+        let Some(enrolment) = known.transpose()?.flatten() else {
+            return refuse("not-found", "this node does not report to this series");
+        };
+        for view in tasks::tasks(&ctx.view)?
+            .iter()
+            .filter(|view| is_of(view, &enrolment))
+        {
+            self.due.remove(&view.batch());
+            // Most windows have no contribution that could still be withdrawn.
+            let _ = contributor.leave(ctx, view.id)?;
+        }
+        self.series.retain(|series| series.dataset != enrolment.dataset);
+        let mut writes = Batch::new();
+        writes.delete(
+            Column::Served,
+            enrolment_key(&enrolment.operator, &enrolment.name),
+        );
+        ctx.persist(writes);
+        Ok(Ok(Reply::Recorded(Vec::new())))
+    }
+
     /// Joins the series of a task, once everything that would refuse its windows has been checked.
     pub(crate) fn enrol(&mut self, ctx: &mut Context<'_>, task: RecordId, joining: Joining) -> CommandResult {
         let Some(view) = tasks::task(&ctx.view, &task)? else {
@@ -295,6 +325,41 @@ impl Feedback {
             opens_at_ms,
         }))
     }
+}
+
+/// Enrolments of release 0.2.0 do not name the task that was agreed to. They get the first one that they reported to, or else the first.
+fn pin_earlier_enrolments(ctx: &mut Context<'_>) -> Result<(), StoreError> {
+    for mut enrolment in enrolments(&ctx.view)?
+        .into_iter()
+        .filter(|enrolment| enrolment.task.is_none())
+    {
+        let mut windows = tasks::tasks(&ctx.view)?;
+        windows.retain(|view| is_of(view, &enrolment));
+        let reported: Vec<RecordId> = contributor::contributions(&ctx.view)?
+            .iter()
+            .map(|one| one.task)
+            .collect();
+        let first = windows.iter().min_by_key(|view| {
+            (
+                !reported.contains(&view.id),
+                view.task.window,
+                view.task.opens_at_ms,
+            )
+        });
+        enrolment.task = first.map(|view| view.id);
+        let mut writes = Batch::new();
+        served::write(
+            &mut writes,
+            enrolment_key(&enrolment.operator, &enrolment.name),
+            &enrolment,
+        );
+        ctx.persist(writes);
+    }
+    Ok(())
+}
+
+fn is_of(view: &TaskView, enrolment: &Enrolment) -> bool {
+    view.task.recurrence.is_some() && (view.author, &view.task.name) == (enrolment.operator, &enrolment.name)
 }
 
 /// The names of the models whose traffic a series takes. Ratings belong to exactly the model that responded.
@@ -405,9 +470,30 @@ fn take_part(
         skip(ctx, batch, "skipped", detail.to_owned());
         return Ok(());
     }
+    // A task that was not agreed to must not use up the requests of one that was.
+    if let Err(error) = contributor::unchanged(ctx, &view)? {
+        skip(
+            ctx,
+            batch,
+            "refused",
+            format!(
+                "{}; to accept that, run `fieldmark feedback join` again",
+                error.message
+            ),
+        );
+        return Ok(());
+    }
     if members(&ctx.view, batch)?.is_none() {
         let mut writes = Batch::new();
-        let chosen = entry::finalise(&ctx.view, &mut writes, &enrolment.dataset, &view.task)?;
+        let Some(chosen) = entry::finalise(&ctx.view, &mut writes, &enrolment.dataset, &view.task)? else {
+            skip(
+                ctx,
+                batch,
+                "refused",
+                "the same window was created twice".to_owned(),
+            );
+            return Ok(());
+        };
         for id in &chosen {
             writes.put(Column::Served, view::entered_key(id), batch.key());
         }

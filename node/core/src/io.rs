@@ -330,6 +330,8 @@ pub enum Command {
         task: RecordId,
         joining: feedback::Joining,
     },
+    /// Stop reporting to the feedback series of this task.
+    LeaveSeries(RecordId),
     /// About a campaign.
     Campaign(campaigns::Request),
     /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.

@@ -423,6 +423,7 @@ impl Machines {
             Command::Erase(requests) => labels::erase(ctx, requests)?,
             Command::Forget { before_ms } => served::forget(ctx, before_ms)?,
             Command::Enrol { task, joining } => self.feedback.enrol(ctx, task, joining)?,
+            Command::LeaveSeries(task) => self.feedback.leave(ctx, &mut self.contributor, task)?,
             Command::Campaign(request) => self.campaigns.request(ctx, request)?,
             // Handled as if this step had found it; once that is done, the command comes again.
             Command::SetAside(damage) if mend::is_open(&ctx.view, &damage, ctx.now)? => {

@@ -89,6 +89,17 @@ pub(super) async fn enrol(
     }))
 }
 
+/// Leaves a feedback series. A report that has not been sent is withdrawn. Returns the remaining series and their windows.
+#[utoipa::path(delete, path = "/challenges/{reference}/enrol", responses((status = OK, body = Windows), Failure))]
+pub(super) async fn leave(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<Windows>, Failure> {
+    let found = super::read(&handle, move |store| challenges::find(store, &reference)).await?;
+    handle.command(Command::LeaveSeries(found.task.id)).await?;
+    list(State(handle)).await
+}
+
 /// Why no window would show a score from this node, whatever its traffic is.
 fn futile(forecast: Option<&Forecast>, run_time: Option<&RunTime>) -> Option<String> {
     let hopeless = forecast.filter(|forecast| forecast.half_width.is_none() && !forecast.may_have_more);

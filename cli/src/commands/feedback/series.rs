@@ -144,6 +144,18 @@ pub(super) fn windows(global: &Global, out: &Output) -> anyhow::Result<()> {
     out.result(&answer, || windows_text(&answer))
 }
 
+/// `feedback leave`
+pub(super) fn leave(global: &Global, series: &str, out: &Output) -> anyhow::Result<()> {
+    let answer =
+        Client::connect(global)?.delete::<Windows>(&format!("challenges/{}/enrol", encoded(series)))?;
+    out.result(&answer, || {
+        format!(
+            "left '{}'; this node sends it no further reports",
+            text::plain(series)
+        )
+    })
+}
+
 fn windows_text(answer: &Windows) -> String {
     if answer.series.is_empty() {
         return "this node reports to no series; join one with `fieldmark feedback join`".to_owned();

@@ -83,8 +83,18 @@ pub(crate) fn suited(
             format!("dataset '{dataset}' not found; register it with `fieldmark data add`"),
         ));
     };
-    // The requests of a feedback window stand in no file.
-    let is_window = feedback::members(&ctx.view, view.batch())?.is_some() && data.path.is_empty();
+    // A window's requests are charged to the budget of its series, and to no other.
+    let (is_window, enrolment) = (
+        feedback::members(&ctx.view, view.batch())?.is_some(),
+        feedback::enrolment(&ctx.view, view)?,
+    );
+    if (is_window || enrolment.is_some())
+        && !(is_window && enrolment.is_some_and(|own| own.dataset == dataset))
+    {
+        let message =
+            "this window takes this node's served requests, and no dataset; see `fieldmark feedback windows`";
+        return Ok(no("refused", message));
+    }
     let fits = allowed(ctx, &view.task).and_then(|()| takes_unlabelled(&view.task));
     let fits = fits.and_then(|()| match is_window {
         true => supports_window(&view.task, mode),
@@ -282,7 +292,7 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
 
 /// Whether the task is not another version of one that this node joined before: an operator that changes
 /// a task after people joined it must give it another name.
-fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreError> {
+pub(crate) fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreError> {
     let campaign = |task: &Task| task.training.as_ref().map(|training| training.campaign);
     // For a series, what counts is the window that the owner agreed to last.
     let joined = match feedback::enrolment(&ctx.view, view)?.and_then(|enrolment| enrolment.task) {

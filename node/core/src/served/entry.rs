@@ -20,7 +20,7 @@ use fieldmark_results::traffic::{ServedModel, is_sampled};
 use serde::{Deserialize, Serialize};
 
 use super::draw::Rate;
-use super::{Prediction, key, key_of, prediction, put, read, view, write};
+use super::{Prediction, key, key_of, labels, prediction, put, read, view, write};
 use crate::context::Context;
 use crate::feedback::Series;
 
@@ -50,6 +50,8 @@ pub struct Entry {
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 struct Filling {
     taken: u32,
+    /// Its size when its first request arrived, which stays; 0 before that.
+    places: u32,
     /// The complement of a draw that no member exceeds.
     bound: u64,
     /// Whether its members are final, because its report is being made.
@@ -108,6 +110,9 @@ impl<'a> Windows<'a> {
     ) -> Result<(), StoreError> {
         let next = |series: &'a Series| Some((series, series.window_of(model, kept)?));
         let mut candidates: Vec<(&Series, Entry)> = self.series.iter().filter_map(next).collect();
+        if !candidates.is_empty() && self.is_taken_elsewhere(store, kept)? {
+            candidates.clear();
+        }
         // Each series has its own budget, so a request enters only one. The lowest bits of its draw choose.
         let chosen = draw.checked_rem(candidates.len() as u64);
         let chosen = chosen.map(|at| candidates.swap_remove(usize::try_from(at).unwrap_or(0)));
@@ -144,6 +149,24 @@ impl<'a> Windows<'a> {
         Ok(())
     }
 
+    /// Whether the same request was already sent to another model whose traffic a series takes. It is one record.
+    fn is_taken_elsewhere(&self, store: &dyn Read, kept: &Prediction) -> Result<bool, StoreError> {
+        let (Some(origin), Some(prefix)) = (&kept.origin, kept.request_id.as_bytes().first_chunk()) else {
+            return Ok(false);
+        };
+        for other in labels::of_row(store, prefix, origin.row)?.unwrap_or_default() {
+            let is_taken = |model: ServedModel| {
+                self.series
+                    .iter()
+                    .any(|series| series.window_of(&model, &other).is_some())
+            };
+            if super::model(store, &other.release)?.is_some_and(is_taken) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Takes a free place in a window, or that of the member with the largest draw if this one's is smaller.
     fn has_room(
         &mut self,
@@ -162,7 +185,10 @@ impl<'a> Windows<'a> {
         }
         let draws = window_key(DRAWS, &entry.dataset, entry.closes_at_ms);
         let own = [&draws, &(!draw).to_be_bytes()[..], id.as_bytes()].concat();
-        if filling.taken < records_max {
+        if filling.places == 0 {
+            filling.places = records_max;
+        }
+        if filling.taken < filling.places {
             filling.taken += 1;
         } else {
             let from = [&draws, &filling.bound.to_be_bytes()[..]].concat();
@@ -179,7 +205,7 @@ impl<'a> Windows<'a> {
             }
             // An erased member keeps its draw until now, so that erasing it admits no other.
             if let Some(member) = member.and_then(|member| ServedId::from_slice(member).ok()) {
-                release(store, writes, &member, true)?;
+                release(store, writes, (&member, entry.closes_at_ms), true)?;
             }
             writes.delete(Column::Served, largest);
         }
@@ -193,10 +219,16 @@ impl<'a> Windows<'a> {
 fn release(
     store: &dyn Read,
     writes: &mut Batch,
-    id: &ServedId,
+    (id, closes_at_ms): (&ServedId, u64),
     is_displaced: bool,
 ) -> Result<(), StoreError> {
-    let Some(mut kept) = prediction(store, id)? else {
+    // The id of an erased member may have been used again.
+    let is_member = |kept: &Prediction| {
+        kept.enters
+            .as_ref()
+            .is_some_and(|entry| entry.closes_at_ms == closes_at_ms)
+    };
+    let Some(mut kept) = prediction(store, id)?.filter(is_member) else {
         return Ok(());
     };
     let has_expired = kept.origin.as_ref().is_some_and(|origin| origin.bytes == 0);
@@ -224,18 +256,22 @@ pub fn input(store: &dyn Read, id: &ServedId) -> Result<Option<Vec<u8>>, StoreEr
     store.get(Column::Served, &key(INPUT, &[id.as_bytes()]))
 }
 
-/// Makes the members of a window final, and returns them in the order in which they were served.
+/// Makes the members of a window final, and returns them in the order in which they were served; `None` if they were final.
 pub(crate) fn finalise(
     store: &dyn Read,
     writes: &mut Batch,
     dataset: &str,
     task: &Task,
-) -> Result<Vec<ServedId>, StoreError> {
+) -> Result<Option<Vec<ServedId>>, StoreError> {
+    let at = window_key(FILLING, dataset, task.closes_at_ms);
+    if read::<Filling>(store, &at)?.is_some_and(|filling| filling.is_final) {
+        return Ok(None);
+    }
     let filling = Filling {
         is_final: true,
         ..Filling::default()
     };
-    write(writes, window_key(FILLING, dataset, task.closes_at_ms), &filling);
+    write(writes, at, &filling);
     let mut found = Vec::new();
     let closing = key(CLOSES, &[&task.closes_at_ms.to_be_bytes()]);
     for (at, _) in store.scan_all(Column::Served, &closing)? {
@@ -254,7 +290,7 @@ pub(crate) fn finalise(
     found.sort_unstable();
     // A clock that went back can have filled the window twice.
     found.truncate(usize::try_from(task.statistics.records_max).unwrap_or(usize::MAX));
-    Ok(found.into_iter().map(|(_, id)| id).collect())
+    Ok(Some(found.into_iter().map(|(_, id)| id).collect()))
 }
 
 fn closing_id(at: &[u8]) -> Option<ServedId> {
@@ -276,7 +312,7 @@ pub(crate) fn drop_closed(ctx: &mut Context<'_>) -> Result<u64, StoreError> {
         }
         if let Some(id) = closing_id(&at) {
             writes.delete(Column::Served, key(INPUT, &[id.as_bytes()]));
-            release(&ctx.view, &mut writes, &id, false)?;
+            release(&ctx.view, &mut writes, (&id, closes), false)?;
         }
         writes.delete(Column::Served, at);
         if dropped + 1 == DROPPED_AT_ONCE {

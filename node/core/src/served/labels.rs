@@ -38,8 +38,12 @@ fn of_request(store: &dyn Read, prefix: &[u8], id: &str) -> Result<Vec<Predictio
     }
 }
 
-/// The predictions of one row of a request, without decoding those of other rows.
-fn of_row(store: &dyn Read, prefix: &Prefix, row: u16, id: &str) -> Result<Vec<Prediction>, StoreError> {
+/// The predictions of one row of a recorded request, without decoding those of other rows; `None` if no row of it is stored.
+pub(super) fn of_row(
+    store: &dyn Read,
+    prefix: &Prefix,
+    row: u16,
+) -> Result<Option<Vec<Prediction>>, StoreError> {
     // An id is the prefix, four bytes for the model's name, and the row.
     let (request, mut found) = (key(TRAFFIC, &[prefix]), Vec::new());
     let mut from = request.clone();
@@ -48,10 +52,7 @@ fn of_row(store: &dyn Read, prefix: &Prefix, row: u16, id: &str) -> Result<Vec<P
         found.extend(super::read(store, &[of_model, &row.to_be_bytes()].concat())?);
         from = [of_model, &[u8::MAX; 3]].concat();
     }
-    if from == request && row == 0 {
-        return of_request(store, prefix, id);
-    }
-    Ok(found)
+    Ok((from != request).then_some(found))
 }
 
 /// The models of predictions, and the classes that labels mean for them.
@@ -119,9 +120,15 @@ fn addressed(
     if let Err(reason) = item.check() {
         return Ok(Err(reason));
     }
-    let stored = match item.row {
-        Some(row) => of_row(store, prefix, row, &item.id)?,
-        None => of_request(store, prefix, &item.id)?,
+    let stored = match item
+        .row
+        .map(|row| of_row(store, prefix, row))
+        .transpose()?
+        .flatten()
+    {
+        Some(stored) => stored,
+        None if item.row.unwrap_or(0) == 0 => of_request(store, prefix, &item.id)?,
+        None => Vec::new(),
     };
     let mut found = Vec::new();
     for kept in stored {

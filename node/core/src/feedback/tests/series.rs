@@ -183,3 +183,46 @@ fn a_budget_that_pays_for_no_window_is_refused_when_joining() {
     );
     assert_eq!(enrolments(node.store()).unwrap().len(), 1);
 }
+
+#[test]
+fn a_window_that_is_created_twice_or_changed_gets_no_requests() {
+    let mut node = current(|_, _| ());
+    let samples = vec![sample(&node, "a", 1)];
+    record(&mut node, samples, &[0.9, 0.1]);
+    pass(&mut node, 161_000);
+    let samples = vec![sample(&node, "b", 1)];
+    record(&mut node, samples, &[0.9, 0.1]);
+    let mut changed = window(&node, 0).task;
+    (changed.window, changed.opens_at_ms, changed.closes_at_ms) = (2, 219_000, 260_000);
+    changed.statistics.records_max = 1;
+    let operator = node.options.keys.identity.clone();
+    let copy = window(&node, 1).task;
+    let [copy, changed] = [copy, changed].map(|task| node.learn(&operator, Kind::Task, task.encode()));
+    pass(&mut node, 255_000);
+    let windows = tasks::tasks(node.store()).unwrap();
+    let reason = |view: &TaskView| skipped(node.store(), view.batch()).unwrap().unwrap_or_default();
+    let twice = windows
+        .iter()
+        .filter(|view| reason(view).contains("created twice"));
+    assert_eq!(
+        twice.map(|view| view.task.window).collect::<Vec<_>>(),
+        [1],
+        "{copy}"
+    );
+    let changed = windows.iter().find(|view| view.id == changed).unwrap();
+    assert!(
+        reason(changed).contains("has changed") && members(node.store(), changed.batch()).unwrap().is_none()
+    );
+}
+
+#[test]
+fn a_node_that_has_left_reports_nothing_more() {
+    let mut node = current(|_, _| ());
+    let task = window(&node, 0).id;
+    node.command(Command::LeaveSeries(task)).unwrap();
+    assert_eq!(pass(&mut node, 135_000), []);
+    assert_eq!(
+        node.command(Command::LeaveSeries(task)).unwrap_err().code,
+        "not-found"
+    );
+}

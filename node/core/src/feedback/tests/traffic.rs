@@ -259,3 +259,21 @@ fn an_erased_request_leaves_the_store_and_its_window_and_admits_no_other() {
     pass(&mut node, 131_000);
     assert_eq!(entered(&node, 0), [id_of("b", 0)].into());
 }
+
+#[test]
+fn a_request_that_is_sent_to_two_models_is_one_record() {
+    let mut node = with_room(5);
+    let shadow = Sample {
+        id: ServedId::from_slice(&[&prefix("a")[..], &[2; 4], &[0, 0]].concat()).unwrap(),
+        ..sample(&node, "a", 1)
+    };
+    let samples = vec![sample(&node, "a", 2), shadow];
+    record(&mut node, samples, &[0.9, 0.1]);
+    assert_eq!(
+        give(&mut node, 1, &[json!({ "id": "a", "label": "cat" })]).accepted,
+        1
+    );
+    assert_eq!(node.tally(node.release).labelled, 2);
+    pass(&mut node, 131_000);
+    assert_eq!(entered(&node, 0), [id_of("a", 0)].into());
+}
