@@ -431,7 +431,6 @@ impl Machines {
             }
             Command::SetAside(_) => Ok(Reply::Recorded(Vec::new())),
             Command::Trust(trust) => Ok(self.trust(ctx, trust)),
-            // Replies when the download ends.
             Command::Pull { release } => return self.pull(ctx, id, release),
             Command::CancelPull { release } => Ok(self.blobs.cancel(ctx, release)),
             // Replies when the peers have.
@@ -453,6 +452,7 @@ impl Machines {
         )
     }
 
+    /// Replies when the download ends.
     fn pull(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
         held::wanted(ctx, &release)?;
         self.blobs.pull(ctx, id, release)
