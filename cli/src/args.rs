@@ -145,7 +145,7 @@ pub(crate) enum Command {
                       restored from a copy, has a separate budget that can be spent again. Submit all reports on a \
                       dataset from one data directory.")]
     Budget(Budget),
-    /// Record and report ground truth for served predictions
+    /// Label production requests, and measure models on them
     Feedback(Feedback),
     /// Label served predictions in a local web page
     #[command(after_help = "Examples:\n  fieldmark label\n  fieldmark label --list --uncertain --json")]

@@ -1,6 +1,7 @@
 """Python interface to a local node, built on the command line."""
 
 import os
+import re
 import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
@@ -78,7 +79,8 @@ class Node:
 
         With `id` or `slice`, the node records the predictions of a release, as `fieldmark serve --feedback` does, and the
         result has the columns by which `feedback` takes their labels. Each is a column of `data`, a sequence with one value
-        for each row, or one value for all rows. With one `id`, the rows are a batch and are told apart by `row`.
+        for each row, or one value for all rows. For a DataFrame a string names a column, so write one value as `["north"]`.
+        With one `id`, the rows are a batch and are told apart by `row`.
 
         >>> fieldmark.predict([[0.0] * 64], "digits-mlp").columns
         ['label', 'probability']
@@ -105,6 +107,8 @@ class Node:
         scale: int | None = None,
         row: str | None = None,
         model: str | None = None,
+        dry_run: bool = False,
+        force: bool = False,
     ) -> Row:
         """Stores labels or ratings for recorded requests, and returns counts such as `accepted`, `unknown` and `empty`.
 
@@ -112,7 +116,8 @@ class Node:
         and `rating`, the column "label" is used. Ratings are thumbs (1, 0 or -1), or run from 1 to `scale`. `row` addresses
         the rows of a batch, and `model` names the model if several received the same ids.
 
-        Repeating a call changes nothing, and a later label corrects an earlier one. It raises an error if no id matches.
+        Repeating a call changes nothing, and a later label corrects an earlier one. It raises an error if no id matches,
+        or if most labels are not classes of the model, unless `force` is set. `dry_run` returns the counts and stores nothing.
 
         >>> import pandas
         >>> fieldmark.predict([[0.0] * 64], "digits-mlp", id="scan-1").columns
@@ -124,8 +129,16 @@ class Node:
             label = "label"
         options = {"id": id, "label": label, "rating": rating, "scale": scale, "row": row, "model": model}
         words = [word for name, value in options.items() for word in _option(name, value)]
+        words += ["--dry-run"] * dry_run + ["--force"] * force
         with exporting.scratch() as folder:
-            return dict(self._ask("feedback", "import", *words, "--", exporting.table(data, folder)))
+            outcome = dict(self._ask("feedback", "import", *words, "--", exporting.table(data, folder)))
+        if not isinstance(data, str | os.PathLike):
+            # A row without an id is named by its line in the temporary file.
+            outcome["rejected_ids"] = {
+                re.sub(r"^line (\d+)$", lambda line: f"row {int(line[1]) - 2}", name): why
+                for name, why in outcome["rejected_ids"].items()
+            }
+        return outcome
 
     def evaluate(
         self,

@@ -2,11 +2,12 @@
 
 import json
 import os
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from numbers import Integral, Real
 from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 from uuid import uuid4
 
 from fieldmark.program import FieldmarkError
@@ -41,11 +42,21 @@ def identify(data: Any, id: Any, slice: Any) -> tuple[Any, Caller | None]:
         return data, None
     if hasattr(data, "to_pandas"):
         data = data.to_pandas()
-    columns = list(getattr(data, "columns", ()))
-    if isinstance(slice, str) and slice in columns:
-        slice = data[slice]
-    if isinstance(id, str) and id in columns:
-        id, data = data[id], data.drop(columns=id)
+    id, slice = (list(value) if _is_sequence(value) else value for value in (id, slice))
+    is_frame = hasattr(data, "columns")
+    if is_frame and isinstance(slice, str):
+        slice = data[_column(data, slice) or _not_a_column(data, "slice", slice)]
+    elif is_frame and isinstance(slice, list) and len(slice) == 1:
+        slice = slice[0]
+    if is_frame and isinstance(id, str):
+        if column := _column(data, id):
+            id, data = data[column], data.drop(columns=column)
+        elif len(data) > 1:
+            _not_a_column(data, "id", id)
+        else:
+            id = [id]
+    elif is_frame and isinstance(id, list) and len(id) == 1 < len(data):
+        id = id[0]
     if id is None and (_is_sequence(slice) or not isinstance(data, str | os.PathLike)):
         slice = list(slice) if _is_sequence(slice) else slice
         id = [uuid4().hex for _ in range(len(slice if _is_sequence(slice) else data))]
@@ -60,6 +71,19 @@ def identify(data: Any, id: Any, slice: Any) -> tuple[Any, Caller | None]:
     if "" in ids or len(set(ids)) < len(ids):
         raise FieldmarkError("every row needs its own id, but some are missing or repeated", "usage")
     return data, Caller(list(zip(ids, slices, strict=True)), is_batch=False)
+
+
+def _column(frame: Any, name: str) -> str | None:
+    """Finds a column as `feedback` does: by its exact name, or else ignoring case, spaces, `-` and `_`."""
+    names = [column for column in frame.columns if isinstance(column, str)]
+    plain = [re.sub("[ _-]", "", text).lower() for text in (name, *names)]
+    return name if name in names else names[plain.index(plain[0], 1) - 1] if plain[0] in plain[1:] else None
+
+
+def _not_a_column(frame: Any, argument: str, name: str) -> NoReturn:
+    available = ", ".join(map(str, frame.columns))
+    hint = f"to give all rows this {argument}, pass {argument}=[{name!r}]"
+    raise FieldmarkError(f"column {name!r} not found (available: {available}); {hint}", "usage")
 
 
 def _is_sequence(value: object) -> bool:

@@ -15,16 +15,19 @@ from fieldmark.recording import identify
 class Identifying(unittest.TestCase):
     def test_ids_and_slices_are_columns_sequences_or_single_values(self) -> None:
         frame = pandas.DataFrame({"ticket": [7.0, 8.0], "site": ["north", None], "x": [1, 2]})
-        data, caller = identify(frame, "ticket", "site")
+        data, caller = identify(frame, "Ticket", "Site")
         assert caller is not None
         self.assertEqual((list(data.columns), caller.pairs), (["site", "x"], [("7", "north"), ("8", None)]))
-        _, caller = identify(frame, "batch-1", "south")
+        _, caller = identify(frame, ["batch-1"], ["south"])
         assert caller is not None
         self.assertEqual(caller.added_to([{}, {}]), [{"id": "batch-1", "row": 0}, {"id": "batch-1", "row": 1}])
-        _, caller = identify(frame, None, "south")
+        _, caller = identify(frame, None, ["south"])
         assert caller is not None
         self.assertEqual(len({id for id, _ in caller.pairs}), 2)
         self.assertIsNone(identify(frame, None, None)[1])
+        for id, slice in (("tiket", None), ("ticket", "sight")):
+            with self.subTest(id=id), self.assertRaisesRegex(fieldmark.FieldmarkError, "available: ticket, site"):
+                identify(frame, id, slice)
 
     def test_ids_that_would_lose_rows_are_refused(self) -> None:
         for id, slice in ((["a", "a"], None), (["a", None], None), (["a", "b"], ["north"]), ("a", ["north", "south"])):
@@ -39,7 +42,7 @@ class Labelling(unittest.TestCase):
         node.publish(pipeline(LogisticRegression()).fit(rows, truth), rows, name="risk")  # type: ignore[attr-defined]
         ids = [f"{at:03}" for at in range(100)]
         single = node.predict(rows[:100], "risk", id=ids, slice=["north", "south"] * 50)
-        batch = node.predict(rows[100:], "risk", id="batch")
+        batch = node.predict(rows[100:], "risk", id=["batch"])
         self.assertEqual(single["id"].tolist(), ids)
 
         labels = pandas.DataFrame({"id": [*ids, "never-served", "000"], "label": [*truth[:100], "yes", None]})
@@ -48,6 +51,10 @@ class Labelling(unittest.TestCase):
             self.assertEqual([outcome[name] for name in ("accepted", "corrected", "empty")], [100, 0, 1])
             self.assertEqual(outcome["unknown_ids"], ["never-served"])
         self.assertEqual(node.feedback(batch.to_pandas().assign(label=truth[100:]), row="row")["accepted"], 20)
+        unnamed = pandas.DataFrame({"id": ["000", None], "label": [*truth[:2]]})
+        self.assertEqual(list(node.feedback(unnamed)["rejected_ids"]), ["row 1"])
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "`fieldmark serve --feedback`"):
+            node.feedback(pandas.DataFrame({"id": ["never-served"], "label": ["yes"]}))
         with self.assertRaisesRegex(fieldmark.FieldmarkError, "scale"):
             node.feedback(pandas.DataFrame({"id": ids[:2], "stars": [1, 4]}), rating="stars")
 

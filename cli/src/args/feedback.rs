@@ -9,7 +9,7 @@ use crate::text;
 
 #[derive(Debug, Args)]
 pub(crate) struct Label {
-    /// With --list, show only predictions of this release
+    /// With --list, show only predictions of this model
     #[arg(value_name = "MODEL")]
     pub(crate) reference: Option<String>,
     /// List unlabelled predictions instead of printing the page's URL
@@ -44,7 +44,7 @@ pub(crate) enum FeedbackAction {
     #[command(
         name = "label",
         alias = "give",
-        after_help = "Examples:\n  fieldmark feedback label ticket-4711 refund\n  fieldmark feedback label 9b41d7… --correct"
+        after_help = "Examples:\n  fieldmark feedback label ticket-4711 refund\n  fieldmark feedback label chat-2 --correct"
     )]
     Give(Give),
     /// Show accuracy, satisfaction, label coverage and drift, over time and by slice
@@ -109,6 +109,12 @@ pub(crate) struct Import {
     /// Encoding of a CSV file, such as windows-1252
     #[arg(long)]
     pub(crate) encoding: Option<String>,
+    /// Show what would be imported, without storing anything
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Import even if most labels are not classes of the model
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, Args)]
@@ -185,10 +191,10 @@ pub(crate) struct Give {
     #[arg(long = "incorrect", alias = "wrong", conflicts_with = "truth")]
     pub(crate) wrong: bool,
     /// Row in a batched request, from 0
-    #[arg(long, requires = "truth")]
+    #[arg(long)]
     pub(crate) row: Option<u16>,
     /// Model that the label is for, if several received the id
-    #[arg(long, value_name = "NAME", requires = "truth")]
+    #[arg(long, value_name = "NAME")]
     pub(crate) model: Option<String>,
 }
 

@@ -105,7 +105,19 @@ pub(super) fn catch_up(client: &Client) -> anyhow::Result<()> {
 /// `feedback label`
 fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
     let is_plain = args.row.is_none() && args.model.is_none();
-    if let Some(request_id) = args.request_id.parse::<ServedId>().ok().filter(|_| is_plain) {
+    let item = fieldmark_api::feedback::Feedback {
+        id: args.request_id.clone(),
+        row: args.row,
+        model: args.model.clone(),
+        label: args.truth.clone(),
+        satisfaction: None,
+        at_ms: now_ms(),
+    };
+    let request_id = match args.truth {
+        None => Some(only_prediction(global, &item)?),
+        Some(_) => args.request_id.parse::<ServedId>().ok().filter(|_| is_plain),
+    };
+    if let Some(request_id) = request_id {
         let body = GiveTruth {
             request_id,
             truth: args.truth.clone().unwrap_or_default(),
@@ -120,31 +132,34 @@ fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
             Err(error) => return Err(error),
         }
     }
-    if args.truth.is_none() {
-        let message = "--correct and --incorrect need the prediction id from `fieldmark label --list`; with your own id, pass the label";
-        return Err(Failure::new(Exit::Failed, "invalid", message).into());
-    }
-    let item = fieldmark_api::feedback::Feedback {
-        id: args.request_id.clone(),
-        row: args.row,
-        model: args.model.clone(),
-        label: args.truth.clone(),
-        satisfaction: None,
-        at_ms: now_ms(),
-    };
     item.check().map_err(Failure::usage)?;
     let outcome = import::send(global, &[item], out)?;
     if let Some(why) = outcome.rejected_ids.values().next() {
         return Err(Failure::new(Exit::Failed, "invalid", format!("{}: {why}", args.request_id)).into());
     }
     if outcome.unknown > 0 {
-        let message = format!(
-            "request '{}' not found on this node; it was not sampled, or has expired",
-            args.request_id
-        );
-        return Err(Failure::not_found(message).into());
+        return Err(not_stored(&args.request_id).into());
     }
     out.result(&outcome, || import::outcome_text(&outcome, 0))
+}
+
+fn not_stored(id: &str) -> Failure {
+    Failure::not_found(format!(
+        "request '{id}' not found on this node; it was not sampled, or has expired"
+    ))
+}
+
+/// The one prediction that `--correct` or `--incorrect` is about.
+fn only_prediction(global: &Global, item: &fieldmark_api::feedback::Feedback) -> anyhow::Result<ServedId> {
+    catch_up(&Client::connect(global)?)?;
+    let (home, store) = stored(global)?;
+    let invalid = |why: &str| Failure::new(Exit::Failed, "invalid", format!("{}: {why}", item.id));
+    let found = fieldmark_node::traffic::import::find(&home, &store, item)?;
+    match found.map_err(|why| invalid(&why))?.as_slice() {
+        [only] => Ok(*only),
+        [] => Err(not_stored(&item.id).into()),
+        _ => Err(invalid("several models responded to this request; choose one with --model").into()),
+    }
 }
 
 /// `feedback forget --id`
@@ -157,7 +172,7 @@ fn forget(global: &Global, ids: &[String], out: &Output) -> anyhow::Result<()> {
         let mut lines = vec![format!("erased {}", text::plural(count, "prediction"))];
         lines.extend(
             (!erased.unknown_ids.is_empty())
-                .then(|| format!("nothing was stored of: {}", text::joined(&erased.unknown_ids))),
+                .then(|| format!("ids not found: {}", text::joined(&erased.unknown_ids))),
         );
         lines.join("\n")
     })
@@ -195,8 +210,13 @@ fn waiting_text(answer: &Served) -> String {
     let has_texts = answer.waiting.iter().any(is_language);
     let row = |waiting: &WaitingPrediction| {
         let kept = &waiting.prediction;
+        let id = kept
+            .id
+            .as_deref()
+            .map_or_else(|| kept.request_id.to_string(), text::plain);
         let mut row = vec![
-            kept.request_id.to_string(),
+            kept.row
+                .map_or_else(|| id.clone(), |row| format!("{id} (row {row})")),
             waiting.name.clone(),
             cut(&kept.answer),
             text::yes(kept.counted).to_owned(),

@@ -83,8 +83,22 @@ impl Asked<'_> {
 /// Prints an answer; there is none where it was printed as it came.
 fn print(answer: Option<Inferred>, out: &Output) -> anyhow::Result<()> {
     answer.map_or(Ok(()), |answer| {
-        out.result(&json!(answer), || answer_text(&answer))
+        out.result(&json!(answer), || answer_text(&answer))?;
+        note_ids(&answer, out);
+        Ok(())
     })
+}
+
+/// Prints the id by which a stored prediction is labelled.
+fn note_ids(answer: &Inferred, out: &Output) {
+    match answer.request_ids.as_slice() {
+        [] => {}
+        [id] => out.note(&format!("request id: {id}")),
+        ids => out.note(&format!(
+            "stored {} predictions; --json or `fieldmark label --list` shows their ids",
+            ids.len()
+        )),
+    }
 }
 
 /// The package folder that is meant, or else the one of a release, which is fetched if a node runs.

@@ -29,7 +29,7 @@ pub struct BudgetView {
     pub delta: f64,
     /// Privacy accounting method.
     pub accounting: String,
-    /// Number of charges that were not refunded.
+    /// Number of charges that were not refunded. A feedback window that an earlier charge pays for adds none.
     pub charges: usize,
     /// Total ρ that may be spent.
     pub rho_limit: f64,

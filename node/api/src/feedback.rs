@@ -23,7 +23,7 @@ pub enum LabelOrder {
 #[derive(Debug, Clone, Serialize, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 pub struct AskServed {
-    /// Filter by release. Default: all releases.
+    /// Filter by release, or by the name of a served model. Default: all.
     pub release: Option<String>,
     /// Sort order.
     #[serde(default)]
@@ -84,6 +84,9 @@ pub struct ServedPrediction {
     /// The caller's id of the request, for traffic that a server recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
+    /// Its row, from 0, if the request had several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row: Option<u16>,
     /// The slice that the caller named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub slice: Option<String>,
@@ -258,6 +261,24 @@ pub struct Forecast {
     pub epsilon: f64,
     /// Number of windows that are still to come, all of which that charge pays for.
     pub windows: u32,
+    /// δ of that charge.
+    #[serde(default)]
+    pub delta: f64,
+    /// Whether the series reports ratings, so that requests need a rating instead of a label.
+    #[serde(default)]
+    pub has_ratings: bool,
+}
+
+impl Forecast {
+    /// What the requests that count are called.
+    #[must_use]
+    pub fn requests(&self) -> &'static str {
+        if self.has_ratings {
+            "rated requests"
+        } else {
+            "labelled requests"
+        }
+    }
 }
 
 /// A release whose production results are now reported.
@@ -327,7 +348,7 @@ pub struct FilledWindow {
     pub window: u64,
     /// Number of predictions included.
     pub records: usize,
-    /// Number of those with a label; the rest are reported as unlabelled.
+    /// Number of those that had a label or rating when the report was made; the rest are reported as unlabelled.
     pub labelled: usize,
     /// Status of the report; `skipped` if there is none.
     pub state: String,

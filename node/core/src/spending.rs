@@ -19,7 +19,7 @@ fn view(source: String, datasets: Vec<String>, filter: &Filter) -> BudgetView {
         accounting: format!("filter {}, {}", filter.accounting(), filter.relation()),
         charges: filter
             .charges()
-            .filter(|(_, charge)| charge.state != ChargeState::Refunded)
+            .filter(|(_, charge)| charge.state != ChargeState::Refunded && charge.rho.units() > 0)
             .count(),
         rho_limit: filter.limit().value(),
         rho_reserved: total(ChargeState::Reserved),

@@ -140,6 +140,7 @@ pub(super) async fn window(
         });
     }
     let (mut sums, columns) = (empty_sums(node, task)?, challengers.len().max(1));
+    let mut scored = 0;
     for id in members {
         let Some(kept) = member(&node.store, id)? else {
             continue;
@@ -160,12 +161,14 @@ pub(super) async fn window(
             }
             source = Some(labelled);
         }
+        scored += u64::from(!outcomes.is_empty());
         let views = views(&question, columns, &outcomes, kept.slice.as_deref());
         sums.add_outcome(
             &outcome(&question, source.as_ref(), &views),
             views.chunks(question.slices.len().max(1)),
         );
     }
+    sums.counts.labelled = Some(scored);
     Ok(sums)
 }
 

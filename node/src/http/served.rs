@@ -213,6 +213,11 @@ fn shown(kept: Prediction) -> ServedPrediction {
             at_ms: truth.at_ms,
             local: truth.local,
         }),
+        row: kept
+            .origin
+            .as_ref()
+            .filter(|origin| origin.rows > 1)
+            .map(|origin| origin.row),
         id: kept.origin.map(|origin| origin.id),
         slice: kept.slice,
     }
@@ -228,12 +233,9 @@ pub(super) async fn list(
     let runners = std::sync::Arc::clone(&handle.runners);
     traffic::catch_up(&handle).await?;
     super::read(&handle, move |store| {
-        let release = ask
-            .release
-            .map(|text| catalogue::resolve(store, &text))
-            .transpose()?;
+        let models = ask.release.map(|name| named(store, &name)).transpose()?;
         let mut waiting = Vec::new();
-        for mut kept in view::waiting(store, release.as_ref(), ask.order, limit)? {
+        for mut kept in view::waiting(store, models.as_deref(), ask.order, limit)? {
             kept.input = shown_input(store, &kept)?;
             let (name, labels) = about(store, &kept.release)?;
             waiting.push(WaitingPrediction {
@@ -266,6 +268,17 @@ pub(super) async fn list(
         Ok(Json(Served { waiting, tallies }))
     })
     .await
+}
+
+/// The served models of this name, and the release that it refers to.
+fn named(store: &dyn Read, name: &str) -> Result<Vec<RecordId>, Failure> {
+    let mut models = served::traffic::models(store)?;
+    models.retain(|model| served::report::is_named(model, name));
+    let release = match catalogue::resolve(store, name) {
+        Err(_) if !models.is_empty() => None,
+        release => Some(release?),
+    };
+    Ok(models.iter().map(|model| model.id).chain(release).collect())
 }
 
 /// The input of a prediction, if it is still stored and small enough to show.

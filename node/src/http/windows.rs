@@ -126,9 +126,12 @@ async fn run_time(handle: &NodeHandle, task: &Task, mode: Mode) -> Result<Option
 /// Why full windows would show no score.
 pub(super) fn too_few(forecast: &Forecast) -> String {
     format!(
-        "even with {} reports of {} labelled requests each, a window would show \"too few records\": it needs about {} in all, so \
+        "even with {} reports of {} {} each, a window would show \"too few records\": it needs about {} in all, so \
          the series needs a larger `records_max` or `epsilon`, more contributors, or fewer models and slices",
-        forecast.reports, forecast.records, forecast.records_needed
+        forecast.reports,
+        forecast.records,
+        forecast.requests(),
+        forecast.records_needed
     )
 }
 
@@ -178,9 +181,9 @@ fn outlook(
         warnings.push(format!("none of your stored requests is in a slice of the series ({slices}); send the header X-Fieldmark-Slice"));
     } else if let Some(own) = own.filter(|own| own * u64::from(forecast.reports) < forecast.records_needed) {
         warnings.push(format!(
-            "your last period would have contributed about {own} labelled requests; with {} such reports a window shows \"too few \
+            "your last period would have contributed about {own} {}; with {} such reports a window shows \"too few \
              records\", because it needs about {} in all",
-            forecast.reports, forecast.records_needed
+            forecast.requests(), forecast.reports, forecast.records_needed
         ));
     }
     Ok(warnings)
@@ -192,8 +195,10 @@ pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Window
     super::read(&handle, |store| {
         let mut windows = Vec::new();
         for view in tasks::tasks(store)? {
-            if let Some(enrolment) = feedback::enrolment(store, &view)? {
-                windows.extend(window(store, &view, &enrolment)?);
+            // The windows of a series that this node has left stay listed.
+            let enrolment = feedback::enrolment(store, &view)?;
+            if enrolment.is_some() || feedback::members(store, view.batch())?.is_some() {
+                windows.extend(window(store, &view, enrolment.as_ref())?);
             }
         }
         windows.sort_by(|one, other| (&one.series, one.window).cmp(&(&other.series, other.window)));
@@ -209,12 +214,16 @@ pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Window
 fn window(
     store: &dyn Read,
     view: &TaskView,
-    enrolment: &Enrolment,
+    enrolment: Option<&Enrolment>,
 ) -> Result<Option<FilledWindow>, StoreError> {
     let (task, batch) = (&view.task, view.batch());
-    let is_missed =
-        feedback::covers_until_ms(task) > enrolment.since_ms && now_ms() + SKEW_MS >= task.closes_at_ms;
-    let (state, detail) = match (contributor::kept(store, batch)?, feedback::skipped(store, batch)?) {
+    let is_covered = enrolment.is_some_and(|enrolment| feedback::covers_until_ms(task) > enrolment.since_ms);
+    let is_missed = is_covered && now_ms() + SKEW_MS >= task.closes_at_ms;
+    let contribution = contributor::kept(store, batch)?;
+    let reported = contribution
+        .as_ref()
+        .and_then(|own| usize::try_from(own.counts.as_ref()?.labelled?).ok());
+    let (state, detail) = match (contribution, feedback::skipped(store, batch)?) {
         (Some(contribution), _) => (contribution.name(), contribution.explained()),
         (None, Some(reason)) => ("skipped", reason),
         (None, None) if is_missed => (
@@ -224,8 +233,8 @@ fn window(
         (None, None) => return Ok(None),
     };
     let members = feedback::members(store, batch)?.unwrap_or_default();
-    let mut labelled = 0;
-    for id in &members {
+    let mut labelled = reported.unwrap_or(0);
+    for id in members.iter().filter(|_| reported.is_none()) {
         labelled += usize::from(served::prediction(store, id)?.is_some_and(
             |kept| match task.reports_ratings() {
                 true => kept.rating.is_some(),
@@ -234,7 +243,7 @@ fn window(
         ));
     }
     Ok(Some(FilledWindow {
-        series: enrolment.name.clone(),
+        series: task.name.clone(),
         task: view.id,
         window: task.window,
         records: members.len(),

@@ -4,9 +4,13 @@ use std::borrow::Cow;
 use std::path::Path;
 
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::served::labels::{self, Preview};
+use fieldmark_node_core::served::{self, report::is_named};
 use fieldmark_node_data::{RawTable, ReadOptions, alike, is_gap, located_table, whole_number};
+use fieldmark_protocol::ServedId;
+use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, satisfaction};
-use fieldmark_spool::Spool;
+use fieldmark_spool::{Keys, Spool};
 use serde_json::Value;
 
 use crate::core_thread::now_ms;
@@ -16,6 +20,8 @@ use crate::home::Home;
 const CHUNK_ITEMS: usize = 20_000;
 /// The bytes of text after which a request takes no further item.
 const CHUNK_BYTES: usize = 2 << 20;
+/// About how many labels of a larger file are compared with the classes before it is imported.
+const CHECKED_MAX: usize = 4_096;
 /// From here on, floating-point numbers skip integers.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
 
@@ -183,6 +189,71 @@ pub fn read(
         }
     }
     Ok(imported)
+}
+
+/// The stored predictions that an item is for, or why it is invalid.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn find(
+    home: &Home,
+    store: &dyn Read,
+    item: &Feedback,
+) -> Result<Result<Vec<ServedId>, String>, StoreError> {
+    labels::find(store, &Keys::new(&home.dataset_secret).prefix(&item.id), item)
+}
+
+/// Replaces an unknown id such as `4725.0` by `4725` if that is stored, and previews the import: of every item if `is_complete`, or
+/// else of evenly spaced ones. If the items will be queued, their requests may be in the spool, so that all stored models count.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn prepare(
+    home: &Home,
+    store: &dyn Read,
+    items: &mut [Feedback],
+    (is_complete, is_queued): (bool, bool),
+) -> Result<Preview, StoreError> {
+    let is_stored = |item: &Feedback| find(home, store, item).map(|found| found != Ok(Vec::new()));
+    for item in items.iter_mut() {
+        let whole = whole_number(&item.id).map(|id| Feedback {
+            id: id.to_owned(),
+            ..item.clone()
+        });
+        if let Some(whole) = whole
+            && !is_stored(item)?
+            && is_stored(&whole)?
+        {
+            *item = whole;
+        }
+    }
+    let step = if is_complete {
+        1
+    } else {
+        items.len() / CHECKED_MAX + 1
+    };
+    let (keys, checked) = (Keys::new(&home.dataset_secret), items.iter().step_by(step));
+    let keyed = checked.clone().map(|item| (keys.prefix(&item.id), item));
+    let mut preview = labels::preview(store, keyed, super::matching_class)?;
+    if is_queued && preview.outcome.accepted == 0 {
+        let (mut models, name) = (
+            served::traffic::models(store)?,
+            items.first().and_then(|item| item.model.as_ref()),
+        );
+        models.retain(|model| name.is_none_or(|name| is_named(model, name)));
+        if !models.is_empty() && models.iter().all(|model| !model.labels.is_empty()) {
+            for label in checked.filter_map(|item| item.label.as_ref()) {
+                preview.labels += 1;
+                preview.matched += usize::from(
+                    models
+                        .iter()
+                        .any(|model| super::matching_class(label, &model.labels).is_some()),
+                );
+            }
+            preview.classes = models.into_iter().flat_map(|model| model.labels).collect();
+        }
+    }
+    Ok(preview)
 }
 
 /// Divides feedback into requests that the node accepts.

@@ -18,6 +18,7 @@ mod companies;
 mod joining;
 mod kills;
 mod local;
+mod mistakes;
 mod ratings;
 mod released;
 mod remembers;

@@ -3,7 +3,7 @@
 use fieldmark_api::feedback::{Feedback, FeedbackOutcome};
 use fieldmark_node::home::Home;
 use fieldmark_node::traffic::import::{self, Columns};
-use fieldmark_node_core::served;
+use fieldmark_node_core::served::{self, labels::Preview};
 use fieldmark_node_data::ReadOptions;
 use serde::Serialize;
 
@@ -16,6 +16,11 @@ use crate::text;
 
 /// The most ids, reasons or labels that are printed; `--json` has more.
 const LISTED_MAX: usize = 5;
+
+/// Why an id in a table may differ from that of its request.
+const ID_HINT: &str = "ids are case-sensitive, and spreadsheets drop leading zeros";
+/// The most classes that an error lists.
+const CLASSES_MAX: usize = 20;
 
 /// The outcome of an import.
 #[derive(Serialize)]
@@ -54,14 +59,20 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
             .iter()
             .any(|class| class == label)
     };
-    let imported = import::read(&args.file, &columns, reading, is_class)?;
+    let mut imported = import::read(&args.file, &columns, reading, is_class)?;
     spinner.finish_and_clear();
     imported
         .notes
         .iter()
         .for_each(|note| out.note(&text::plain(note)));
     let (mut outcome, empty) = (imported.outcome, imported.empty);
-    outcome.merge(send(global, &imported.items, out)?);
+    let preview = prepare(global, args, &mut imported.items, out)?;
+    if args.dry_run {
+        out.note("Dry run: nothing was stored.");
+        outcome.merge(preview.outcome);
+    } else {
+        outcome.merge(send(global, &imported.items, out)?);
+    }
     out.result(
         &Summary {
             outcome: &outcome,
@@ -70,13 +81,16 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         || outcome_text(&outcome, empty),
     )?;
     if outcome.accepted + outcome.queued > 0 {
+        if outcome.unknown > 0 {
+            out.note(&format!("If the unknown ids should match: {ID_HINT}."));
+        }
         return Ok(());
     }
     let why = match (outcome.unknown_ids.first(), outcome.rejected_ids.iter().next()) {
         (_, Some((id, why))) => format!("no row could be used ('{id}': {why})"),
         (Some(id), None) => format!(
-            "no id, such as '{id}', matches a stored request; check that '{}' has the ids that the requests were sent with, and that \
-             the server runs with --feedback",
+            "no id, such as '{id}', matches a stored request; check that '{}' has the ids that the requests were sent with \
+             ({ID_HINT}), and that `fieldmark serve --feedback` recorded them",
             args.id
         ),
         (None, None) => "no row has a label or a rating".to_owned(),
@@ -87,6 +101,42 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         format!("{}: {why}", args.file.display()),
     )
     .into())
+}
+
+/// Compares the items with the stored requests, and refuses what looks like the wrong column.
+fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output) -> anyhow::Result<Preview> {
+    let is_queued = Client::connect(global)
+        .and_then(|client| super::catch_up(&client))
+        .is_err();
+    if is_queued && args.dry_run {
+        out.note("The node is not running, so requests that it has not stored yet count as unknown.");
+    }
+    let preview = super::stored(global)
+        .and_then(|(home, store)| Ok(import::prepare(&home, &store, items, (args.dry_run, is_queued))?));
+    let preview = match preview {
+        // A node that has never run has no store.
+        Err(_) if is_queued && !args.dry_run => Preview::default(),
+        preview => preview?,
+    };
+    if preview.matched * 2 >= preview.labels || args.force {
+        return Ok(preview);
+    }
+    let classes = Vec::from_iter(preview.classes.iter().take(CLASSES_MAX).cloned());
+    let message = format!(
+        "{}: {} of {} checked values in the column '{}' are classes of the model ({}{}); nothing was imported. Choose another \
+         column, or pass --force to count the other predictions as incorrect",
+        args.file.display(),
+        preview.matched,
+        preview.labels,
+        args.label.as_deref().unwrap_or_default(),
+        text::joined(&classes),
+        if preview.classes.len() > CLASSES_MAX {
+            ", …"
+        } else {
+            ""
+        }
+    );
+    Err(Failure::new(Exit::Failed, "invalid", message).into())
 }
 
 /// The classes of the served models, as far as they are known.

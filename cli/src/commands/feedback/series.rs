@@ -1,9 +1,11 @@
 //! `feedback join`, `feedback windows` and `feedback request`, and a series' forecast in words.
 
 use anyhow::Context as _;
-use fieldmark_api::challenges::{ChallengeDetail, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime};
+use fieldmark_api::challenges::{
+    ChallengeDetail, ChallengeSeat, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime,
+};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, FilledWindow, Forecast, Windows};
-use fieldmark_node_core::budgets::EPSILON_DEFAULT;
+use fieldmark_node_core::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
 use fieldmark_node_core::challenges::Draft;
 use fieldmark_node_core::feedback::offers::{self, SeriesRequest};
 use fieldmark_node_core::spec_file::SpecFile;
@@ -26,20 +28,25 @@ pub(super) fn epsilon(forecast: &Forecast) -> f64 {
 
 /// The command that joins a series, with the options that it needs.
 pub(in crate::commands) fn join_command(name: &str, forecast: &Forecast, has_ratings: bool) -> String {
-    let budget = (forecast.epsilon >= EPSILON_DEFAULT)
-        .then(|| format!(" --epsilon {}", forecast.epsilon.floor() + 1.0));
+    // The noise is calibrated to at most the series' ε, also for new releases, so a budget of that ε is enough.
+    let needed = (forecast.epsilon * 100.0 - 1e-9).ceil() / 100.0;
+    let budget = (needed > EPSILON_DEFAULT).then(|| format!(" --epsilon {needed}"));
+    let delta = (forecast.delta > DELTA_DEFAULT).then(|| format!(" --delta {:e}", forecast.delta));
     let mode = if has_ratings { " --trust-models" } else { "" };
     format!(
-        "fieldmark feedback join {name}{}{mode}",
-        budget.unwrap_or_default()
+        "fieldmark feedback join {name}{}{}{mode}",
+        budget.unwrap_or_default(),
+        delta.unwrap_or_default()
     )
 }
 
 /// What to expect of a series.
 pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTime>) -> String {
     let assumed = format!(
-        "with {} reports of {} labelled requests each",
-        forecast.reports, forecast.records
+        "with {} reports of {} {} each",
+        forecast.reports,
+        forecast.records,
+        forecast.requests()
     );
     let interval = match forecast.half_width {
         Some(half_width) => format!(
@@ -56,8 +63,9 @@ pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTim
     let lines = [
         format!("Expected interval {assumed}: {interval}.{more}"),
         format!(
-            "A window shows scores from about {} labelled requests, in all reports together.",
-            forecast.records_needed
+            "To show scores, a window needs at least {} {} in all reports together.",
+            forecast.records_needed,
+            forecast.requests()
         ),
         format!(
             "Privacy cost: ε = {}, charged once, because a request enters only one window. That pays for {}.",
@@ -79,6 +87,14 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
         .ok()
         .and_then(|bytes| Task::decode(&bytes).ok());
     let task = task.context("the running node is older than this command; restart it")?;
+    if task.recurrence.is_some() && !challenge.protected {
+        return Err(Failure::new(
+            Exit::of_code("refused"),
+            "refused",
+            untrusted(&task.name, &challenge.committee),
+        )
+        .into());
+    }
     if !args.dry_run && task.recurrence.is_some() && !task.reports_ratings() {
         for release in &task.statistics.releases {
             pull::here(&client, &release.to_string(), out)?;
@@ -101,6 +117,30 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
     }
     Ok(())
 }
+
+/// Names the aggregators of a series, in the command that trusts them.
+fn untrusted(series: &str, committee: &[ChallengeSeat]) -> String {
+    let word = |seat: &ChallengeSeat| {
+        let is_unique = committee.iter().filter(|other| other.name == seat.name).count() == 1;
+        let is_word = |name: &String| {
+            name.starts_with(|c: char| c.is_ascii_alphabetic())
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+        };
+        seat.name
+            .clone()
+            .filter(|name| is_unique && is_word(name))
+            .unwrap_or_else(|| seat.identity.to_string())
+    };
+    format!(
+        "your trust policy includes none of this series' aggregators, and a report is private only if one of them is honest. \
+         Add those that you trust (one is enough), then join again:\n  fieldmark trust add {} --challenge {series}",
+        Vec::from_iter(committee.iter().map(word)).join(" ")
+    )
+}
+
+/// How the cost of a series relates to `--epsilon` and to the output of `budget`.
+const BUDGET: &str = "--epsilon is the limit of the budget for these requests, not their cost. After the first report, `fieldmark \
+     budget` can show more under \"ε spent\" than the cost above, up to that limit, because it uses a looser bound that is valid at any time.";
 
 fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> String {
     let heading = match args.dry_run {
@@ -130,6 +170,7 @@ fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> St
             .forecast
             .as_ref()
             .map(|forecast| outlook(forecast, enrolled.run_time.as_ref())),
+        Some(BUDGET.to_owned()),
         is_untimed.then(|| {
             "To estimate the run time too, download the series' models with `fieldmark pull`.".to_owned()
         }),
@@ -157,7 +198,7 @@ pub(super) fn leave(global: &Global, series: &str, out: &Output) -> anyhow::Resu
 }
 
 fn windows_text(answer: &Windows) -> String {
-    if answer.series.is_empty() {
+    if answer.series.is_empty() && answer.windows.is_empty() {
         return "this node reports to no series; join one with `fieldmark feedback join`".to_owned();
     }
     let row = |window: &FilledWindow| {
@@ -178,8 +219,7 @@ fn windows_text(answer: &Windows) -> String {
         .filter(|name| answer.windows.iter().all(|window| window.series != *name))
         .collect();
     parts.extend(
-        (!waiting.is_empty())
-            .then(|| format!("no windows have been filled yet in: {}", text::joined(&waiting))),
+        (!waiting.is_empty()).then(|| format!("waiting for the first window of {}", text::joined(&waiting))),
     );
     parts.join("\n\n")
 }
@@ -249,4 +289,55 @@ fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
         true => Failure::not_found(message),
         false => Failure::new(Exit::Failed, "invalid", message),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_suggested_budget_is_no_larger_than_the_cost() {
+        for (epsilon, delta, options) in [
+            (4.0, 1e-6, ""),
+            (4.4, 1e-6, " --epsilon 4.4"),
+            (5.101, 1e-5, " --epsilon 5.11 --delta 1e-5"),
+        ] {
+            let forecast = Forecast {
+                reports: 2,
+                may_have_more: false,
+                records: 9,
+                half_width: None,
+                records_needed: 72,
+                epsilon,
+                windows: 1,
+                delta,
+                has_ratings: true,
+            };
+            assert_eq!(
+                join_command("s", &forecast, false),
+                format!("fieldmark feedback join s{options}")
+            );
+            assert!(outlook(&forecast, None).contains("at least 72 rated requests"));
+        }
+    }
+
+    #[test]
+    fn aggregators_are_named_where_a_shell_can_take_the_name() {
+        let seat = |name: &str| {
+            let key = fieldmark_protocol::PublicKey::new([1; 32]);
+            ChallengeSeat {
+                identity: key,
+                name: Some(name.to_owned()),
+                node_key: key,
+                trusted: false,
+                transcript: false,
+                committed: false,
+                share: false,
+                faults: Vec::new(),
+            }
+        };
+        let committee = [seat("lab"), seat("a; b")];
+        let command = format!("fieldmark trust add lab {} --challenge s", committee[1].identity);
+        assert!(untrusted("s", &committee).ends_with(&command));
+    }
 }

@@ -17,26 +17,27 @@ const PIECES_MAX: usize = 256;
 /// Prints what a release on the node answers.
 pub(super) fn on_node(client: &Client, ask: &Ask, out: &Output) -> anyhow::Result<()> {
     let mut printer = Printer::new(out, out.spinner("running the model"));
-    let mut is_whole = false;
+    let mut whole = None;
     let followed = client.post_events("infer/stream", ask, |event| {
         match serde_json::from_value(event) {
             Ok(Writing::Piece(piece)) => printer.print(&piece)?,
-            Ok(Writing::Answer(_)) => is_whole = true,
+            Ok(Writing::Answer(answer)) => whole = Some(answer),
             Ok(Writing::Error(error)) => {
                 return Err(Failure::new(Exit::of_code(&error.code), &error.code, error.message).into());
             }
             // Later releases may tell more.
             Err(_) => {}
         }
-        Ok(!is_whole)
+        Ok(whole.is_none())
     });
     printer.finish()?;
     followed?;
-    if !is_whole {
+    let Some(answer) = whole else {
         let message =
             "the node stopped before the response was complete; start it with `fieldmark node run` and retry";
         return Err(Failure::new(Exit::NoNode, "no-node", message).into());
-    }
+    };
+    super::note_ids(&answer, out);
     Ok(())
 }
 

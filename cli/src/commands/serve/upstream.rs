@@ -55,15 +55,25 @@ pub(super) fn connect(
         return Err(Failure::usage(message).into());
     }
     let server = Server::at(url, key.clone(), &args.send_data_to)?;
+    let listed = server.models();
     let summary = Summary {
         url: server.api_url(),
         engine: server.engine.name(),
-        models: server.models().into_iter().map(|model| model.name).collect(),
+        models: listed.iter().map(|model| model.name.clone()).collect(),
     };
     let policy = Policy {
         server,
         allowed: args.send_data_to.clone(),
         recording,
+        listed: listed
+            .iter()
+            .filter(|model| model.remote.is_none())
+            .map(|model| model.name.clone())
+            .collect(),
+        only: Mutex::new(match listed.as_slice() {
+            [only] => only.name.clone(),
+            _ => String::new(),
+        }),
         recorders: Mutex::default(),
         warning: Once::new(),
     };
@@ -80,6 +90,10 @@ struct Policy {
     /// The hosts of `--send-data-to`.
     allowed: Vec<String>,
     recording: Option<Arc<Recording>>,
+    /// The local models that the server listed at startup.
+    listed: Vec<String>,
+    /// The model of a request that names none, as last seen; empty if there are several.
+    only: Mutex<String>,
     /// By the name that clients use.
     recorders: Mutex<BTreeMap<String, Arc<dyn Recorder>>>,
     /// That there are too many names.
@@ -102,30 +116,66 @@ impl UpstreamPolicy for Policy {
         if self.recording.is_none() && self.server.engine != Engine::Ollama {
             return Ok(None);
         }
-        self.check_connection()?;
-        let name = match model {
-            "" => <[_; 1]>::try_from(self.server.models()).map_or_else(|_| String::new(), |[only]| only.name),
-            named => named.to_owned(),
-        };
+        if let Err(outage) = self.check_connection() {
+            // The name cannot be checked now, and its failed requests count too.
+            if !model.is_empty() {
+                self.recorder(model, false);
+            }
+            return Err(outage);
+        }
+        if model.is_empty() {
+            let mut models = self.server.models();
+            if let Some(last) = models.pop() {
+                *self.only.lock().unwrap_or_else(PoisonError::into_inner) = if models.is_empty() {
+                    last.name
+                } else {
+                    String::new()
+                };
+            }
+        }
+        let name = self.name(model);
         if name.is_empty() {
             return Ok(None);
         }
         let is_listed =
             (self.server.has(&name)).map_err(|error| Refused::new(Kind::Forbidden, error.to_string()))?;
+        // These reject a name that they do not list. Others, such as llama.cpp, respond to any name.
+        if !is_listed && matches!(self.server.engine, Engine::Ollama | Engine::Vllm) {
+            return Ok(None);
+        }
         Ok(self.recorder(&name, is_listed))
+    }
+
+    fn known(&self, model: &str) -> Option<Arc<dyn Recorder>> {
+        let name = self.name(model);
+        if self
+            .listed
+            .iter()
+            .any(|listed| *listed == name || listed.strip_suffix(":latest") == Some(&name))
+        {
+            return self.recorder(&name, true);
+        }
+        self.recorders
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&name)
+            .cloned()
     }
 }
 
 impl Policy {
+    fn name(&self, model: &str) -> String {
+        match model {
+            "" => self.only.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            named => named.to_owned(),
+        }
+    }
+
     fn recorder(&self, name: &str, is_listed: bool) -> Option<Arc<dyn Recorder>> {
         let recording = self.recording.as_ref()?;
         let mut recorders = self.recorders.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = recorders.get(name) {
             return Some(Arc::clone(known));
-        }
-        // These reject a name that they do not list. Others, such as llama.cpp, respond to any name.
-        if !is_listed && matches!(self.server.engine, Engine::Ollama | Engine::Vllm) {
-            return None;
         }
         if recorders.len() >= if is_listed { NAMES_MAX } else { UNLISTED_MAX } {
             self.warning.call_once(|| {

@@ -33,6 +33,9 @@ pub struct LocalCounts {
     pub records: u64,
     /// Number of records with a text that was truncated to the task's limit.
     pub truncated: u64,
+    /// Number of records with a label or rating; only for a feedback window.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labelled: Option<u64>,
     /// Failures by model, in the task's order.
     pub models: Vec<ModelFailures>,
 }

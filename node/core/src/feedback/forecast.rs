@@ -51,6 +51,8 @@ pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
         records,
         half_width: assumed.half_width(u64::from(reports) * u64::from(records)),
         records_needed: high,
+        delta: task.privacy.delta(),
+        has_ratings: task.reports_ratings(),
         epsilon: match task.covers_exchange() {
             true => task.privacy.epsilon(),
             false => privacy::epsilon_at(sensitivity, task.privacy.sigma_squared, delta),

@@ -1,7 +1,7 @@
 //! Labels and ratings for served predictions, and the erasure of single requests.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::feedback::ErasedRequests;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
@@ -9,10 +9,14 @@ use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, PREFIX_BYTES, ServedModel};
 
 use super::keep::Counts;
+use super::report::is_named;
 use super::traffic::Totals;
 use super::{Prediction, Rating, TRAFFIC, Truth, decode, key, key_of, model, prediction, put, text, view};
 use crate::context::{CommandResult, Context, refuse};
 use crate::io::Reply;
+
+/// The most models that an error lists.
+const NAMES_SHOWN_MAX: usize = 20;
 
 /// The leading bytes of the ids of a request's predictions: a keyed hash of its id.
 pub type Prefix = [u8; PREFIX_BYTES];
@@ -59,9 +63,35 @@ pub(super) fn of_row(
 struct Classes {
     matcher: Matcher,
     models: BTreeMap<RecordId, Option<ServedModel>>,
+    /// Whether `models` has all that servers have recorded.
+    is_complete: bool,
 }
 
 impl Classes {
+    fn new(matcher: Matcher) -> Self {
+        Self {
+            matcher,
+            models: BTreeMap::new(),
+            is_complete: false,
+        }
+    }
+
+    /// An error message if no recorded model has this name.
+    fn misnamed(&mut self, store: &dyn Read, name: &str) -> Result<Option<String>, StoreError> {
+        if !std::mem::replace(&mut self.is_complete, true) {
+            let all = super::traffic::models(store)?;
+            self.models
+                .extend(all.into_iter().map(|model| (model.id, Some(model))));
+        }
+        let known = || self.models.values().flatten();
+        Ok((!known().any(|model| is_named(model, name))).then(|| {
+            let names = BTreeSet::from_iter(known().map(|model| model.name.as_str()));
+            let names = Vec::from_iter(names.into_iter().take(NAMES_SHOWN_MAX)).join(", ");
+            let name: String = name.chars().take(80).collect();
+            format!("model '{name}' not found; recorded models: {names}")
+        }))
+    }
+
     fn model(&mut self, store: &dyn Read, id: RecordId) -> Result<Option<&ServedModel>, StoreError> {
         Ok(match self.models.entry(id) {
             Entry::Occupied(known) => known.into_mut().as_ref(),
@@ -87,10 +117,7 @@ impl Classes {
 /// Stores labels and ratings. Repeating them changes nothing, and later ones replace earlier ones.
 pub(crate) fn give(ctx: &mut Context<'_>, given: Given) -> CommandResult {
     let (mut outcome, mut totals) = (FeedbackOutcome::default(), Totals::read(&ctx.view)?);
-    let mut classes = Classes {
-        matcher: given.matcher,
-        models: BTreeMap::new(),
-    };
+    let mut classes = Classes::new(given.matcher);
     for (prefix, item) in &given.items {
         match addressed(&ctx.view, (prefix, item), &mut classes)? {
             Err(reason) => outcome.add_rejected(&item.id, reason),
@@ -106,6 +133,82 @@ pub(crate) fn give(ctx: &mut Context<'_>, given: Given) -> CommandResult {
     }
     totals.persist(ctx);
     Ok(Ok(Reply::Feedback(Box::new(outcome))))
+}
+
+/// What feedback would do if it were stored.
+#[derive(Debug, Default)]
+pub struct Preview {
+    pub outcome: FeedbackOutcome,
+    /// The number of labels for classifiers.
+    pub labels: usize,
+    /// The number of those that are one of their classes.
+    pub matched: usize,
+    /// The classes of those classifiers.
+    pub classes: BTreeSet<String>,
+}
+
+/// Compares each item with the stored requests, and stores nothing.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn preview<'a>(
+    store: &dyn Read,
+    items: impl Iterator<Item = (Prefix, &'a Feedback)>,
+    matcher: Matcher,
+) -> Result<Preview, StoreError> {
+    let (mut preview, mut totals, mut classes) =
+        (Preview::default(), Totals::read(store)?, Classes::new(matcher));
+    let mut classifiers = BTreeSet::new();
+    for (prefix, item) in items {
+        match addressed(store, (&prefix, item), &mut classes)? {
+            Err(reason) => preview.outcome.add_rejected(&item.id, reason),
+            Ok(found) if found.is_empty() => preview.outcome.add_unknown(&item.id),
+            Ok(found) => {
+                if item.label.is_some() && found.iter().all(|(kept, _)| !kept.is_free_text) {
+                    preview.labels += 1;
+                    preview.matched += usize::from(found.iter().any(|(_, label)| label.is_some()));
+                    classifiers.extend(found.iter().map(|(kept, _)| kept.release));
+                }
+                apply(store, item, found, (&mut preview.outcome, &mut totals))?;
+            }
+        }
+    }
+    let models = classifiers
+        .iter()
+        .filter_map(|id| classes.models.remove(id).flatten());
+    preview.classes = models.flat_map(|model| model.labels).collect();
+    Ok(preview)
+}
+
+/// The predictions that the id, row and model of an item select, or why they are invalid.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn find(
+    store: &dyn Read,
+    prefix: &Prefix,
+    item: &Feedback,
+) -> Result<Result<Vec<ServedId>, String>, StoreError> {
+    let any = Feedback {
+        label: Some("?".to_owned()),
+        satisfaction: None,
+        ..item.clone()
+    };
+    let found = addressed(store, (prefix, &any), &mut Classes::new(|_, _| None))?;
+    Ok(found.map(|found| found.iter().map(|(kept, _)| kept.request_id).collect()))
+}
+
+/// An error message if a stored request has no such row. A row that it has may not have been sampled.
+fn beyond(store: &dyn Read, prefix: &Prefix, row: u16) -> Result<Option<String>, StoreError> {
+    let request = key(TRAFFIC, &[prefix]);
+    let first = store.scan(Column::Served, &request, &request, 1)?.pop();
+    let first = first.map(|(at, value)| decode(&at, &value)).transpose()?;
+    let last = first
+        .and_then(|kept| kept.origin)
+        .map(|origin| origin.rows.saturating_sub(1));
+    Ok(last
+        .filter(|last| row > *last)
+        .map(|last| format!("the request has no row {row}; rows are counted from 0, and its last is {last}")))
 }
 
 /// A prediction, and a label in the spelling of its model if that has it.
@@ -130,12 +233,15 @@ fn addressed(
         None if item.row.unwrap_or(0) == 0 => of_request(store, prefix, &item.id)?,
         None => Vec::new(),
     };
-    let mut found = Vec::new();
+    if let Some(row) = item.row.filter(|_| stored.is_empty()) {
+        return Ok(beyond(store, prefix, row)?.map_or(Ok(Vec::new()), Err));
+    }
+    let (mut found, is_stored) = (Vec::new(), !stored.is_empty());
     for kept in stored {
         let model = classes.model(store, kept.release)?;
-        let is_named =
-            |name: &String| model.is_some_and(|model| model.name == *name || model.title() == *name);
-        if !item.model.as_ref().is_none_or(is_named) {
+        let is_meant =
+            |name: &String| model.is_some_and(|model| model.name == *name || is_named(model, name));
+        if !item.model.as_ref().is_none_or(is_meant) {
             continue;
         }
         if let Some(origin) = kept
@@ -153,6 +259,9 @@ fn addressed(
             .as_ref()
             .map(|label| classes.spelled(store, &kept, label));
         found.push((kept, label.transpose()?.flatten()));
+    }
+    if let Some(name) = item.model.as_ref().filter(|_| is_stored && found.is_empty()) {
+        return Ok(classes.misnamed(store, name)?.map_or(Ok(found), Err));
     }
     if found.len() > 1 && item.satisfaction.is_some() {
         return Ok(Err(

@@ -38,7 +38,7 @@ fn counted_predictions_come_first_and_uncertain_ones_only_locally() {
         let sure = 0.5 + f32::from(at) / 200.0;
         node.serve(&[sure, 1.0 - sure]);
     }
-    let field = waiting(node.store(), Some(&node.release), LabelOrder::Field, 100).unwrap();
+    let field = waiting(node.store(), Some(&[node.release]), LabelOrder::Field, 100).unwrap();
     let first_other = field.iter().position(|kept| !kept.counted).unwrap();
     assert!((5..35).contains(&first_other) && field[first_other..].iter().all(|kept| !kept.counted));
     let uncertain = waiting(node.store(), None, LabelOrder::Uncertain, 100).unwrap();

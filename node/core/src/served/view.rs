@@ -76,12 +76,12 @@ pub fn first<R: Ord>(
 /// [`StoreError`] when the store fails or is damaged.
 pub fn waiting(
     store: &dyn Read,
-    release: Option<&RecordId>,
+    models: Option<&[RecordId]>,
     order: LabelOrder,
     limit: usize,
 ) -> Result<Vec<Prediction>, StoreError> {
     first(store, limit, |kept| {
-        let is_open = kept.truth.is_none() && release.is_none_or(|wanted| kept.release == *wanted);
+        let is_open = kept.truth.is_none() && models.is_none_or(|wanted| wanted.contains(&kept.release));
         if !is_open || kept.enters.is_some() && entered(store, &kept.request_id)? {
             return Ok(None);
         }

@@ -53,6 +53,12 @@ pub trait UpstreamPolicy: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// Why no request may be sent to it.
     fn admit(&self, model: &str) -> Result<Option<Arc<dyn Recorder>>, Failure>;
+
+    /// The recorder of a model that is known without contacting the upstream, so that an outage does not change what is sampled. It
+    /// must not block.
+    fn known(&self, _model: &str) -> Option<Arc<dyn Recorder>> {
+        None
+    }
 }
 
 /// Until when a model is admitted, and its recorder.
@@ -131,6 +137,16 @@ impl Upstream {
     #[must_use]
     pub fn timeout(&self) -> Duration {
         self.timeout
+    }
+
+    /// The recorder of a model, also if the upstream is down. A request may be sent only after [`Self::admit`].
+    pub(crate) async fn recorder(&self, model: &str) -> Result<Option<Arc<dyn Recorder>>, Failure> {
+        match self.policy.known(model) {
+            None => {
+                (self.admit(model).await).or_else(|failure| self.policy.known(model).map(Some).ok_or(failure))
+            }
+            known => Ok(known),
+        }
     }
 
     /// [`UpstreamPolicy::admit`], remembered for a while.

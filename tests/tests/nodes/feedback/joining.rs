@@ -23,7 +23,7 @@ fn command(company: &Participant, line: &str) -> Command {
     command
 }
 
-fn printed(company: &Participant, line: &str) -> Result<CommandOutput> {
+pub(super) fn printed(company: &Participant, line: &str) -> Result<CommandOutput> {
     answer(company.programs(), command(company, line), LIMIT)?.success()
 }
 

@@ -93,5 +93,10 @@ fn ratings_are_refused_in_isolated_mode_and_reported_in_trusted_mode() -> Result
     for company in COMPANIES {
         wait_until_counted(network.people.named(company)?, 0, RESPONSES)?;
     }
+    // Neither erasing a request nor leaving the series changes what was reported.
+    let first = network.people.named(COMPANIES[0])?;
+    first.ask(&["feedback", "forget", "--id", ids.first().context("no ids")?])?;
+    first.ask(&["feedback", "leave", SERIES.name])?;
+    wait_until_counted(first, 0, RESPONSES)?;
     ensure_contains(at(&network.board(SERIES.name)?, "/models/0/slices/field")?, 0.75)
 }

@@ -91,7 +91,7 @@ fn a_series_is_charged_once_and_no_abort_refunds_what_a_later_window_relies_on()
         tell(&mut node);
     }
     assert!(
-        cost > 0.0 && spent(&node) == (cost, 2),
+        cost > 0.0 && spent(&node) == (cost, 1),
         "{cost} {:?}",
         spent(&node)
     );

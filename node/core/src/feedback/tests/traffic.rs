@@ -277,3 +277,32 @@ fn a_request_that_is_sent_to_two_models_is_one_record() {
     pass(&mut node, 131_000);
     assert_eq!(entered(&node, 0), [id_of("a", 0)].into());
 }
+
+#[test]
+fn a_wrong_row_or_model_is_rejected_and_a_preview_stores_nothing() {
+    let mut node = with_room(5);
+    let first = Sample {
+        rows: 2,
+        ..sample(&node, "a", 1)
+    };
+    record(&mut node, vec![first], &[0.9, 0.1]);
+    for (item, why) in [
+        (json!({ "id": "a", "row": 2, "label": "cat" }), "no row 2"),
+        (
+            json!({ "id": "a", "row": 0, "model": "typo", "label": "cat" }),
+            "'typo' not found",
+        ),
+    ] {
+        assert!(give(&mut node, 1, &[item]).rejected_ids["a"].contains(why));
+    }
+    let unsampled = json!({ "id": "a", "row": 1, "label": "cat" });
+    assert_eq!(give(&mut node, 1, &[unsampled]).unknown, 1);
+    let item = Feedback::from_json(&json!({ "id": "a", "row": 0, "label": "Hello" }), 1).unwrap();
+    let preview =
+        served::labels::preview(node.store(), [(prefix("a"), &item)].into_iter(), |_, _| None).unwrap();
+    assert_eq!(
+        (preview.outcome.accepted, preview.labels, preview.matched),
+        (1, 1, 0)
+    );
+    assert!(preview.classes.contains("cat") && stored(&node, "a", 0).unwrap().truth.is_none());
+}

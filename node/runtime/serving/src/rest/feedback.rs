@@ -40,6 +40,7 @@ pub(super) async fn feedback(
     let at_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
     let turn = Arc::clone(&shared.labelling).acquire_owned().await;
     let turn = turn.map_err(|_| Failure::new(Kind::Internal, "the request was interrupted"))?;
+    let is_array = body.trim_ascii_start().starts_with(b"[");
     let (items, mut outcome) = off_thread(body.len(), move || parse(&body, at_ms)).await??;
     if !items.is_empty() {
         let stored = blocking(move || {
@@ -47,6 +48,9 @@ pub(super) async fn feedback(
             store.store(items)
         });
         outcome.merge(stored.await?);
+    }
+    if let Some(reason) = outcome.rejected_ids.values().next().filter(|_| !is_array) {
+        return Err(Failure::invalid(format_args!("invalid feedback: {reason}")).into());
     }
     let status = if outcome.queued > 0 {
         StatusCode::ACCEPTED

@@ -127,16 +127,14 @@ async fn answer(
     if generates {
         *tag = asked.tag(shared, &parts.headers)?;
     }
+    let name = asked.model.as_deref().unwrap_or_default();
     let (recorder, input) = match &destination {
         Destination::Local(lease) => {
             let (model, servable) = (lease.model(), lease.model().servable());
             let recorder = servable.recorder.clone().filter(|_| model.is_language_model());
             (recorder, servable.inputs.first().map(|spec| spec.name.as_str()))
         }
-        Destination::Upstream(server) => (
-            server.admit(asked.model.as_deref().unwrap_or_default()).await?,
-            None,
-        ),
+        Destination::Upstream(server) => (server.recorder(name).await?, None),
     };
     let completion = match tag.as_ref() {
         Some(tag) => Some(sampled(tag, recorder, input.unwrap_or("text"), (&asked, &body)).await?),
@@ -145,7 +143,10 @@ async fn answer(
     let (is_stream, held) = (generates && asked.stream == Some(true), reader.lend());
     match destination {
         Destination::Local(lease) => local(lease, (endpoint, body), is_stream, completion, held).await,
-        Destination::Upstream(server) => upstream::pass(server, (endpoint, body), completion, held).await,
+        Destination::Upstream(server) => {
+            server.admit(name).await?;
+            upstream::pass(server, (endpoint, body), completion, held).await
+        }
     }
 }
 
