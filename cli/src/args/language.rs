@@ -94,7 +94,7 @@ pub(crate) struct Language {
     /// Write an HTML report with ranks, timings and disagreements between models
     #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(crate) html: Option<PathBuf>,
-    /// Output file for the records on which models disagree [default: DATA.disagree.csv; none with --json]
+    /// Output file for the records on which models disagree [default: DATA.disagree.csv; none with --json or feedback:NAME]
     #[arg(long, value_name = "FILE", hide_short_help = true, help_heading = OUTPUT)]
     pub(crate) disagreements: Option<PathBuf>,
 }

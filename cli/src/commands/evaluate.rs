@@ -100,6 +100,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         dataset: args.dataset.clone(),
         reading,
         preprocessed_for: None,
+        is_free_text: false,
         limit: args.limit,
         ignores_cache: options.fresh,
         predictions: options.predictions.clone(),

@@ -75,7 +75,16 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
     let query = query_of(args.weights.as_deref(), true);
     let board = fetch(&client, &format!("{challenge}/board{query}"), policy.as_ref())?;
     let board = Answer::<BoardWithSpeed>::parse(&board)?;
-    out.result(&board, || board_text(&board))
+    out.result(&board, || board_text(&board))?;
+    if board.board.in_use.is_some() {
+        // The leaderboard is complete without this note.
+        let windows = fetch(&client, &format!("{challenge}/trend"), policy.as_ref());
+        let windows = windows.and_then(|trend| Answer::<Trend>::parse(&trend));
+        if let Some(note) = windows.ok().and_then(|windows| trend::other_windows(&windows)) {
+            out.note(&note);
+        }
+    }
+    Ok(())
 }
 
 /// All windows, as text or as a file.
@@ -193,7 +202,7 @@ fn wait(
 
 /// A table of the overall metrics by model; nothing where there are scores alone.
 fn metrics_text(board: &Board) -> Option<String> {
-    let is_overall = |cell: &&MetricCell| cell.is_overall(&board.clean_slice);
+    let is_overall = |cell: &&MetricCell| cell.applies_to(board) && cell.is_overall(&board.clean_slice);
     let named = |cell: &MetricCell| match &cell.slice {
         Some(slice) => format!("{} {slice}", cell.label),
         None => cell.label.clone(),
@@ -494,6 +503,38 @@ mod tests {
             assert!(text.contains(words), "{words}: {text}");
         }
         assert!(!text_of(json!({}), json!({})).contains("without group"));
+    }
+
+    #[test]
+    fn a_feedback_window_has_no_corruption_metrics() {
+        let model = json!({ "metrics": [{ "metric": "corruption-drop", "label": "Corruption drop", "conservative": false }] });
+        let window = json!({ "in_use": { "window": 0, "windows": 52, "rate": 1.0 } });
+        assert!(text_of(json!({}), model.clone()).contains("Corruption drop"));
+        assert!(!text_of(window, model).contains("Corruption"));
+    }
+
+    #[test]
+    fn a_window_points_to_the_latest_result_of_its_series() {
+        let note = |shown: usize, phases: &[&str]| {
+            let id = |at: usize| at.to_string().repeat(64);
+            let window = |(at, phase): (usize, &&str)| {
+                json!({
+                    "challenge": id(at), "name": format!("s-w{at}"), "opens_at_ms": 0, "closes_at_ms": 0, "phase": phase,
+                    "trusted": true, "contributors": 2,
+                })
+            };
+            let windows = Vec::from_iter(phases.iter().enumerate().map(window));
+            let found = json!({ "challenge": id(shown), "windows": windows, "models": [] });
+            trend::other_windows(&serde_json::from_value(found).unwrap())
+        };
+        let phases = ["released", "released", "open"];
+        let (first, latest) = (note(0, &phases).unwrap(), note(1, &phases).unwrap());
+        assert!(
+            first.contains("leaderboard s-w1") && first.contains("--trend"),
+            "{first}"
+        );
+        assert!(!latest.contains("s-w") && latest.contains("--trend"), "{latest}");
+        assert_eq!(note(0, &["released", "open"]), None);
     }
 
     #[test]

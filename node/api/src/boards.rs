@@ -390,6 +390,12 @@ impl MetricCell {
         let is_undisturbed = self.metric.starts_with("input-") && slice == Some(clean_slice);
         self.class.is_none() && (slice.is_none() || is_undisturbed)
     }
+
+    /// Whether it means anything on this leaderboard. The slices of a feedback window are not corruptions of one another.
+    #[must_use]
+    pub fn applies_to(&self, board: &Board) -> bool {
+        board.in_use.is_none() || !self.metric.starts_with("corruption-")
+    }
 }
 
 impl Seat {

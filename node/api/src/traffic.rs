@@ -36,6 +36,16 @@ pub struct ModelTraffic {
     /// All its requests.
     #[serde(flatten)]
     pub overall: TrafficScores,
+    /// Whether the model responds with free text instead of classes.
+    #[serde(default)]
+    pub is_free_text: bool,
+    /// Number of labels that are not a class of the model. They count as incorrect.
+    #[serde(default)]
+    pub unknown_labels: u64,
+    /// Present if the latest accuracy is significantly below the earlier one.
+    pub accuracy_drop: Option<TrafficDrop>,
+    /// Present if the latest satisfaction is significantly below the earlier one.
+    pub satisfaction_drop: Option<TrafficDrop>,
     /// Length of each period, in seconds.
     pub period_seconds: u64,
     /// The periods that have requests, oldest first; at most 32.
@@ -80,6 +90,17 @@ pub struct TrafficEstimate {
     pub lo: f64,
     /// Upper bound.
     pub hi: f64,
+}
+
+/// A score of the latest requests whose confidence interval lies below that of all earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct TrafficDrop {
+    /// Start of the latest requests, in Unix milliseconds.
+    pub since_ms: u64,
+    /// The score before then.
+    pub earlier: TrafficEstimate,
+    /// The score since then.
+    pub latest: TrafficEstimate,
 }
 
 /// The requests that were served in one period.

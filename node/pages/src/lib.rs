@@ -50,7 +50,7 @@ pub use model::model;
 pub use server::{DriftView, ServedModel, ServerPage, server};
 pub use simulation::{Comparison, HalfWidth, SimulationPage, simulation};
 pub use status::{not_found, status};
-pub use traffic::{estimate_text, period_start, traffic, traffic_findings};
+pub use traffic::{SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings};
 pub use view::{
     Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, ChangeEntry, CommentEntry,
     FeedPage, Hidden, IssueEntry, IssueList, IssuePage, ModelPage, Placement, ReleaseSummary, Site,

@@ -1,6 +1,8 @@
 //! The local report on production traffic, as a self-contained file without scripts.
 
-use fieldmark_api::traffic::{ModelTraffic, TrafficDrift, TrafficEstimate, TrafficReport, TrafficScores};
+use fieldmark_api::traffic::{
+    ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficReport, TrafficScores,
+};
 use fieldmark_node_core::board::Fixed;
 use maud::{Markup, html};
 
@@ -11,7 +13,16 @@ use crate::text;
 /// Height of a plot in pixels, and its margin above and below.
 const HEIGHT: f64 = 128.0;
 const MARGIN: f64 = 10.0;
+/// Height of the time axis below it.
+const AXIS: f64 = 12.0;
+/// The most intervals between the ticks of that axis.
+const INTERVALS_MAX: u64 = 3;
+/// The least distance from a point to the ends of the vertical axis, unless it ends at 0 or 1.
+const PADDING: f64 = 0.05;
 const DAY_SECONDS: u64 = 86_400;
+
+/// What satisfaction means.
+pub const SATISFACTION_NOTE: &str = "Satisfaction is the mean rating, rescaled to 0–100%: a thumbs-down or 1 star is 0%, and a thumbs-up or the top of the scale is 100%.";
 
 /// The name of a series of points, and where a period has its value.
 type Metric = (&'static str, fn(&TrafficScores) -> Option<TrafficEstimate>);
@@ -78,15 +89,30 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
     } else {
         "no significant drift"
     };
+    let dropped = |what: &str, drop: Option<TrafficDrop>| {
+        let drop = drop?;
+        Some(format!(
+            "{what} fell from {} to {} since {} UTC",
+            estimate_text(Some(drop.earlier)),
+            estimate_text(Some(drop.latest)),
+            period_start(drop.since_ms, model.period_seconds)
+        ))
+    };
+    let counted = |count: u64, what: &str| (count > 0).then(|| format!("{} {what}", text::count(count)));
+    let predictions = model.prediction_drift.as_ref();
     let findings = [
+        ("warning", dropped("accuracy", model.accuracy_drop)),
+        ("warning", dropped("satisfaction", model.satisfaction_drop)),
         (
             "failed requests",
-            (failed > 0).then(|| {
-                format!(
-                    "{} without a response; with a label they count as incorrect",
-                    text::count(failed)
-                )
-            }),
+            counted(failed, "without a response; with a label they count as incorrect"),
+        ),
+        (
+            "unknown labels",
+            counted(
+                model.unknown_labels,
+                "not among the model's classes, counted as incorrect",
+            ),
         ),
         (
             "calibration",
@@ -95,28 +121,32 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
                 .map(|_| format!("{verdict}, expected calibration error {:.3}", calibration.error)),
         ),
         (
-            "predictions",
-            model.prediction_drift.as_ref().map(|found| drift(found, "class")),
+            "prediction drift",
+            Some(predictions.map_or_else(|| untested(model).to_owned(), |found| drift(found, "class"))),
         ),
         (
-            "inputs",
+            "input drift",
             model
                 .input_drift
                 .as_ref()
                 .map(|found| drift(found, "outlier-score bin")),
         ),
     ];
-    let mut findings: Vec<_> = findings
+    findings
         .into_iter()
         .filter_map(|(name, finding)| Some((name, finding?)))
-        .collect();
-    if calibration.statistic.is_none() && model.prediction_drift.is_none() && model.input_drift.is_none() {
-        findings.push((
-            "drift",
-            "not tested: it needs class predictions, and 100 requests in each of two periods".to_owned(),
-        ));
+        .collect()
+}
+
+/// Why the predictions were not tested for drift.
+fn untested(model: &ModelTraffic) -> &'static str {
+    if model.is_free_text {
+        "not tested: the model responds with free text, which has no classes"
+    } else if model.periods.len() < 2 {
+        "not tested yet: all requests are in one period"
+    } else {
+        "not tested yet: it needs 100 predictions in the latest periods and 100 in earlier ones"
     }
-    findings
 }
 
 /// The page.
@@ -128,6 +158,7 @@ pub fn traffic(report: &TrafficReport) -> String {
         p.note {
             "Each score has its own 95% confidence interval. Scores describe the requests that have a label or a rating, so they are \
             biased if those are not typical. Times are in UTC."
+            @if report.models.iter().any(|model| model.overall.rated > 0) { " " (SATISFACTION_NOTE) }
         }
         @if report.models.is_empty() { p.empty { "No requests are stored. Record them with " code { "fieldmark serve MODEL --feedback" } "." } }
         @for model in &report.models { (section(model)) }
@@ -162,18 +193,20 @@ fn section(model: &ModelTraffic) -> Markup {
         .iter()
         .map(|scores| ("(other or none)".to_owned(), scores));
     html! {
-        section {
+        section.traffic {
             h2 { (model.name) }
             dl.facts {
                 div { dt { "requests" } dd { (text::count(overall.requests)) } }
                 div { dt { "labelled" } dd { (text::count(overall.labelled)) " (" (text::percent(overall.coverage)) ")" } }
                 @if overall.accuracy.is_some() { div { dt { "accuracy" } dd { (estimate_text(overall.accuracy)) } } }
                 @if overall.satisfaction.is_some() { div { dt { "satisfaction" } dd { (estimate_text(overall.satisfaction)) } } }
-                @for (name, finding) in traffic_findings(model) { div { dt { (name) } dd { (finding) } } }
+                @for (name, finding) in traffic_findings(model) { div.wide { dt { (name) } dd { (finding) } } }
             }
-            h3 { "Over time" }
-            div.trend { @for metric in METRICS { (plot(model, metric)) } }
-            details { summary { (text::plural(model.periods.len() as u64, "period")) } (table("From", periods)) }
+            @if model.periods.len() > 1 {
+                h3 { "Over time" }
+                div.trend { @for metric in METRICS { (plot(model, metric)) } }
+                details { summary { (text::plural(model.periods.len() as u64, "period")) } (table("From", periods)) }
+            }
             @if !model.slices.is_empty() {
                 h3 { "By slice" }
                 (table("Slice", slices.chain(others)))
@@ -207,28 +240,47 @@ fn table<'a>(heading: &str, rows: impl Iterator<Item = (String, &'a TrafficScore
     }
 }
 
-/// A metric over time; nothing if no period has it.
+/// Evenly spaced starts of periods, with their labels.
+fn time_ticks(first_ms: u64, last_ms: u64, period_seconds: u64) -> Vec<(u64, String)> {
+    let (span_ms, period_ms) = (
+        last_ms.saturating_sub(first_ms),
+        period_seconds.saturating_mul(1_000).max(1),
+    );
+    let step_ms = (span_ms / period_ms)
+        .div_ceil(INTERVALS_MAX)
+        .max(1)
+        .saturating_mul(period_ms);
+    let label = |at_ms: u64| match text::utc(at_ms) {
+        (date, _) if period_seconds >= DAY_SECONDS => date,
+        (_, clock) if span_ms < DAY_SECONDS * 1_000 => clock,
+        (date, clock) => format!("{} {clock}", date.split_once('-').map_or("", |(_, day)| day)),
+    };
+    let ticks = (0..=span_ms / step_ms).map(|step| first_ms + step * step_ms);
+    ticks.map(|at_ms| (at_ms, label(at_ms))).collect()
+}
+
+/// A metric over time; nothing unless several periods have it.
 fn plot(model: &ModelTraffic, (name, of): Metric) -> Markup {
     let points: Vec<(u64, TrafficEstimate)> = model
         .periods
         .iter()
         .filter_map(|period| Some((period.from_ms, of(&period.scores)?)))
         .collect();
-    let (Some(first), Some(last), false) = (model.periods.first(), model.periods.last(), points.is_empty())
+    let (Some(first), Some(last), false) = (model.periods.first(), model.periods.last(), points.len() < 2)
     else {
         return html! {};
     };
     let scale = Scale::over(
         points
             .iter()
-            .flat_map(|(_, point)| [point.lo, point.hi])
+            .flat_map(|(_, point)| [point.lo, point.hi, point.value - PADDING, point.value + PADDING])
             .map(Fixed::from_f64),
     );
     let span_ms = last.from_ms.saturating_sub(first.from_ms).max(1) as f64;
     let x = |at_ms: u64| {
         format!(
             "{:.2}%",
-            10.0 + 85.0 * at_ms.saturating_sub(first.from_ms) as f64 / span_ms
+            12.0 + 78.0 * at_ms.saturating_sub(first.from_ms) as f64 / span_ms
         )
     };
     let y = |value: f64| {
@@ -241,11 +293,15 @@ fn plot(model: &ModelTraffic, (name, of): Metric) -> Markup {
     html! {
         div.trend-row {
             div.name { (name) }
-            svg.trend-plot width="100%" height=(HEIGHT) role="img" aria-label={ (name) " over time; the table below has the values" } {
+            svg.trend-plot width="100%" height=(HEIGHT + AXIS) role="img" aria-label={ (name) " over time; the table below has the values" } {
                 @for (at, tick) in ticks.iter().enumerate() {
                     @let level = y(tick.to_f64());
                     line.grid x1="0%" x2="100%" y1=(level) y2=(level) {}
                     @if at == 0 || at + 1 == ticks.len() { text x="0%" y=(level) dy="-2" { (scale.percent_label(*tick)) } }
+                }
+                @for (at_ms, label) in time_ticks(first.from_ms, last.from_ms, model.period_seconds) {
+                    line.grid x1=(x(at_ms)) x2=(x(at_ms)) y1=(MARGIN) y2=(HEIGHT - MARGIN / 2.0) {}
+                    text.time x=(x(at_ms)) y=(HEIGHT + AXIS / 2.0) { (label) }
                 }
                 @for (from, to) in points.iter().zip(points.iter().skip(1)) {
                     line.drop x1=(x(from.0)) y1=(y(from.1.value)) x2=(x(to.0)) y2=(y(to.1.value)) {}
@@ -266,8 +322,7 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn names_stay_text_and_nothing_is_loaded() {
+    fn report() -> TrafficReport {
         let (name, accuracy) = (
             "<script>alert(1)</script>",
             json!({ "value": 0.8, "lo": 0.711, "hi": 0.867 }),
@@ -294,7 +349,65 @@ mod tests {
         }));
         let storage = fieldmark_api::traffic::TrafficStorage::default();
         let report = json!({ "waiting": [], "tallies": [], "models": [model], "storage": storage });
-        let page = traffic(&serde_json::from_value(report).unwrap());
+        serde_json::from_value(report).unwrap()
+    }
+
+    #[test]
+    fn prediction_drift_has_one_name_and_gives_the_reason_for_not_testing() {
+        let mut model = report().models.remove(0);
+        let line = |model: &ModelTraffic| {
+            let mut findings = traffic_findings(model).into_iter();
+            findings.find(|(name, _)| *name == "prediction drift").unwrap().1
+        };
+        assert!(line(&model).starts_with("drifted"));
+        model.prediction_drift = None;
+        assert!(line(&model).contains("100 predictions"));
+        model.periods.truncate(1);
+        model.calibration.statistic = Some(0.0);
+        assert!(line(&model).contains("one period"));
+        model.is_free_text = true;
+        assert!(line(&model).contains("free text"));
+    }
+
+    #[test]
+    fn drops_unknown_labels_and_the_scale_of_ratings_are_explained() {
+        let mut report = report();
+        assert!(!traffic(&report).contains("rescaled"));
+        let (model, exact) = (&mut report.models[0], |value| TrafficEstimate {
+            value,
+            lo: value,
+            hi: value,
+        });
+        (model.unknown_labels, model.overall.rated) = (3, 1);
+        model.accuracy_drop = Some(TrafficDrop {
+            since_ms: 0,
+            earlier: exact(1.0),
+            latest: exact(0.347),
+        });
+        let page = traffic(&report);
+        for expected in ["accuracy fell from 100.0%", "to 34.7%", "3 not among", "rescaled"] {
+            assert!(page.contains(expected), "{expected}");
+        }
+    }
+
+    #[test]
+    fn plots_have_time_ticks_and_need_several_periods() {
+        let labels =
+            |last_ms, seconds| Vec::from_iter(time_ticks(0, last_ms, seconds).into_iter().map(|tick| tick.1));
+        assert_eq!(labels(30 * 60_000, 60), ["00:00", "00:10", "00:20", "00:30"]);
+        assert_eq!(
+            labels(86_400_000, 21_600),
+            ["01-01 00:00", "01-01 12:00", "01-02 00:00"]
+        );
+        let mut report = report();
+        assert_eq!(traffic(&report).matches(">1970-01-02</text>").count(), 2);
+        report.models[0].periods.truncate(1);
+        assert!(!traffic(&report).contains("class=\"trend-plot\""));
+    }
+
+    #[test]
+    fn names_stay_text_and_nothing_is_loaded() {
+        let page = traffic(&report());
         assert!(
             !page.contains("<script") && page.matches("&lt;script&gt;").count() == 3 && !page.contains("NaN")
         );

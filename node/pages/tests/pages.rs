@@ -511,6 +511,19 @@ fn a_board_of_real_use_has_no_lab_and_counts_the_unlabelled() {
 }
 
 #[test]
+fn a_feedback_window_has_no_corruption_metrics() {
+    let mut board = sample::in_use_board();
+    let cell =
+        serde_json::json!({ "metric": "corruption-drop", "label": "Corruption drop", "conservative": false });
+    board.models[0]
+        .metrics
+        .push(serde_json::from_value(cell).unwrap());
+    assert!(!shown(&board).contains("Corruption drop"));
+    board.in_use = None;
+    assert!(shown(&board).contains("Corruption drop"));
+}
+
+#[test]
 fn a_trend_draws_each_model_and_says_what_is_certain() {
     let (board, trend) = (sample::board(), sample::trend());
     let page = pages::ChallengePage {

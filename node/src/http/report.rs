@@ -51,6 +51,7 @@ pub(super) async fn traffic_report(
                         name: model
                             .as_ref()
                             .map_or_else(|| kept.release.short(), |model| model.title()),
+                        report: model.as_ref().map(Report::of).unwrap_or_default(),
                         ..Counted::default()
                     })
                 }

@@ -18,7 +18,9 @@ use fieldmark_prediction::Signature;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::manifest::{Manifest, TEXT_PAIR};
 use fieldmark_protocol::{RecordId, ServedId, text};
+use fieldmark_results::Evaluated;
 use fieldmark_results::traffic::ServedModel;
+use fieldmark_spool::Spool;
 use fieldmark_tables::{ParquetWriter, Table, Values};
 use tempfile::NamedTempFile;
 
@@ -29,11 +31,17 @@ pub const PREFIX: &str = "feedback:";
 const FILE_PREFIX: &str = ".feedback-";
 const ID: &str = "record_id";
 const SLICE: &str = "request_slice";
+/// The slice in which the reader of tables puts every row.
+const CLEAN: &str = "clean";
+/// The start of that reader's note on columns of strings.
+const ATTRIBUTES_NOTE: &str = "columns that are not numeric features";
 /// The bytes of cells that are held in memory.
 const CHUNK_BYTES: usize = 64 << 20;
 /// The most models that an error lists.
 const LISTED_MAX: usize = 10;
 
+const QUEUED: &str =
+    "the spool holds requests or labels that only a running node stores; start it with `fieldmark node run`";
 const NO_INPUT: &str = "their input is not stored (it was too large, or has been pruned)";
 const NO_LABEL: &str = "they are only marked as incorrect, without the correct response";
 const NO_CLASS: &str = "their label is not a class of the model (`feedback show` counts them as incorrect)";
@@ -47,10 +55,13 @@ pub struct Labelled {
     columns: Vec<String>,
     slices: Vec<SliceRule>,
     has_gaps: bool,
+    has_numbers: bool,
+    /// Whether the model has no classes, so that labels are expected responses.
+    pub is_free_text: bool,
     /// The model whose inputs the file holds; `None` for an upstream model.
     pub signature: Option<Signature>,
     /// What was left out, and why.
-    pub notes: Vec<String>,
+    notes: Vec<String>,
 }
 
 /// The error for a model without stored requests.
@@ -78,6 +89,14 @@ pub fn remove_stale(data_dir: &Path) {
     }
 }
 
+/// Whether the spool holds anything that the node has not stored yet.
+#[must_use]
+pub fn has_queued(data_dir: &Path) -> bool {
+    let files = std::fs::read_dir(Spool::new(data_dir).path());
+    let mut files = files.into_iter().flatten().flatten();
+    files.any(|file| file.metadata().is_ok_and(|file| file.is_file() && file.len() > 0))
+}
+
 /// The labelled requests to a model, before their inputs are read.
 #[derive(Default)]
 struct Selection {
@@ -89,7 +108,7 @@ struct Selection {
 }
 
 impl Selection {
-    fn of(store: &dyn Read, name: &str) -> anyhow::Result<Self> {
+    fn of(store: &dyn Read, name: &str, has_queued: bool) -> anyhow::Result<Self> {
         let (mut found, mut slices, mut stored) = (Self::default(), BTreeMap::<String, u64>::new(), 0u64);
         view::each(store, |kept| {
             if let std::collections::btree_map::Entry::Vacant(new) = found.models.entry(kept.release) {
@@ -109,6 +128,10 @@ impl Selection {
             }
             Ok(())
         })?;
+        if has_queued && found.requests.is_empty() {
+            let message = format!("no labelled requests to '{name}' are stored yet: {QUEUED}");
+            return Err(CommandError::new("not-found", message).into());
+        }
         if stored == 0 {
             let known: Vec<String> = found.models.values().flatten().map(ServedModel::title).collect();
             return Err(
@@ -137,7 +160,7 @@ impl Selection {
     /// A rule for each slice. Cells hold `s0`, `s1`, …, so that a slice named `7` is not read as a feature.
     fn rules(&self, notes: &mut Vec<String>) -> Vec<SliceRule> {
         let rule = |(at, own): (usize, &String)| {
-            let is_valid = text::name("a slice", own).is_ok() && own != "clean" && !own.starts_with("slice.");
+            let is_valid = text::name("a slice", own).is_ok() && own != CLEAN && !own.starts_with("slice.");
             let slice = if is_valid {
                 own.clone()
             } else {
@@ -306,8 +329,21 @@ fn signatures(
         .collect()
 }
 
+/// A new temporary file, which [`remove_stale`] leaves alone while it is open.
+fn locked_file(data_dir: &Path) -> anyhow::Result<NamedTempFile> {
+    remove_stale(data_dir);
+    let file = tempfile::Builder::new()
+        .prefix(FILE_PREFIX)
+        .suffix(".parquet")
+        .tempfile_in(data_dir);
+    let file = file.with_context(|| format!("{}: cannot create a temporary file", data_dir.display()))?;
+    file.as_file().lock()?;
+    Ok(file)
+}
+
 impl Labelled {
     /// Writes the labelled requests to `name` or `name@version`, newest first. `manifest` returns the manifest of a release.
+    /// `has_queued` says that the store lacks data which is still in the spool.
     ///
     /// # Errors
     /// There are none that can be evaluated, or the store or the file fails.
@@ -315,9 +351,10 @@ impl Labelled {
         store: &dyn Read,
         data_dir: &Path,
         name: &str,
+        has_queued: bool,
         manifest: &dyn Fn(&RecordId) -> Option<String>,
     ) -> anyhow::Result<Self> {
-        let selection = Selection::of(store, name)?;
+        let selection = Selection::of(store, name, has_queued)?;
         let (signatures, all) = (signatures(&selection, name, manifest), selection.requests.len());
         let latest = selection
             .requests
@@ -337,13 +374,7 @@ impl Labelled {
             latest,
             label,
         };
-        remove_stale(data_dir);
-        let file = tempfile::Builder::new()
-            .prefix(FILE_PREFIX)
-            .suffix(".parquet")
-            .tempfile_in(data_dir);
-        let file = file.with_context(|| format!("{}: cannot create a temporary file", data_dir.display()))?;
-        file.as_file().lock()?;
+        let file = locked_file(data_dir)?;
         let (mut rows, mut skipped) = (None::<Rows>, BTreeMap::<&str, usize>::new());
         let (mut has_gaps, mut failed) = (false, 0);
         for (_, id, _) in selection.requests.iter().rev() {
@@ -369,6 +400,7 @@ impl Labelled {
         let note =
             |(why, count): (&str, usize)| format!("{count} of {all} labelled requests were skipped: {why}");
         let mut notes: Vec<String> = skipped.into_iter().map(note).collect();
+        notes.extend(has_queued.then(|| format!("warning: some traffic may be left out: {QUEUED}")));
         let mut rows =
             rows.with_context(|| format!("{PREFIX}{name} has no records; {}", notes.join("; ")))?;
         rows.flush()?;
@@ -377,12 +409,17 @@ impl Labelled {
             format!("{failed} labelled requests failed when they were served; `feedback show` counts them as incorrect, and here they are run again")
         }));
         let slices = selection.rules(&mut notes);
+        let is_numeric = |column: &Values| matches!(column, Values::Number(_));
         Ok(Self {
             file,
             label,
             columns: rows.names,
             slices,
             has_gaps,
+            has_numbers: rows.columns.iter().any(is_numeric),
+            is_free_text: selection
+                .model(&latest)
+                .is_some_and(|model| model.labels.is_empty()),
             signature,
             notes,
         })
@@ -408,11 +445,31 @@ impl Labelled {
         Ok(ReadOptions {
             id: Some(ID.to_owned()),
             label: Some(self.label.to_owned()),
-            text: stated.text.clone().or_else(|| column(cells::TEXT)),
+            // A table with a text column has no numeric features.
+            text: stated
+                .text
+                .clone()
+                .or_else(|| column(cells::TEXT).filter(|_| !self.has_numbers)),
             text_pair: stated.text_pair.clone().or_else(|| column(TEXT_PAIR)),
             fill: stated.fill.or(self.has_gaps.then_some(f64::NAN)),
             slices: [self.slices.as_slice(), stated.slices.as_slice()].concat(),
             ..stated
         })
+    }
+
+    /// Adds the notes on what was left out to a result, and removes what only describes the temporary file.
+    pub fn describe(&self, found: &mut Evaluated, reading: &ReadOptions) {
+        found
+            .notes
+            .retain(|note| !note.starts_with(ATTRIBUTES_NOTE) && !note.contains(SLICE));
+        found.notes.splice(0..0, self.notes.iter().cloned());
+        let has_views = !reading.corruptions.is_empty();
+        let keeps_clean = has_views || reading.slices.iter().any(|rule| rule.slice == CLEAN);
+        found.view_correlation = found.view_correlation.filter(|_| has_views);
+        for model in &mut found.models {
+            model.slices.retain(|slice, _| keeps_clean || slice != CLEAN);
+            // Slices of traffic differ in size and need not cover it, so their mean says little.
+            model.score = model.overall.as_ref().map(|overall| overall.value);
+        }
     }
 }

@@ -1,11 +1,13 @@
 //! Files beside a result: the records on which models disagree, and the page.
 
+use std::borrow::Cow;
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_eval::{Samples, Scored};
+use fieldmark_node::traffic::dataset::PREFIX;
 use fieldmark_results::Evaluated;
 use fieldmark_tables::{Table, Values};
 
@@ -87,11 +89,11 @@ fn disagreements(
     if out.is_json() {
         return Ok(None);
     }
+    let Some(stem) = default_stem(&found.dataset) else {
+        out.note("to save the requests on which the models disagree, pass --disagreements FILE");
+        return Ok(None);
+    };
     let text = table(samples)?;
-    let stem = Path::new(&found.dataset)
-        .file_stem()
-        .unwrap_or_default()
-        .to_string_lossy();
     for number in 1.. {
         let path = PathBuf::from(match number {
             1 => format!("{stem}.disagree.csv"),
@@ -111,6 +113,12 @@ fn disagreements(
         }
     }
     Ok(None)
+}
+
+/// What the default name of that table starts with. Recorded traffic has none, because `feedback forget` cannot erase a copy.
+fn default_stem(dataset: &str) -> Option<Cow<'_, str>> {
+    let stem = Path::new(dataset).file_stem().unwrap_or_default();
+    (!dataset.starts_with(PREFIX)).then(|| stem.to_string_lossy())
 }
 
 fn table(samples: &Samples) -> anyhow::Result<String> {
@@ -147,4 +155,15 @@ fn table(samples: &Samples) -> anyhow::Result<String> {
         columns.push((format!("{model}: score"), Values::Number(scores.collect())));
     }
     Ok(Table::new(columns)?.csv())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recorded_traffic_is_not_copied_by_default() {
+        assert_eq!(default_stem("data/tickets.csv").as_deref(), Some("tickets"));
+        assert_eq!(default_stem("feedback:hf.co/author/model"), None);
+    }
 }

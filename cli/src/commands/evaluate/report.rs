@@ -1,5 +1,6 @@
 //! The result of `evaluate` for people: a table, and in words which models can be told apart.
 
+use fieldmark_node::traffic::dataset::PREFIX;
 use fieldmark_results::{Compared, Evaluated, LocalScores};
 
 use crate::text;
@@ -54,18 +55,22 @@ fn about(found: &Evaluated) -> String {
     line
 }
 
+/// The slices that get a column. The only slice of a file holds all its records, and would repeat the overall score.
+fn slices(found: &Evaluated) -> Vec<&String> {
+    let has_base = found.task.is_none() && !found.dataset.starts_with(PREFIX);
+    match found.models.first() {
+        Some(model) if model.slices.len() > usize::from(has_base) => model.slices.keys().collect(),
+        _ => Vec::new(),
+    }
+}
+
 fn table(found: &Evaluated) -> String {
     let are_numbers = found
         .models
         .iter()
         .any(|model| model.mean_absolute_error.is_some());
     let is_ranked = found.models.len() > 1;
-    let slices: Vec<&String> = match found.models.first() {
-        Some(model) if model.slices.len() > usize::from(found.task.is_none()) => {
-            model.slices.keys().collect()
-        }
-        _ => Vec::new(),
-    };
+    let slices = slices(found);
     let mut header: Vec<&str> = if is_ranked {
         vec!["rank", "model"]
     } else {

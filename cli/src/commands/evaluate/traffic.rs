@@ -1,7 +1,7 @@
 //! `evaluate --dataset feedback:NAME`: the labelled requests to a served model.
 
 use fieldmark_api::releases::ReleaseDetail;
-use fieldmark_node::traffic::dataset::{Labelled, PREFIX};
+use fieldmark_node::traffic::dataset::{Labelled, PREFIX, has_queued};
 use fieldmark_pipeline::{Context, Outcome, Request};
 use fieldmark_protocol::RecordId;
 
@@ -48,17 +48,13 @@ impl Traffic {
             .ok(),
         };
         let (home, store) = feedback::stored(global)?;
-        let mut labelled = Labelled::write(&store, home.path(), model, &manifest)?;
+        let has_queued = client.is_none() && has_queued(home.path());
+        let mut labelled = Labelled::write(&store, home.path(), model, has_queued, &manifest)?;
         spinner.finish_and_clear();
-        if client.is_none() {
-            labelled.notes.push(
-                "the node is not running, so requests and labels that are still queued are missing"
-                    .to_owned(),
-            );
-        }
         request.reading = labelled.reading(std::mem::take(&mut request.reading))?;
         request.dataset = Some(labelled.path().canonicalize()?.display().to_string());
         request.preprocessed_for = labelled.signature.take();
+        request.is_free_text = labelled.is_free_text;
         Ok(Some(Self { name, labelled }))
     }
 
@@ -69,8 +65,8 @@ impl Traffic {
             let (exit, code) = classify(&error);
             Failure::new(exit, code, named(&causes(&error)))
         })?;
-        let notes = self.labelled.notes.iter().chain(&outcome.found.notes);
-        outcome.found.notes = notes.map(|note| named(note)).collect();
+        self.labelled.describe(&mut outcome.found, &request.reading);
+        outcome.found.notes = outcome.found.notes.iter().map(|note| named(note)).collect();
         outcome.found.dataset.clone_from(&self.name);
         Ok(outcome)
     }

@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use fieldmark_api::traffic::{ModelTraffic, TrafficReport, TrafficScores};
-use fieldmark_pages::{estimate_text, period_start, traffic_findings};
+use fieldmark_pages::{SATISFACTION_NOTE, estimate_text, period_start, traffic_findings};
 
 use crate::args::Global;
 use crate::args::feedback::Show;
@@ -49,6 +49,9 @@ fn report_text(report: &TrafficReport) -> String {
         );
     } else {
         parts.push("Add labels or ratings with `fieldmark feedback import`.".to_owned());
+    }
+    if report.models.iter().any(|model| model.overall.rated > 0) {
+        parts.push(SATISFACTION_NOTE.to_owned());
     }
     let storage = &report.storage;
     let (bytes, most) = (text::bytes(storage.bytes), text::bytes(storage.bytes_max));

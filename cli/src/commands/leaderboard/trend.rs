@@ -10,6 +10,25 @@ use crate::text;
 /// Newest windows that a terminal has room for.
 const SHOWN_MAX: usize = 6;
 
+/// A note on the results of windows other than the requested one; nothing if there are none.
+pub(super) fn other_windows(trend: &Trend) -> Option<String> {
+    let mut released = trend
+        .windows
+        .iter()
+        .rev()
+        .filter(|window| window.phase == "released");
+    let latest = released.next()?;
+    if latest.challenge == trend.challenge {
+        return released
+            .next()
+            .map(|_| "earlier windows of this series also have results; show them with --trend".to_owned());
+    }
+    Some(format!(
+        "this is one window of a series; show the latest result with `fieldmark leaderboard {}`, or all windows with --trend",
+        text::plain(&latest.name)
+    ))
+}
+
 /// The table, what is certain, and where contributors differ.
 pub(super) fn trend_text(trend: &Trend) -> String {
     let windows = &trend.windows;

@@ -2,11 +2,12 @@
 //!
 //! It is computed in one pass over predictions in any order, in memory that does not grow with their number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_api::feedback::CalibrationDrift;
 use fieldmark_api::traffic::{
-    ModelTraffic, TrafficDrift, TrafficEstimate, TrafficPeriod, TrafficScores, TrafficSlice, TrafficStorage,
+    ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficPeriod, TrafficScores, TrafficSlice,
+    TrafficStorage,
 };
 use fieldmark_fl::drift::comparison::{RECORDS_MIN, compare};
 use fieldmark_fl::drift::{Distribution, LEVEL};
@@ -15,7 +16,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_results::traffic::ServedModel;
 
 use super::traffic::Totals;
-use super::{Keeping, Prediction};
+use super::{Keeping, Prediction, Truth};
 
 /// The most periods, and the most slices, of a model's report.
 pub const ROWS_MAX: usize = 32;
@@ -59,6 +60,12 @@ impl Histogram {
                 .entry((score.clamp(0.0, 1.0) * f64::from(STEPS)).round() as u16)
                 .or_default() += 1;
         }
+    }
+
+    fn sum(parts: impl Iterator<Item = Self>) -> Self {
+        let mut sum = Self::default();
+        parts.for_each(|part| merge(&mut sum.0, part.0));
+        sum
     }
 
     fn count(&self) -> u64 {
@@ -130,6 +137,10 @@ struct Period {
 /// The counts of one model's predictions.
 #[derive(Debug)]
 pub struct Report {
+    /// The model's classes, if they are known.
+    classes: BTreeSet<String>,
+    is_free_text: bool,
+    unknown_labels: u64,
     period_ms: u64,
     /// By start.
     periods: BTreeMap<u64, Period>,
@@ -140,6 +151,9 @@ pub struct Report {
 impl Default for Report {
     fn default() -> Self {
         Self {
+            classes: BTreeSet::new(),
+            is_free_text: false,
+            unknown_labels: 0,
             period_ms: MINUTE_MS,
             periods: BTreeMap::new(),
             slices: BTreeMap::new(),
@@ -149,10 +163,23 @@ impl Default for Report {
 }
 
 impl Report {
+    /// An empty report on a model.
+    #[must_use]
+    pub fn of(model: &ServedModel) -> Self {
+        Self {
+            classes: model.labels.iter().cloned().collect(),
+            ..Self::default()
+        }
+    }
+
     /// Counts a prediction. A label that was given in least-confident-first order is left out, because it would bias the accuracy.
     pub fn add(&mut self, kept: &Prediction) {
         let is_local = kept.truth.as_ref().is_some_and(|truth| truth.local);
         let is_correct = kept.correct().filter(|_| !is_local);
+        let is_unknown =
+            |truth: &Truth| !truth.local && !self.classes.is_empty() && !self.classes.contains(&truth.label);
+        self.unknown_labels += u64::from(kept.truth.as_ref().is_some_and(is_unknown));
+        self.is_free_text |= kept.is_free_text;
         let period = self
             .periods
             .entry(kept.at_ms - kept.at_ms % self.period_ms)
@@ -257,6 +284,36 @@ impl Report {
         })
     }
 
+    /// Compares the latest period that has scores with the earlier ones. If it has too few to show a drop, it is joined with those
+    /// before it, so that a period that has just begun hides none.
+    fn drop_of(&self, of: fn(&Counts) -> &Histogram) -> Option<TrafficDrop> {
+        let scores = |(_, period): (&u64, &Period)| of(&period.counts).clone();
+        let scored = self
+            .periods
+            .iter()
+            .rev()
+            .filter(|(_, period)| of(&period.counts).count() > 0);
+        for (since_ms, _) in scored {
+            let recent = Histogram::sum(self.periods.range(since_ms..).map(scores));
+            let (earlier, latest) = (
+                Histogram::sum(self.periods.range(..since_ms).map(scores)).estimate()?,
+                recent.estimate()?,
+            );
+            if latest.hi < earlier.lo {
+                let since_ms = *since_ms;
+                return Some(TrafficDrop {
+                    since_ms,
+                    earlier,
+                    latest,
+                });
+            }
+            if recent.count() >= RECORDS_MIN {
+                break;
+            }
+        }
+        None
+    }
+
     /// The report.
     #[must_use]
     pub fn finish(self, release: RecordId, name: String, calibration: CalibrationDrift) -> ModelTraffic {
@@ -264,6 +321,8 @@ impl Report {
             self.drift(|period| &period.classes),
             self.drift(|period| &period.bins),
         );
+        let accuracy_drop = self.drop_of(|counts| &counts.correct);
+        let satisfaction_drop = self.drop_of(|counts| &counts.ratings);
         let (mut overall, mut periods) = (Counts::default(), Vec::new());
         for (from_ms, period) in self.periods {
             periods.push(TrafficPeriod {
@@ -281,6 +340,10 @@ impl Report {
             release,
             name,
             overall: overall.scores(),
+            is_free_text: self.is_free_text,
+            unknown_labels: self.unknown_labels,
+            accuracy_drop,
+            satisfaction_drop,
             period_seconds: self.period_ms / 1_000,
             periods,
             other_slices: (others.requests > 0 && !slices.is_empty()).then(|| others.scores()),

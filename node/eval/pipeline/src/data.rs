@@ -151,13 +151,17 @@ fn file(
     models: &[&Signature],
 ) -> anyhow::Result<(DatasetFile, Vec<String>)> {
     let taken: Vec<String> = models.iter().flat_map(|model| model.columns()).collect();
+    // One column alone may be the one with texts.
+    let mut features = if taken.len() > 1 {
+        taken.clone()
+    } else {
+        Vec::new()
+    };
+    features.retain(|column| stated.text.as_ref().is_none_or(|text| !alike(column, text)));
     let mut options = ReadOptions {
         by_row: true,
         classes: models.iter().flat_map(|model| model.labels.clone()).collect(),
-        // One column alone may be the one with texts.
-        features: Some(taken.clone())
-            .filter(|taken| taken.len() > 1)
-            .unwrap_or_default(),
+        features,
         ignores_copies: true,
         ..stated
     };
@@ -254,4 +258,46 @@ fn truths(
                 .all(|value| classes.contains(value) || meant.contains_key(value))
         })
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_prediction::{DatasetSchema, Preparation};
+    use fieldmark_protocol::manifest::Input;
+
+    use super::*;
+
+    fn text_model(columns: &[&str]) -> Signature {
+        Signature {
+            title: "triage@1.0.0".into(),
+            inputs: vec![Input {
+                name: "text".into(),
+                datatype: "BYTES".into(),
+                shape: vec![-1, 1],
+                columns: columns.iter().map(|column| (*column).to_owned()).collect(),
+                categories: BTreeMap::new(),
+                picture: None,
+            }],
+            outputs: Vec::new(),
+            labels: vec!["bug".into(), "refund".into()],
+            is_language: false,
+        }
+    }
+
+    #[test]
+    fn several_models_can_take_the_selected_text_column_by_name() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("tickets.csv");
+        let table = "label,message,text\nbug,It crashes,It crashes\nrefund,Money back,Money back\n";
+        std::fs::write(&path, table).unwrap();
+        let stated = ReadOptions {
+            text: Some("text".into()),
+            ..ReadOptions::default()
+        };
+        let models = [&["text"][..], &["text"], &["message"], &[]].map(text_model);
+        let (file, _) = found(path.to_str().unwrap(), stated, &models.each_ref()).unwrap();
+        for model in &models {
+            Preparation::new(model, &DatasetSchema::of(&file)).unwrap();
+        }
+    }
 }

@@ -31,6 +31,8 @@ pub struct Request {
     pub reading: ReadOptions,
     /// The model for which the dataset's numbers were already preprocessed, if it is recorded traffic.
     pub preprocessed_for: Option<Signature>,
+    /// Whether the dataset's texts are complete prompts and its labels free text, as in the traffic of a model without labels.
+    pub is_free_text: bool,
     /// Most records to evaluate.
     pub limit: Option<u32>,
     /// Whether responses and checkpoints of earlier runs are ignored.

@@ -69,7 +69,8 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
 fn columns(board: &Board, overall: bool) -> Vec<Column> {
     let mut columns: Vec<Column> = Vec::new();
     let cells = board.models.iter().flat_map(|row| &row.metrics);
-    for cell in cells.filter(|cell| cell.is_overall(&board.clean_slice) == overall) {
+    for cell in cells.filter(|cell| cell.applies_to(board) && cell.is_overall(&board.clean_slice) == overall)
+    {
         let column = Column::of(cell);
         if !columns.contains(&column) {
             columns.push(column);

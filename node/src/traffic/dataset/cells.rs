@@ -129,11 +129,7 @@ pub(super) fn of(mut stored: Stored, inputs: &[Input]) -> Result<Vec<(String, Ce
         {
             let cell =
                 value.and_then(|cell| decoded(cell, input.and_then(|input| input.categories.get(&name))));
-            let is_unreadable = |cell: &Cell| {
-                name == TEXT
-                    && matches!(cell, Cell::Text(Some(text)) if text.trim().is_empty() || text.len() > TEXT_BYTES_MAX)
-            };
-            let cell = cell.filter(|cell| !is_unreadable(cell)).ok_or(NO_VALUE)?;
+            let cell = cell.ok_or(NO_VALUE)?;
             // Several inputs may take one column.
             match cells.iter().take(earlier).find(|(other, _)| *other == name) {
                 Some((_, other)) if *other == cell => {}
@@ -141,6 +137,21 @@ pub(super) fn of(mut stored: Stored, inputs: &[Input]) -> Result<Vec<(String, Ce
                 None => cells.push((name, cell)),
             }
         }
+    }
+    // A model's only text is also offered under the name by which other models find it.
+    if let ([(name, cell @ Cell::Text(_))], [input]) = (cells.as_slice(), inputs)
+        && name != TEXT
+        && input.datatype == "BYTES"
+        && input.categories.is_empty()
+    {
+        cells.push((TEXT.to_owned(), cell.clone()));
+    }
+    let is_unreadable = |(name, cell): &(String, Cell)| {
+        name == TEXT
+            && matches!(cell, Cell::Text(Some(text)) if text.trim().is_empty() || text.len() > TEXT_BYTES_MAX)
+    };
+    if cells.iter().any(is_unreadable) {
+        return Err(NO_VALUE);
     }
     Ok(cells)
 }
@@ -173,6 +184,26 @@ mod tests {
             (row([1.0, 2.0]), row([f32::INFINITY, 0.0])),
             (Err(NO_VALUE), Err(NO_VALUE))
         );
+    }
+
+    #[test]
+    fn a_text_that_is_taken_by_name_is_also_the_text_column() {
+        let inputs = [Input {
+            name: "message".into(),
+            datatype: "BYTES".into(),
+            shape: vec![-1, 1],
+            columns: vec!["message".into()],
+            categories: [].into(),
+            picture: None,
+        }];
+        let row = |text: &str| {
+            of(
+                stored(None, Some(&serde_json::json!({ "message": text }))).unwrap(),
+                &inputs,
+            )
+        };
+        let expected = ["message", TEXT].map(|name| (name.to_owned(), Cell::Text(Some("Hi".into()))));
+        assert_eq!((row("Hi"), row(" ")), (Ok(expected.to_vec()), Err(NO_VALUE)));
     }
 
     #[test]

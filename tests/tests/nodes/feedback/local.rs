@@ -4,10 +4,13 @@ use std::fmt::Write as _;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Node, NodeOptions, Participant, Programs, Random, Server, answer, skip};
+use fieldmark_tests::{
+    CommandOutput, LanguageServer, Node, NodeOptions, Participant, Programs, Random, Server, TINY, answer,
+    skip, until,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -20,7 +23,7 @@ const TICKETS: usize = 100;
 /// A company that has published two classifiers and serves one.
 struct Company {
     server: Server,
-    node: Node,
+    node: Option<Node>,
     user: Participant,
     folder: TempDir,
 }
@@ -44,19 +47,34 @@ impl Company {
         let server = serve(&user, &folder.path().join("server"), &["triage"], &[])?;
         Ok(Self {
             server,
-            node,
+            node: Some(node),
             user,
             folder,
         })
     }
 
+    fn stop_node(&mut self) -> Result<()> {
+        self.node.take().context("the node is not running")?.stop()?;
+        Ok(())
+    }
+
+    fn start_node(&mut self) -> Result<()> {
+        self.node = Some(Node::started(&self.user, self.folder.path(), &NodeOptions::default())?.0);
+        Ok(())
+    }
+
     /// Runs a command in its directory.
-    fn ask(&self, line: &str) -> Result<Value> {
+    fn run(&self, line: &str) -> Result<CommandOutput> {
         let mut command = self.user.command(&Vec::from_iter(line.split_whitespace()));
         command
             .current_dir(&self.folder)
             .env("XDG_CACHE_HOME", self.folder.path().join("cache"));
-        answer(self.user.programs(), command, LIMIT)?.success()?.json()
+        answer(self.user.programs(), command, LIMIT)
+    }
+
+    /// The result of a command that must succeed.
+    fn ask(&self, line: &str) -> Result<Value> {
+        self.run(line)?.success()?.json()
     }
 
     /// The number of labelled predictions, and of correct ones.
@@ -119,7 +137,95 @@ fn imported_labels_give_the_known_accuracy_in_show_and_in_evaluate() -> Result<(
             model.name,
             model.accuracy(None)
         );
+        let scores = at(&compared, &format!("/models/{place}"))?;
+        let slices = scores["slices"].as_object().context("no slices")?;
+        ensure!(
+            scores["score"] == overall["value"]
+                && slices.len() == SLICES.len()
+                && !slices.contains_key("clean"),
+            "{scores}"
+        );
     }
+    ensure!(!compared.to_string().contains("request_slice"), "{compared}");
+    Ok(())
+}
+
+#[test]
+fn evaluate_reports_traffic_that_is_still_in_the_spool() -> Result<()> {
+    const EVALUATE: &str = "evaluate ./packages/triage --dataset feedback:triage";
+    let mut company = Company::start()?;
+    let send = |company: &Company, tickets: std::ops::Range<usize>| {
+        let spool = company.user.data.join("spool");
+        let sent = |ticket| Ticket(ticket).send(&company.server.http, &format!("ticket-{ticket}"));
+        tickets.clone().try_for_each(sent)?;
+        until(
+            "the server to write to the spool",
+            Duration::from_secs(60),
+            || {
+                let last = format!("ticket-{}", tickets.end - 1);
+                let mut files = fs::read_dir(&spool).into_iter().flatten().flatten();
+                let has_last = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).contains(&last);
+                Ok(files
+                    .any(|file| fs::read(file.path()).is_ok_and(has_last))
+                    .then_some(()))
+            },
+        )
+    };
+    company.stop_node()?;
+    send(&company, 0..10)?;
+    mentions(
+        &company.run(EVALUATE)?,
+        &["no labelled requests", "fieldmark node run"],
+    )?;
+
+    company.start_node()?;
+    wait_until_stored(&company.user, 10)?;
+    for ticket in (5..10).map(Ticket) {
+        company.ask(&format!("feedback label ticket-{} {}", ticket.0, ticket.label()))?;
+    }
+    company.stop_node()?;
+    let complete = company.ask(EVALUATE)?;
+    ensure!(!complete.to_string().contains("spool"), "{complete}");
+    send(&company, 10..11)?;
+    mentions(
+        &company.run(EVALUATE)?.success()?,
+        &["left out", "fieldmark node run"],
+    )
+}
+
+#[test]
+fn the_traffic_of_an_upstream_model_is_free_text() -> Result<()> {
+    let Some(ollama) = LanguageServer::ollama()? else {
+        return Ok(());
+    };
+    let company = Company::start()?;
+    let upstream = format!("http://{}/v1", ollama.address());
+    let proxy = serve(
+        &company.user,
+        &company.folder.path().join("proxy"),
+        &[],
+        &["--upstream", &upstream],
+    )?;
+    let chat = json!({ "model": TINY, "max_tokens": 4, "messages": [{ "role": "user", "content": "Capital of France?" }] });
+    let (status, response) = post(
+        &proxy.http,
+        "/v1/chat/completions",
+        &[("X-Request-Id", "chat-1")],
+        &chat,
+    )?;
+    ensure!(status == 200, "{status} {response}");
+    wait_until_stored(&company.user, 1)?;
+    company.ask("feedback label chat-1 Paris")?;
+    company
+        .run(&format!(
+            "evaluate --dataset feedback:{TINY} --save-task task.toml"
+        ))?
+        .success()?;
+    let task = fs::read_to_string(company.folder.path().join("task.toml"))?;
+    ensure!(
+        task.contains("exact_match") && !task.contains("Question:"),
+        "{task}"
+    );
     Ok(())
 }
 
@@ -210,8 +316,8 @@ fn a_forgotten_request_remains_in_no_file_of_the_data_directory() -> Result<()> 
     wait_until_stored(&company.user, 2)?;
     let mut before = vec![files_with(&data, &old)?];
     // A restart moves these two from the store's log into its tables. The next one stays in the log.
-    company.node.stop()?;
-    company.node = Node::started(&company.user, company.folder.path(), &NodeOptions::default())?.0;
+    company.stop_node()?;
+    company.start_node()?;
     send_text(&address, "new", "web", &input)?;
     post(
         &address,

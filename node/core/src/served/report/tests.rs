@@ -3,16 +3,19 @@
 use fieldmark_protocol::ServedId;
 
 use super::*;
-use crate::served::{Rating, Truth};
+use crate::served::Rating;
 
-fn served(at_ms: u64, answer: &str, label: Option<&str>) -> Prediction {
-    let model = ServedModel {
+fn model() -> ServedModel {
+    ServedModel {
         id: RecordId::new([1; 32]),
         name: "triage".into(),
         version: "1.0.0".into(),
         labels: vec!["bug".into(), "refund".into()],
         manifest: None,
-    };
+    }
+}
+
+fn served(at_ms: u64, answer: &str, label: Option<&str>) -> Prediction {
     Prediction {
         answer: answer.into(),
         is_unanswered: answer.is_empty(),
@@ -21,12 +24,12 @@ fn served(at_ms: u64, answer: &str, label: Option<&str>) -> Prediction {
             at_ms,
             local: false,
         }),
-        ..Prediction::unanswered(ServedId::new([0; 16]), &model, at_ms)
+        ..Prediction::unanswered(ServedId::new([0; 16]), &model(), at_ms)
     }
 }
 
 fn report(predictions: impl IntoIterator<Item = Prediction>) -> ModelTraffic {
-    let mut report = Report::default();
+    let mut report = Report::of(&model());
     predictions.into_iter().for_each(|kept| report.add(&kept));
     let calibration = CalibrationDrift {
         records: 0,
@@ -153,6 +156,43 @@ fn drift_compares_the_latest_period_with_the_earlier_ones() {
             .drifted
     );
     assert_eq!(report(day(0, 40)).prediction_drift, None);
+}
+
+#[test]
+fn labels_that_are_not_classes_are_counted() {
+    let labels = [Some("bug"), Some("refund"), Some("spam"), Some("spam"), None];
+    let found = report(labels.map(|label| served(0, "bug", label)));
+    assert_eq!((found.unknown_labels, found.overall.labelled), (2, 4));
+}
+
+#[test]
+fn a_drop_is_flagged_while_the_latest_interval_is_below_the_earlier_one() {
+    // By day: the number of correct predictions, and of all.
+    let since = |days: &[(u64, u64)]| {
+        let day = |(day, &(correct, all)): (u64, &(u64, u64))| {
+            (0..all).map(move |at| {
+                served(
+                    day * DAY_MS,
+                    "bug",
+                    Some(if at < correct { "bug" } else { "refund" }),
+                )
+            })
+        };
+        let found = report(
+            (0..)
+                .zip(days)
+                .flat_map(day)
+                .chain([served(9 * DAY_MS, "bug", None)]),
+        );
+        assert_eq!(found.satisfaction_drop, None);
+        found.accuracy_drop.map(|drop| drop.since_ms / DAY_MS)
+    };
+    assert_eq!(since(&[(120, 120), (26, 75)]), Some(1));
+    assert_eq!(since(&[(120, 120), (26, 75), (1, 1)]), Some(1));
+    assert_eq!(since(&[(120, 120), (26, 75), (120, 120)]), None);
+    assert_eq!(since(&[(90, 100), (85, 100)]), None);
+    assert_eq!(since(&[(26, 75), (120, 120)]), None);
+    assert_eq!(since(&[(26, 75)]), None);
 }
 
 #[test]

@@ -71,7 +71,7 @@ impl Data {
         let task = match prompts.first() {
             Some((_, task)) => task.clone(),
             None => {
-                let task = inferred(&columns, &mut records, options, &mut notes)?;
+                let task = inferred(&columns, &mut records, request, &mut notes)?;
                 prompts.push((String::new(), task.clone()));
                 task
             }
@@ -430,9 +430,10 @@ fn name_classes(table: &mut RawTable) {
 fn inferred(
     columns: &[String],
     records: &mut [Record],
-    options: &ReadOptions,
+    request: &Request,
     notes: &mut Vec<String>,
 ) -> anyhow::Result<Task> {
+    let options = &request.reading;
     let column = |stated: &Option<String>| {
         let stated = stated.as_ref()?;
         let alike = columns
@@ -445,6 +446,11 @@ fn inferred(
         text: column(&options.text),
         text_pair: column(&options.text_pair),
     };
+    if let (true, Some(text), Some(label)) = (request.is_free_text, &stated.text, &stated.label)
+        && columns.contains(text)
+    {
+        return Ok(Task::verbatim(text, label));
+    }
     let (mut task, mut told) = Task::infer(columns, records, &stated)?;
     let gaps: Vec<&String> = task.label_names().iter().filter(|label| is_gap(label)).collect();
     // Beside a single other label, such as +, a word like - is a label.
@@ -473,4 +479,37 @@ fn inferred(
     }
     notes.append(&mut told);
     Ok(task)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn free_text_is_sent_as_it_is_whatever_its_labels_look_like() {
+        let request = Request {
+            reading: ReadOptions {
+                text: Some("text".into()),
+                label: Some("label".into()),
+                ..ReadOptions::default()
+            },
+            is_free_text: true,
+            ..Request::default()
+        };
+        let record = |label: &&str| Record {
+            id: (*label).to_owned(),
+            fields: [("text", "Capital of {{ France }}?"), ("label", label)]
+                .into_iter()
+                .map(|(name, cell)| (name.to_owned(), Value::from(cell)))
+                .collect(),
+        };
+        for labels in [&["Paris"][..], &["Paris", "Rome"], &["Paris", "Rome", "NA"]] {
+            let mut records: Vec<Record> = labels.iter().map(record).collect();
+            let columns = ["text", "label"].map(str::to_owned);
+            let task = inferred(&columns, &mut records, &request, &mut Vec::new()).unwrap();
+            assert_eq!(task.metric(), fieldmark_scorers::EXACT_MATCH.name);
+            let messages = task.question(&records[0], 0).unwrap().messages;
+            assert!(matches!(messages.as_slice(), [only] if only.content == "Capital of {{ France }}?"));
+        }
+    }
 }

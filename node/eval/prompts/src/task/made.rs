@@ -109,6 +109,13 @@ impl Task {
         Self::answers_of(asked, answer_column, None)
     }
 
+    /// Prompts that are sent as they are, and whose responses must match after normalisation.
+    #[must_use]
+    pub fn verbatim(prompt_column: &str, answer_column: &str) -> Self {
+        let metric = Metric::Text(&fieldmark_scorers::EXACT_MATCH);
+        sound(definition(metric, answer_column, template::place(prompt_column)))
+    }
+
     /// With a pattern that finds the answer in what a model says and in what the data says.
     pub(crate) fn answers_of(asked: Asked<'_>, answer_column: &str, pattern: Option<String>) -> Self {
         let context = asked.other("", "\n\n");
