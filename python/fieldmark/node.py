@@ -198,8 +198,8 @@ class Node:
         names the sheet of an Excel workbook.
 
         In the result, `overall` is the score over all unmodified records, `lo` and `hi` are the bounds of its 95% confidence
-        interval, and `score` is the mean over the slices. For language models, `truncated` counts the responses that were
-        cut off, and `reused` those that came from the response cache.
+        interval, and `score` is the mean over the slices (for `feedback:MODEL`, the same as `overall`). For language models,
+        `truncated` counts the responses that were cut off, and `reused` those that came from the response cache.
 
         >>> scores = fieldmark.evaluate("till-7.csv", ["digits-cnn", "digits-mlp"], range=(0, 16), severity_of={"blur": 2})
         >>> scores[["model", "overall", "score"]]

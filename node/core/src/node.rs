@@ -34,7 +34,7 @@ use crate::peers::{self, Calls, Connections, Peers};
 use crate::reveal::Reveal;
 use crate::rpc::{self, RefusalCode};
 use crate::seat::{self, Concluded};
-use crate::served::{self, labels};
+use crate::served::{self, labels, traffic};
 use crate::subscriptions::Subscriptions;
 use crate::sync::Sync;
 
@@ -414,9 +414,7 @@ impl Machines {
             Command::Serve { release, requests } => {
                 served::serve(ctx, release, requests, self.feedback.windows(ctx.now))?
             }
-            Command::Record(recorded) => {
-                served::traffic::record(ctx, recorded, self.feedback.windows(ctx.now))?
-            }
+            Command::Record(recorded) => traffic::record(ctx, recorded, self.feedback.windows(ctx.now))?,
             Command::CaughtUp => Ok(self.feedback.caught_up()),
             Command::Feedback(given) => labels::give(ctx, given)?,
             Command::Label(served, label, local) => labels::label(ctx, served, label, local)?,
