@@ -138,7 +138,7 @@ fn on_node(
         .requests(&signature, &|text| out.note(text))?
         .unwrap_or_default();
     for (request, (caller_id, slice)) in identified::requests(requests, &signature, args)? {
-        let inputs = request.inputs.iter().map(values::to_protocol);
+        let inputs = request.inputs.iter().map(values::to_input);
         let inputs: Vec<Value> = inputs.collect::<Result<_, _>>()?;
         let records = (request.records < request.rows).then_some(request.records);
         let body = Ask {

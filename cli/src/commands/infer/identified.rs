@@ -22,10 +22,18 @@ pub(super) fn refuse(args: &Infer, why: &str) -> Result<(), Failure> {
 
 /// The requests to send. An id names one request, so rows are joined under `--id` and separated under `--row-ids`.
 pub(super) fn requests(
-    requests: Vec<Request>,
+    mut requests: Vec<Request>,
     signature: &Signature,
     args: &Infer,
 ) -> anyhow::Result<Vec<(Request, Caller)>> {
+    if args.id.is_some() || args.row_ids.is_some() {
+        // The tensors of a JSON or NumPy file come without a count of their rows.
+        let model = Recordable::new(None, signature, None, None);
+        for request in requests.iter_mut().filter(|request| request.rows == usize::MAX) {
+            request.rows = model.as_ref().map_or(1, |model| model.rows(&request.inputs));
+            request.records = request.rows;
+        }
+    }
     let records: usize = requests.iter().map(|request| request.records).sum();
     let caller = (args.id.clone(), args.slice.clone());
     if let Some(path) = &args.row_ids {

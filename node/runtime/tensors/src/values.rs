@@ -1,6 +1,7 @@
 //! Tensors from and to a JSON value: nested arrays by input name, as samples and people write them, and the tensor objects
 //! of the Open Inference Protocol. Elements are read as those of a request are.
 
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use crate::json::data::Collector;
@@ -62,7 +63,7 @@ pub fn parse(text: &str) -> Result<Value, ValueError> {
 }
 
 /// The inputs of a model out of a value: an object of nested arrays by name, or an array of tensor objects of the Open
-/// Inference Protocol, `{"name", "shape", "datatype", "data"}`, whose data is flat or nested.
+/// Inference Protocol, `{"name", "shape", "datatype", "data"}`, whose data is flat or nested. See [`to_input`] for NaN.
 ///
 /// # Errors
 /// [`ValueError`] naming the input.
@@ -113,11 +114,19 @@ fn of_protocol(value: &Value, inputs: &[TensorSpec]) -> Result<Tensor, ValueErro
         None => None,
         Some(shape) => Some(sizes(shape).ok_or_else(|| wrong("its shape must be an array of integers"))?),
     };
-    tensor(
-        spec,
-        value.get("data").ok_or_else(|| wrong("it has no data"))?,
-        shape,
-    )
+    let data = value.get("data").ok_or_else(|| wrong("it has no data"))?;
+    let Some(bytes) = data.get("bytes") else {
+        return tensor(spec, data, shape);
+    };
+    let bytes = Vec::<u8>::deserialize(bytes).map_err(|error| wrong(error.to_string()))?;
+    let tensor = Tensor {
+        name: spec.name.clone(),
+        datatype: Datatype::parse(&spec.datatype).ok_or_else(|| wrong("its datatype is invalid"))?,
+        shape: shape.ok_or_else(|| wrong("binary data needs a shape"))?,
+        elements: Elements::Dense(bytes.into()),
+    };
+    tensor.check().map_err(|error| wrong(error.to_string()))?;
+    fitting(spec, tensor)
 }
 
 fn named<'a>(name: &str, inputs: &'a [TensorSpec]) -> Result<&'a TensorSpec, ValueError> {
@@ -147,19 +156,38 @@ fn tensor(spec: &TensorSpec, value: &Value, shape: Option<Vec<i64>>) -> Result<T
     let shape = shape.unwrap_or_else(|| collector.shape());
     let expected = element_count(&shape).map_err(|error| wrong(error.to_string()))?;
     let elements = collector.finish(&shape, expected).map_err(wrong)?;
-    if !fits(&spec.shape, &shape) {
-        return Err(ValueError::Shape {
-            name: spec.name.clone(),
-            found: shape,
-            expected: spec.shape.clone(),
-        });
-    }
-    Ok(Tensor {
+    let tensor = Tensor {
         name: spec.name.clone(),
         datatype,
         shape,
         elements,
+    };
+    fitting(spec, tensor)
+}
+
+fn fitting(spec: &TensorSpec, tensor: Tensor) -> Result<Tensor, ValueError> {
+    if fits(&spec.shape, &tensor.shape) {
+        return Ok(tensor);
+    }
+    Err(ValueError::Shape {
+        name: tensor.name,
+        found: tensor.shape,
+        expected: spec.shape.clone(),
     })
+}
+
+/// A tensor as [`read`] takes it. If it contains numbers that JSON lacks, such as the NaN of a missing value, its data is
+/// `{"bytes": […]}`, little endian.
+///
+/// # Errors
+/// [`ValueError::Text`] for a text that is not UTF-8.
+pub fn to_input(tensor: &Tensor) -> Result<Value, ValueError> {
+    let mut value = to_protocol(tensor)?;
+    let has_null = |data: &&mut Value| data.as_array().is_some_and(|data| data.contains(&Value::Null));
+    if let Some(data) = value.get_mut("data").filter(has_null) {
+        *data = json!({ "bytes": tensor.elements.to_bytes().to_vec() });
+    }
+    Ok(value)
 }
 
 /// A tensor as an object of the Open Inference Protocol, data flat. Numbers that are not finite are `null`.
@@ -238,6 +266,13 @@ mod tests {
     }
 
     #[test]
+    fn missing_values_reach_the_node() {
+        let sent = Tensor::fp32("x", [1, 2], &[1.5, f32::NAN]);
+        let read = read(&json!([to_input(&sent).unwrap()]), &spec("FP32", &[-1, 2])).unwrap();
+        assert_eq!(read[0].elements.to_bytes(), sent.elements.to_bytes());
+    }
+
+    #[test]
     fn wrong_inputs_are_named() {
         for (value, sign) in [
             (json!(1), "an object with one value per input"),
@@ -261,6 +296,10 @@ mod tests {
                 "is INT8, expected FP32",
             ),
             (json!([{"name": "x"}]), "no data"),
+            (
+                json!([{"name": "x", "data": {"bytes": [0, 0, 0, 0]}, "shape": [1, 2]}]),
+                "has 4 bytes",
+            ),
         ] {
             let said = read(&value, &spec("FP32", &[-1, 2])).unwrap_err().to_string();
             assert!(said.contains(sign), "{value}: {said}");
