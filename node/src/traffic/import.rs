@@ -205,6 +205,7 @@ pub fn find(
 
 /// Replaces an unknown id such as `4725.0` by `4725` if that is stored, and previews the import: of every item if `is_complete`, or
 /// else of evenly spaced ones. If the items will be queued, their requests may be in the spool, so that all stored models count.
+/// The items of a large import are reordered.
 ///
 /// # Errors
 /// The store cannot be read.
@@ -232,7 +233,12 @@ pub fn prepare(
     } else {
         items.len() / CHECKED_MAX + 1
     };
-    let (keys, checked) = (Keys::new(&home.dataset_secret), items.iter().step_by(step));
+    let keys = Keys::new(&home.dataset_secret);
+    if items.len() > CHUNK_ITEMS {
+        // In the order of its keys, the store reads each block once. Rows with the same id keep their order.
+        items.sort_by_cached_key(|item| keys.prefix(&item.id));
+    }
+    let checked = items.iter().step_by(step);
     let keyed = checked.clone().map(|item| (keys.prefix(&item.id), item));
     let mut preview = labels::preview(store, keyed, super::matching_class)?;
     if is_queued && preview.outcome.accepted == 0 {
