@@ -118,14 +118,14 @@ fn of_protocol(value: &Value, inputs: &[TensorSpec]) -> Result<Tensor, ValueErro
     let Some(bytes) = data.get("bytes") else {
         return tensor(spec, data, shape);
     };
-    let bytes = Vec::<u8>::deserialize(bytes).map_err(|error| wrong(error.to_string()))?;
+    let bytes = Vec::<u8>::deserialize(bytes).map_err(|error| wrong(&error.to_string()))?;
     let tensor = Tensor {
         name: spec.name.clone(),
         datatype: Datatype::parse(&spec.datatype).ok_or_else(|| wrong("its datatype is invalid"))?,
         shape: shape.ok_or_else(|| wrong("binary data needs a shape"))?,
         elements: Elements::Dense(bytes.into()),
     };
-    tensor.check().map_err(|error| wrong(error.to_string()))?;
+    tensor.check().map_err(|error| wrong(&error.to_string()))?;
     fitting(spec, tensor)
 }
 
