@@ -25,7 +25,7 @@ const EXPIRY: Duration = Duration::from_secs(60);
 /// How long expired traffic may remain in the store's files.
 const PURGE: Duration = Duration::from_secs(24 * 3_600);
 /// While the spool has room, reading it rests this many times as long as it worked, which leaves the CPU to the servers.
-const REST: u32 = 19;
+const REST: u32 = 9;
 /// Labels of one command, so that no step of the core takes long.
 const LABELS_AT_ONCE: usize = 4_096;
 
