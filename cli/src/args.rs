@@ -27,7 +27,7 @@ mod overview;
 pub(crate) mod privacy;
 
 pub(crate) use feedback::{Feedback, FeedbackAction, Label};
-pub(crate) use models::{Infer, Model, ModelAction, Package, Reference, Search};
+pub(crate) use models::{Infer, Model, ModelAction, Publish, Reference, Search};
 pub(crate) use node::{IsolationArg, Node, NodeAction, NodeView, Run};
 
 /// Evaluate, serve and share models, and compare them on private real-world data
@@ -306,7 +306,8 @@ pub(crate) struct Identities {
 pub(crate) struct Evaluate {
     /// Releases, paths (./risk.onnx) or language models on a server (qwen3:8b)
     ///
-    /// Write package directories and model files as paths, such as ./risk.onnx.
+    /// Write package directories and model files as paths, such as ./risk.onnx, and models on the Hugging Face Hub as
+    /// hf:OWNER/NAME.
     #[arg(required_unless_present_any = ["scores", "forget", "save_task", "example"], value_name = "MODEL")]
     pub(crate) references: Vec<String>,
     /// Registered dataset, a data file or directory, or feedback:MODEL

@@ -30,6 +30,7 @@ pub(crate) mod packages;
 mod passphrase;
 pub(crate) mod privacy;
 pub(crate) mod ps;
+pub(crate) mod publish;
 pub(crate) mod pull;
 mod reach;
 pub(crate) mod reference;
@@ -37,6 +38,7 @@ mod releases;
 mod servables;
 pub(crate) mod serve;
 pub(crate) mod simulate;
+mod sources;
 mod spec_files;
 pub(crate) mod subscriptions;
 

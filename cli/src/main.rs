@@ -109,7 +109,7 @@ fn model(global: &Global, action: &ModelAction, out: &Output) -> anyhow::Result<
     match action {
         ModelAction::Import(args) => commands::packages::import(global, args, out),
         ModelAction::Check(args) => commands::packages::check(global, args, out),
-        ModelAction::Publish(args) => commands::models::publish(global, args, out),
+        ModelAction::Publish(args) => commands::publish::publish(global, args, out),
         ModelAction::Search(args) => commands::models::search(global, args, out),
         ModelAction::Show(args) => commands::models::show(global, args, out),
         ModelAction::Pull(args) => commands::pull::pull(global, args, out),

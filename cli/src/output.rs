@@ -9,7 +9,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::text::{inert, inert_json};
+use crate::text::{inert, inert_json, plain};
 
 /// Times a second that a program is told of progress.
 const PROGRESS_HZ: u8 = 5;
@@ -78,6 +78,19 @@ impl Output {
         }
     }
 
+    /// A warning that must be seen before the command ends. With `--json --progress` it is a line of JSON.
+    pub(crate) fn warning(&self, text: &str) {
+        if self.json && self.progress {
+            Self::err(&inert_json(&json!({ "warning": text }).to_string()));
+        }
+        self.note(&format!("warning: {}", plain(text)));
+    }
+
+    /// Whether a user at a terminal sees notes and progress.
+    pub(crate) fn is_watched(&self) -> bool {
+        self.terminal && !self.json && !self.quiet
+    }
+
     /// Why it failed, with the causes behind it.
     pub(crate) fn error(&self, code: &str, error: &anyhow::Error) {
         if self.json {
@@ -127,7 +140,7 @@ impl Output {
     }
 
     fn target(&self) -> ProgressDrawTarget {
-        if self.terminal && !self.json && !self.quiet {
+        if self.is_watched() {
             ProgressDrawTarget::stderr()
         } else if self.json && self.progress {
             ProgressDrawTarget::term_like_with_hz(Box::new(ProgressLines), PROGRESS_HZ)

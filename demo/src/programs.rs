@@ -1,6 +1,6 @@
 //! Where the built programs are, and how one is started.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,6 +17,7 @@ const LEASH: &str = "fieldmark-leash";
 pub struct Programs {
     folder: PathBuf,
     trace: Option<fn(&str)>,
+    variables: Vec<(String, OsString)>,
 }
 
 impl Programs {
@@ -29,14 +30,15 @@ impl Programs {
             let path = folder.join(program);
             ensure!(
                 path.is_file(),
-                "{} not found; install it from the same source as fieldmark, for example with `cargo install --git URL \
-                 fieldmark-demo`",
+                "{} not found; install it from the same source as fieldmark (the crate fieldmark-demo; see \
+                 docs/operations.md)",
                 path.display()
             );
         }
         Ok(Self {
             folder: folder.to_owned(),
             trace: None,
+            variables: Vec::new(),
         })
     }
 
@@ -63,6 +65,13 @@ impl Programs {
         }
     }
 
+    /// Sets an environment variable for every command.
+    #[must_use]
+    pub fn with_env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
+        self.variables.push((name.to_owned(), value.as_ref().to_owned()));
+        self
+    }
+
     /// A command that starts `program` on a leash and in a process group of its own.
     #[must_use]
     pub fn command(&self, program: &str) -> Command {
@@ -77,7 +86,8 @@ impl Programs {
             .arg(std::process::id().to_string())
             .arg(program)
             .process_group(0)
-            .env_remove("FIELDMARK_DATA");
+            .env_remove("FIELDMARK_DATA")
+            .envs(self.variables.iter().cloned());
         command
     }
 
@@ -138,6 +148,7 @@ mod tests {
     #[test]
     fn a_command_is_told_as_it_would_be_typed() {
         let programs = Programs {
+            variables: Vec::new(),
             folder: PathBuf::from("/target/debug"),
             trace: None,
         };
@@ -154,7 +165,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let error = Programs::in_folder(folder.path()).unwrap_err().to_string();
         assert!(
-            error.contains("fieldmark") && error.contains("cargo install"),
+            error.contains("fieldmark") && error.contains("docs/operations.md"),
             "{error}"
         );
     }

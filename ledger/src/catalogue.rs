@@ -197,7 +197,8 @@ fn matches(view: &ReleaseView, query: &Query) -> bool {
         "{}@{} {} {}",
         release.name, release.version, release.summary, release.task
     );
-    for more in release.tags.iter().chain(&view.author_name) {
+    let source = release.origin.as_ref().map(|origin| &origin.source);
+    for more in release.tags.iter().chain(&view.author_name).chain(source) {
         text.push(' ');
         text.push_str(more);
     }

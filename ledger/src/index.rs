@@ -75,8 +75,8 @@ pub(crate) enum Index {
     Participations = b'p',
 }
 
-/// Raised with every index that earlier programs did not write.
-const LAYOUT: u32 = 1;
+/// Raised with every index that earlier programs did not write, and with every runtime, whose releases they could not read.
+const LAYOUT: u32 = 2;
 const LAYOUT_KEY: &[u8] = &[0];
 /// Records whose entries are written at a time.
 const PAGE: usize = 512;

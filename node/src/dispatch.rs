@@ -5,10 +5,11 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use fieldmark_blobs::BlobEndpoint;
+use fieldmark_node_core::blobs::Provider;
 use fieldmark_node_core::compute::{self, Job, JobResult};
 use fieldmark_node_core::io::{Input, JobId, Output};
 use fieldmark_protocol::aggregation::BatchId;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::handle::NodeHandle;
@@ -37,6 +38,13 @@ impl Slots {
     }
 }
 
+/// A job that is being worked on.
+struct Running {
+    task: AbortHandle,
+    /// The providers that were added to a fetch.
+    providers: watch::Sender<Vec<Provider>>,
+}
+
 /// Does what the machines ask for, until they end.
 pub(crate) async fn run(
     handle: NodeHandle,
@@ -48,7 +56,7 @@ pub(crate) async fn run(
     let slots = Arc::new(Slots::new());
     let mut jobs = JoinSet::new();
     let mut alarm: Option<AbortHandle> = None;
-    let mut running: BTreeMap<JobId, AbortHandle> = BTreeMap::new();
+    let mut running: BTreeMap<JobId, Running> = BTreeMap::new();
     while let Some(output) = outputs.recv().await {
         while jobs.try_join_next().is_some() {}
         let output = match network::command(output, &handle.counters) {
@@ -77,47 +85,56 @@ pub(crate) async fn run(
             Output::Compute { job, work } => {
                 let (handle, endpoint, inputs) = (handle.clone(), endpoint.clone(), inputs.clone());
                 let slots = Arc::clone(&slots);
-                running.retain(|_, job| !job.is_finished());
+                running.retain(|_, job| !job.task.is_finished());
+                let (providers, added) = watch::channel(Vec::new());
                 let task = jobs.spawn(async move {
-                    let result = work_on(*work, &handle, &endpoint, &slots).await;
+                    let result = work_on(*work, &handle, &endpoint, &slots, added).await;
                     if let Some(result) = result {
                         // A node that ends does its jobs again after its next start.
                         let _ = inputs.send(Input::Done { job, result }).await;
                     }
                 });
-                running.insert(job, task);
+                running.insert(job, Running { task, providers });
             }
-            Output::Cancel { job } => {
-                if let Some(job) = running.remove(&job) {
-                    job.abort();
+            Output::Cancel { job } => running.remove(&job).iter().for_each(|job| job.task.abort()),
+            Output::Providers { job, providers } => {
+                if let Some(job) = running.get(&job) {
+                    job.providers.send_modify(|added| added.extend(providers));
                 }
             }
-            Output::Reply { id, result } => handle.reply(id, result),
-            Output::Holdings(now) => {
-                *handle
-                    .counters
-                    .holdings
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner) = now;
-            }
-            Output::Clock { ahead_ms } => {
-                *handle
-                    .counters
-                    .clock_ahead_ms
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner) = ahead_ms;
-            }
-            Output::Event(event) => {
-                // Nobody has to watch.
-                let _ = handle.events.send(event);
-            }
-            _ => {}
+            output => report(output, &handle),
         }
     }
 }
 
+/// Passes on what is meant for users.
+fn report(output: Output, handle: &NodeHandle) {
+    let counters = &handle.counters;
+    match output {
+        Output::Reply { id, result } => handle.reply(id, result),
+        Output::Holdings(now) => *counters.holdings.lock().unwrap_or_else(PoisonError::into_inner) = now,
+        Output::Clock { ahead_ms } => {
+            *counters
+                .clock_ahead_ms
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = ahead_ms;
+        }
+        Output::Event(event) => {
+            // Nobody has to watch.
+            let _ = handle.events.send(event);
+        }
+        _ => {}
+    }
+}
+
 /// Runs one job; `None` only when the node ends meanwhile.
-async fn work_on(job: Job, handle: &NodeHandle, endpoint: &BlobEndpoint, slots: &Slots) -> Option<JobResult> {
+async fn work_on(
+    job: Job,
+    handle: &NodeHandle,
+    endpoint: &BlobEndpoint,
+    slots: &Slots,
+    added: watch::Receiver<Vec<Provider>>,
+) -> Option<JobResult> {
     // A receiver that is slow to answer holds up no evaluation.
     if let Job::Post(post) = job {
         return Some(JobResult::Posted(
@@ -150,11 +167,17 @@ async fn work_on(job: Job, handle: &NodeHandle, endpoint: &BlobEndpoint, slots: 
         Job::Fetch {
             blob,
             size,
-            provider,
-            addresses,
-        } => JobResult::Fetched(
-            downloads::fetch(endpoint, &handle.counters, blob, size, provider, &addresses).await,
-        ),
+            providers,
+            later,
+        } => {
+            let fetch = downloads::Fetch {
+                endpoint,
+                counters: &handle.counters,
+                providers,
+                added,
+            };
+            JobResult::Fetched(Box::pin(fetch.run((blob, size), &later)).await)
+        }
         pure => tokio::task::spawn_blocking(move || compute::run(&pure))
             .await
             .ok()??,

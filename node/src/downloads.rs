@@ -3,18 +3,24 @@
 //! Nodes tell their private addresses too. Elsewhere those are other people's machines, so they are dialled only where the
 //! node was met in that network itself.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::pin;
 use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fieldmark_blobs::{BlobEndpoint, FetchError, Provider};
-use fieldmark_libp2p::{Multiaddr, Protocol, is_reachable, scope_of};
+use fieldmark_blobs::{BlobEndpoint, FetchError, Unfinished};
+use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, is_reachable, scope_of};
+use fieldmark_node_core::blobs::{FetchFailure, Provider};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_store::BlobHash;
-use futures::future::join_all;
-use tokio::time::timeout;
+use futures::future::{BoxFuture, join_all};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use tokio::sync::watch;
+use tokio::time::{Instant, interval, sleep, timeout};
 
 use crate::handle::Counters;
 
@@ -32,48 +38,208 @@ const THROUGH_RELAY: &str =
 const RELAYED_BYTES_MAX: u64 = 16_000_000;
 /// Longest wait for a host name.
 const NAME_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time between two looks for new providers, and for readers of other blobs.
+const LOOK: Duration = Duration::from_millis(50);
+/// Time until a provider that cannot be dialled is looked at again, and until a blob for a reader is tried again.
+const AGAIN: Duration = Duration::from_secs(2);
+/// Most blobs that are fetched for readers beside the job's own. Each takes one of the eight connections that a provider allows.
+const FOR_READERS_MAX: usize = 6;
 
-/// Fetches one blob from a provider that is at `addresses`, as `host:port`, best first. A killed or cancelled fetch goes
-/// on where it was.
-///
-/// # Errors
-/// What a user is told: who, what, why, and what helps.
-pub(crate) async fn fetch(
-    endpoint: &BlobEndpoint,
-    counters: &Counters,
-    blob: ContentHash,
+/// A blob and its size.
+type Blob = (ContentHash, u64);
+
+/// One fetch job.
+pub(crate) struct Fetch<'a> {
+    pub(crate) endpoint: &'a BlobEndpoint,
+    pub(crate) counters: &'a Counters,
+    /// The providers that it began with, best first, and those that were added since.
+    pub(crate) providers: Vec<Provider>,
+    pub(crate) added: watch::Receiver<Vec<Provider>>,
+}
+
+/// Turns the providers of a job into addresses that may be dialled, for one blob.
+struct Locator<'a> {
+    fetch: &'a Fetch<'a>,
     size: u64,
-    provider: PublicKey,
-    addresses: &[String],
-) -> Result<(), String> {
-    let (found, unknown) = resolve(addresses).await;
-    let met = counters
-        .peers
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .get(&provider)
-        .map(|met| met.addr.clone());
-    // Where a relay leads says nothing about where the node is.
-    let is_relayed = met.as_ref().map(|addr| scope_of(addr).is_none());
-    let addrs = leading_there(&found, met);
-    if addrs.is_empty() {
-        match is_relayed {
-            None if !found.is_empty() => return Err(BEHIND_ROUTER.to_owned()),
-            Some(true) if size > RELAYED_BYTES_MAX => return Err(THROUGH_RELAY.to_owned()),
-            _ => {}
+    /// How many of the job's providers have been looked at.
+    seen: usize,
+    resolving: FuturesUnordered<BoxFuture<'static, Resolved>>,
+    located: watch::Sender<Vec<fieldmark_blobs::Provider>>,
+    /// Providers that are not dialled, with the reason and the time of the last look.
+    refused: BTreeMap<PublicKey, (Resolved, &'static str, Instant)>,
+    /// Host names that lead nowhere, by provider.
+    unknown: BTreeMap<PublicKey, Vec<String>>,
+}
+
+/// A node, its addresses, and its host names that do not resolve.
+type Resolved = (PublicKey, (Vec<SocketAddr>, Vec<String>));
+
+impl Fetch<'_> {
+    /// Fetches a blob, and meanwhile those of the `later` ones that a reader waits for. A killed or cancelled fetch goes on where
+    /// it was.
+    ///
+    /// # Errors
+    /// What a user is told of each provider: who, what, why, and what helps.
+    pub(crate) async fn run(&self, blob: Blob, later: &[Blob]) -> Result<(), FetchFailure> {
+        let store = self.endpoint.store();
+        let (mut main, mut is_done) = (pin!(self.blob(blob)), false);
+        let mut others = FuturesUnordered::<BoxFuture<'_, (ContentHash, bool)>>::new();
+        let mut running = BTreeSet::new();
+        let mut looks = interval(LOOK);
+        while !is_done || !others.is_empty() {
+            tokio::select! {
+                fetched = &mut main, if !is_done => {
+                    fetched?;
+                    is_done = true;
+                }
+                Some((other, fetched)) = others.next() => {
+                    // Once the job's own blob is here, a failure is left to the job of that blob.
+                    if is_done && !fetched {
+                        break;
+                    }
+                    running.remove(&other);
+                }
+                _ = looks.tick() => for other in later {
+                    let hash = BlobHash(*other.0.as_bytes());
+                    let is_awaited = !store.preferred(&hash).is_empty() && !store.contains(&hash);
+                    if is_awaited && running.len() < FOR_READERS_MAX && running.insert(other.0) {
+                        others.push(self.for_reader(*other).boxed());
+                    }
+                },
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether the blob is here; after a pause where it is not.
+    async fn for_reader(&self, blob: Blob) -> (ContentHash, bool) {
+        let is_here = self.blob(blob).await.is_ok();
+        if !is_here {
+            sleep(AGAIN).await;
+        }
+        (blob.0, is_here)
+    }
+
+    async fn blob(&self, (blob, size): Blob) -> Result<(), FetchFailure> {
+        let hash = BlobHash(*blob.as_bytes());
+        // A file that another version shares needs no provider.
+        if self.endpoint.store().size(&hash) == Some(size) {
+            return Ok(());
+        }
+        let mut locator = Locator::new(self, size);
+        let located = locator.located.subscribe();
+        // A slow name server delays only the providers that need it.
+        locator.look();
+        while located.borrow().is_empty() {
+            match locator.resolving.next().await {
+                Some(resolved) => locator.locate(resolved),
+                None => return Err(locator.failure(0, &[])),
+            }
+        }
+        let mut fetching = self.endpoint.fetch_from(located, hash, size, None).boxed();
+        let mut looks = interval(LOOK);
+        let fetched = loop {
+            tokio::select! {
+                biased;
+                Some(resolved) = locator.resolving.next() => locator.locate(resolved),
+                _ = looks.tick() => locator.look(),
+                fetched = &mut fetching => break fetched,
+            }
+        };
+        let bytes = fetched
+            .as_ref()
+            .map_or_else(|failed| failed.bytes, |report| report.bytes);
+        self.counters
+            .blob_bytes_fetched
+            .fetch_add(bytes, Ordering::Relaxed);
+        fetched
+            .map(drop)
+            .map_err(|Unfinished { bytes, errors }| locator.failure(bytes, &errors))
+    }
+}
+
+impl<'a> Locator<'a> {
+    fn new(fetch: &'a Fetch<'a>, size: u64) -> Self {
+        Self {
+            fetch,
+            size,
+            seen: 0,
+            resolving: FuturesUnordered::new(),
+            located: watch::Sender::new(Vec::new()),
+            refused: BTreeMap::new(),
+            unknown: BTreeMap::new(),
         }
     }
-    let provider = Provider {
-        node_key: *provider.as_bytes(),
-        addrs,
-    };
-    let hash = BlobHash(*blob.as_bytes());
-    let report = endpoint.fetch(&provider, hash, size, None).await;
-    let report = report.map_err(|error| explain(&error, &unknown))?;
-    counters
-        .blob_bytes_fetched
-        .fetch_add(report.bytes, Ordering::Relaxed);
-    Ok(())
+
+    /// Resolves new providers, and looks again at refused ones: they may have connected, or left their relay.
+    fn look(&mut self) {
+        let added = self.fetch.added.borrow();
+        for Provider { node, addresses } in self
+            .fetch
+            .providers
+            .iter()
+            .chain(&*added)
+            .skip(self.seen)
+            .cloned()
+        {
+            self.seen += 1;
+            self.resolving
+                .push(async move { (node, resolve(&addresses).await) }.boxed());
+        }
+        drop(added);
+        let due = self
+            .refused
+            .extract_if(.., |_, (.., since)| since.elapsed() >= AGAIN);
+        for (_, (resolved, ..)) in due.collect::<Vec<_>>() {
+            self.locate(resolved);
+        }
+    }
+
+    fn locate(&mut self, resolved: Resolved) {
+        let (node, (found, unknown)) = &resolved;
+        let peers = self
+            .fetch
+            .counters
+            .peers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let met = peers.get(node).map(|met| met.addr.clone());
+        drop(peers);
+        // Where a relay leads says nothing about where the node is.
+        let is_relayed = met.as_ref().map(|addr| scope_of(addr).is_none());
+        let addrs = leading_there(found, met);
+        let refusal = match is_relayed {
+            None if addrs.is_empty() && !found.is_empty() => BEHIND_ROUTER,
+            Some(true) if addrs.is_empty() && self.size > RELAYED_BYTES_MAX => THROUGH_RELAY,
+            _ => {
+                self.unknown.insert(*node, unknown.clone());
+                let node_key = *node.as_bytes();
+                return self
+                    .located
+                    .send_modify(|located| located.push(fieldmark_blobs::Provider { node_key, addrs }));
+            }
+        };
+        self.refused.insert(*node, (resolved, refusal, Instant::now()));
+    }
+
+    /// What the machines are told. An error of this node counts for every provider.
+    fn failure(&self, bytes: u64, errors: &[(Option<NodeKey>, FetchError)]) -> FetchFailure {
+        let mut causes = Vec::new();
+        for (node, unknown) in &self.unknown {
+            let is_its = |peer: &Option<NodeKey>| peer.is_none_or(|peer| peer == *node.as_bytes());
+            let error = errors.iter().find(|(peer, _)| is_its(peer));
+            causes.extend(error.map(|(_, error)| (*node, explain(error, unknown))));
+        }
+        causes.extend(
+            self.refused
+                .iter()
+                .map(|(node, (_, cause, _))| (*node, (*cause).to_owned())),
+        );
+        FetchFailure {
+            has_moved: bytes > 0,
+            causes,
+        }
+    }
 }
 
 /// Those of a node's addresses that lead to it from here, given where it was met if it is connected.
@@ -152,6 +318,70 @@ mod tests {
             _dir: dir,
             endpoint: started.unwrap().0,
             key: PublicKey::new(fieldmark_libp2p::public_key_of(&[seed; 32]).unwrap()),
+        }
+    }
+
+    fn job<'a>(
+        endpoint: &'a BlobEndpoint,
+        counters: &'a Counters,
+        node: PublicKey,
+        addresses: &[String],
+    ) -> Fetch<'a> {
+        let addresses = addresses.to_vec();
+        Fetch {
+            endpoint,
+            counters,
+            providers: vec![Provider { node, addresses }],
+            added: watch::channel(Vec::new()).1,
+        }
+    }
+
+    /// Fetches from one provider, and returns what a user is told of it.
+    async fn fetch(
+        endpoint: &BlobEndpoint,
+        counters: &Counters,
+        blob: ContentHash,
+        size: u64,
+        node: PublicKey,
+        addresses: &[String],
+    ) -> Result<(), String> {
+        let fetched = job(endpoint, counters, node, addresses)
+            .run((blob, size), &[])
+            .await;
+        fetched.map_err(|mut failure| failure.causes.remove(0).1)
+    }
+
+    #[tokio::test]
+    async fn a_later_blob_that_a_reader_waits_for_does_not_wait_for_its_turn() {
+        let server = node(1, None);
+        let import = |bytes: &[u8]| server.endpoint.store().import_bytes(bytes).unwrap();
+        let [first, awaited, other] = [&b"first"[..], b"awaited", b"the other one"].map(import);
+        // The first blob never comes.
+        let endpoint = server.endpoint.clone();
+        let carrier: Carrier =
+            Arc::new(
+                move |peer, request| match request.get(1..33) == Some(&first.hash.0[..]) {
+                    true => std::future::pending().boxed(),
+                    false => {
+                        let endpoint = endpoint.clone();
+                        async move { Ok(endpoint.answer(peer, request).await) }.boxed()
+                    }
+                },
+            );
+        let (client, counters) = (node(2, Some(carrier)), Counters::default());
+        let store = client.endpoint.store();
+        store.prefer(&awaited.hash, 0);
+        let [first, later @ ..] =
+            [first, awaited, other].map(|blob| (ContentHash::new(blob.hash.0), blob.size));
+        let job = job(&client.endpoint, &counters, server.key, &[]);
+        let reading = async {
+            while !store.contains(&awaited.hash) {
+                sleep(LOOK).await;
+            }
+        };
+        tokio::select! {
+            ended = Box::pin(job.run(first, &later)) => panic!("{ended:?}"),
+            () = reading => assert_eq!(store.present(&other.hash).unwrap(), None),
         }
     }
 

@@ -191,7 +191,7 @@ impl From<ExplainError> for Ended {
         Self(invalid(match error {
             ExplainError::Budget { parts, .. } => {
                 format!(
-                    "explaining {parts} features would take too long on the node; run `fieldmark explain` on a file instead"
+                    "explaining {parts} features would take too long on the node; use `fieldmark explain` with a file instead"
                 )
             }
             error => error.to_string(),

@@ -119,7 +119,7 @@ impl Counters {
         unreached.retain(|known, _| known != addr && (peer.is_none() || known.iter().last() != peer));
     }
 
-    fn is_catching_up(&self) -> bool {
+    pub(crate) fn is_catching_up(&self) -> bool {
         let looked = *self.looked.lock().unwrap_or_else(PoisonError::into_inner);
         looked.is_some_and(|looked| looked.elapsed() < CATCH_UP)
     }

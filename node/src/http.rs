@@ -14,6 +14,7 @@ pub mod challenges;
 pub mod failure;
 pub mod guard;
 pub mod held;
+pub mod hub;
 pub mod identities;
 pub mod invites;
 pub mod issues;
@@ -99,6 +100,7 @@ fn about_models() -> OpenApiRouter<NodeHandle> {
     OpenApiRouter::default()
         .routes(routes!(models::list, models::exchange::publish))
         .routes(routes!(models::show, held::remove))
+        .routes(routes!(models::exchange::preview))
         .routes(routes!(models::exchange::sample))
         .routes(routes!(held::withdraw))
         .routes(routes!(held::holders))

@@ -78,15 +78,19 @@ pub(crate) fn command(output: Output, counters: &Counters) -> Result<Option<NetC
     }))
 }
 
+/// Whether a peer at this address is on another machine.
+fn is_elsewhere(addr: &Multiaddr) -> bool {
+    // A node of the same machine comes from one of its addresses, which the system reaches by the same one.
+    let is_here = || ip_of(addr).is_some_and(|ip| own_address_towards(ip) == Some(ip));
+    scope_of(addr).is_some_and(|scope| scope > Scope::Machine) && !is_here()
+}
+
 /// What a net event is to the machines, if anything.
 fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
     let peers = || counters.peers.lock().unwrap_or_else(PoisonError::into_inner);
     Some(match event {
         NetEvent::Connected { peer, addr, inbound } => {
-            // A node of the same machine comes from one of its addresses, which the system reaches by the same one.
-            let is_here = || ip_of(&addr).is_some_and(|ip| own_address_towards(ip) == Some(ip));
-            let elsewhere = scope_of(&addr).is_some_and(|scope| scope > Scope::Machine) && !is_here();
-            if inbound && elsewhere {
+            if inbound && is_elsewhere(&addr) {
                 counters.reached.store(true, Ordering::Relaxed);
             }
             counters.answers(&addr, &peer);
@@ -97,6 +101,12 @@ fn input(event: NetEvent, counters: &Counters) -> Option<Input> {
                 counters.looks_for_news();
             }
             Input::Connected { peer }
+        }
+        NetEvent::Moved { visitors } => {
+            if !visitors.iter().any(is_elsewhere) {
+                counters.reached.store(false, Ordering::Relaxed);
+            }
+            return None;
         }
         NetEvent::Direct { peer, addr, inbound } => {
             peers().insert(PublicKey::new(peer), Met { addr, inbound });
@@ -219,6 +229,21 @@ impl Reached {
         }
     }
 
+    /// Takes note of addresses that came or went; returns whether any did.
+    pub(crate) fn moved(&mut self, event: &NetEvent) -> bool {
+        let listening = &mut self.listening;
+        match event {
+            NetEvent::Listening { addr } if !listening.contains(addr) => listening.push(addr.clone()),
+            NetEvent::Deaf { addr } => listening.retain(|held| held != addr),
+            NetEvent::Elsewhere { forwarded, relayed } => {
+                self.forwarded.clone_from(forwarded);
+                self.relayed.clone_from(relayed);
+            }
+            _ => return false,
+        }
+        true
+    }
+
     /// What others are told, best first.
     pub(crate) fn describe(&self) -> Vec<Multiaddr> {
         let mut told = reach::told(&[&self.announce[..], &self.forwarded].concat(), &self.listening);
@@ -274,7 +299,7 @@ impl Pump {
                         continue;
                     }
                     Some(event) => {
-                        if self.moved(&event) {
+                        if self.reached.moved(&event) {
                             changed = Some(Instant::now());
                         }
                         let input = input(event, &self.handle.counters);
@@ -294,21 +319,6 @@ impl Pump {
                 return;
             }
         }
-    }
-
-    /// Takes note of addresses that came or went; returns whether any did.
-    fn moved(&mut self, event: &NetEvent) -> bool {
-        let listening = &mut self.reached.listening;
-        match event {
-            NetEvent::Listening { addr } if !listening.contains(addr) => listening.push(addr.clone()),
-            NetEvent::Deaf { addr } => listening.retain(|held| held != addr),
-            NetEvent::Elsewhere { forwarded, relayed } => {
-                self.reached.forwarded.clone_from(forwarded);
-                self.reached.relayed.clone_from(relayed);
-            }
-            _ => return false,
-        }
-        true
     }
 
     /// Answers a request for blobs that came over libp2p; above the bound the peer tries again.

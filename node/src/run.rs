@@ -24,6 +24,7 @@ use tokio::task::JoinSet;
 
 use crate::handle::{NodeHandle, Parts, Ready};
 use crate::home::{Home, Role};
+use crate::http::hub::HubOptions;
 use crate::network::{Pump, Reached};
 use crate::reach::Places;
 use crate::runners::Runners;
@@ -50,6 +51,8 @@ pub struct RunOptions {
     pub api: Option<SocketAddr>,
     /// Address of the public pages.
     pub pages: Option<SocketAddr>,
+    /// Address and token of the model hub.
+    pub hub: Option<HubOptions>,
     /// Address of the blob plane.
     pub blobs: Option<SocketAddr>,
     /// Where others reach this node beside its own addresses; added to `network.toml`'s.
@@ -155,8 +158,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     let _ = handle.net.set(net.commands.clone());
     let carrier = network::carrier(net.commands.clone());
     let bound = Bound::new(&handle, &options, places.blobs, carrier).await?;
-    let listening = listening(&mut net_events, &handle, &places).await;
-    let reached = Reached::new(announced(&home, &options, &listening)?, listening, bound.blobs);
+    let reached = reached(&mut net_events, &handle, &options, (&places, bound.blobs)).await?;
 
     let core = core(&home)?;
     let (ended, core_end) = tokio::sync::oneshot::channel();
@@ -294,6 +296,7 @@ struct Bound {
     blobs: SocketAddr,
     api: (TcpListener, SocketAddr),
     pages: Option<(TcpListener, SocketAddr)>,
+    hub: Option<((TcpListener, SocketAddr), HubOptions)>,
 }
 
 impl Bound {
@@ -314,11 +317,16 @@ impl Bound {
             Some(address) => Some(bind("the pages", address).await?),
             None => None,
         };
+        let hub = match &options.hub {
+            Some(hub) => Some((bind("the hub", hub.address()).await?, hub.clone())),
+            None => None,
+        };
         Ok(Self {
             endpoint,
             blobs,
             api,
             pages,
+            hub,
         })
     }
 
@@ -330,6 +338,7 @@ impl Bound {
             node_key: home.node_key.public(),
             api: self.api.1,
             pages: self.pages.as_ref().map(|(_, address)| *address),
+            hub: self.hub.as_ref().map(|((_, address), _)| *address),
             blobs: reach::blobs(&told, self.blobs),
             multiaddrs: told.iter().map(ToString::to_string).collect(),
         }
@@ -339,6 +348,9 @@ impl Bound {
         tasks.spawn(http::serve(self.api.0, http::api(handle.clone())));
         if let Some((listener, _)) = self.pages {
             tasks.spawn(http::serve(listener, http::pages(handle.clone())));
+        }
+        if let Some(((listener, _), options)) = self.hub {
+            tasks.spawn(http::serve(listener, http::hub::router(handle.clone(), &options)));
         }
         self.endpoint
     }
@@ -430,27 +442,34 @@ fn announced(
     Ok(places.collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-/// The addresses the net listens on, once each that was asked for is up: on all interfaces these are several, which
-/// come one by one. Other events of these first moments are only connections, which the machines must hear of.
-async fn listening(
+/// Where the node is reached, once each address that was asked for is listened on: on all interfaces these are several, which
+/// come one by one. A router may forward a port within these first moments, and the state machines must hear of connections.
+async fn reached(
     events: &mut mpsc::Receiver<fieldmark_libp2p::Event>,
     handle: &NodeHandle,
-    places: &Places,
-) -> Vec<Multiaddr> {
-    let mut found = Vec::new();
+    options: &RunOptions,
+    (places, blobs): (&Places, SocketAddr),
+) -> Result<Reached, NodeError> {
+    let (mut found, mut changes) = (Vec::new(), Vec::new());
     loop {
         let enough = found.len() >= places.listen.len();
         let wait = match enough {
-            true if places.is_local => return found,
+            true if places.is_local => break,
             true => FURTHER_ADDRESSES,
             false => FIRST_ADDRESS,
         };
         match tokio::time::timeout(wait, events.recv()).await {
             Ok(Some(fieldmark_libp2p::Event::Listening { addr })) => found.push(addr),
+            Ok(Some(event @ fieldmark_libp2p::Event::Elsewhere { .. })) => changes.push(event),
             Ok(Some(event)) => network::early(event, handle).await,
-            _ => return found,
+            _ => break,
         }
     }
+    let mut reached = Reached::new(announced(&handle.home, options, &found)?, found, blobs);
+    for event in &changes {
+        reached.moved(event);
+    }
+    Ok(reached)
 }
 
 pub(crate) fn core(home: &Home) -> Result<NodeCore, NodeError> {

@@ -4,6 +4,7 @@ use serde::Deserialize;
 
 use crate::card::{Card, CardError};
 use crate::release::{Artifact, Release, ReleaseError};
+use crate::task::SCORER_VERSION;
 use crate::{RecordId, Runtime};
 
 mod language;
@@ -174,6 +175,7 @@ impl Manifest {
             described: self.is_described(),
             trained: None,
             measured_from: self.measured_from(),
+            origin: None,
         };
         release.check()?;
         self.check_adapters(&release)?;
@@ -190,6 +192,10 @@ impl Manifest {
 
     /// The least version of tasks that measure what the release's other fields do not tell.
     fn measured_from(&self) -> u32 {
+        // Earlier versions tokenize only for ONNX.
+        if self.tokenizer.is_some() && self.model.runtime == Runtime::TorchScript {
+            return SCORER_VERSION;
+        }
         let are_independent = |output: &Output| output.role.is_some_and(Role::is_independent);
         let is_newer = |tokenizer: &Tokenizer| self.inputs.len() > 1 || !tokenizer.prefix.is_empty();
         let mut pictures = self.inputs.iter().filter_map(|input| input.picture.as_ref());
@@ -200,6 +206,14 @@ impl Manifest {
     }
 
     fn check_tokenizer(&self) -> Result<(), DescriptionError> {
+        if let Some(tokenizer) = self.tokenizer.as_ref().filter(|tokenizer| tokenizer.pad_to_max)
+            && (tokenizer.length_max.is_none() || self.model.runtime != Runtime::TorchScript)
+        {
+            return Err(DescriptionError {
+                of: "[tokenizer]".to_owned(),
+                problem: "pad_to_max needs length_max, and applies only to TorchScript models".to_owned(),
+            });
+        }
         let is_text = |input: &Input| input.datatype == "BYTES" && matches!(input.shape[..], [-1 | 1]);
         let takes_texts = matches!(self.inputs.len(), 1 | 2) && self.inputs.iter().all(is_text);
         if self.tokenizer.is_none() || takes_texts {
@@ -323,6 +337,22 @@ shape = [-1, 10]
                 "{rounding}"
             );
         }
+    }
+
+    #[test]
+    fn torchscript_with_a_tokenizer_needs_newer_tasks() {
+        let parse = |runtime: &str, keys: &str| {
+            Manifest::parse(&format!(
+                "[model]\nname = 'a'\nversion = '1.0.0'\nruntime = '{runtime}'\nartifact = 'm'\n\
+                 [tokenizer]\nfile = 't'\n{keys}\n[[input]]\nname = 'text'\ndatatype = 'BYTES'\nshape = [-1]\n\
+                 [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\n"
+            ))
+        };
+        assert_eq!(parse("onnx", "").unwrap().measured_from(), 0);
+        assert_eq!(parse("torchscript", "").unwrap().measured_from(), SCORER_VERSION);
+        assert!(parse("torchscript", "pad_to_max = true\nlength_max = 8").is_ok());
+        assert!(parse("torchscript", "pad_to_max = true").is_err());
+        assert!(parse("onnx", "pad_to_max = true\nlength_max = 8").is_err());
     }
 
     #[test]

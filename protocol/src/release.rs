@@ -12,6 +12,9 @@ use crate::{RecordId, Runtime, wire};
 
 mod example;
 mod labels;
+mod origin;
+
+pub use origin::HubOrigin;
 
 /// Most files of a package.
 pub const ARTIFACTS_MAX: usize = 64;
@@ -155,6 +158,8 @@ pub struct Release {
     pub trained: Option<RecordId>,
     /// Least version of a task that measures it, where the rest does not tell; else 0.
     pub measured_from: u32,
+    /// Where the model was imported from, if it is republished.
+    pub origin: Option<HubOrigin>,
 }
 
 impl Release {
@@ -202,6 +207,7 @@ impl Release {
         text::free("the licence", &self.license, 128)?;
         text::free("the card's task", &self.task, 128)?;
         text::free("the summary", &self.summary, 1024)?;
+        self.origin.iter().try_for_each(HubOrigin::check)?;
         self.check_length()
     }
 
@@ -419,6 +425,7 @@ fn from_wire(wire: wire::Release) -> Result<Release, ReleaseError> {
         described: wire.described,
         trained,
         measured_from: wire.measured_from,
+        origin: wire.origin.map(Into::into),
     })
 }
 
@@ -462,6 +469,7 @@ fn to_wire(release: &Release) -> wire::Release {
         described: release.described,
         trained: release.trained.map(RecordId::to_vec).unwrap_or_default(),
         measured_from: release.measured_from,
+        origin: release.origin.clone().map(Into::into),
     };
     if wire.encoded_len() > PAYLOAD_BYTES_MAX {
         wire.packed_labels = labels::pack(&wire.labels);

@@ -15,6 +15,7 @@ pub enum Runtime {
     Onnx,
     Python,
     Gguf,
+    Transformers,
     /// A name that this version does not know. Nothing is taken for granted of such releases, and none is run.
     Unknown(String),
 }
@@ -56,8 +57,10 @@ pub enum Artifact {
 
 /// What a package in Python starts with.
 pub const PYTHON_ENTRY: &str = "predict.py";
+/// The entry of a package for Transformers.
+pub const TRANSFORMERS_ENTRY: &str = "config.json";
 
-static TABLE: [Facts; 4] = [
+static TABLE: [Facts; 5] = [
     Facts {
         runtime: Runtime::TorchScript,
         name: "torchscript",
@@ -88,6 +91,17 @@ static TABLE: [Facts; 4] = [
         is_private: true,
         artifact: Artifact::Weights("gguf"),
         runner: "fieldmark-runner-gguf",
+        library: "",
+        has_gradients: false,
+    },
+    Facts {
+        runtime: Runtime::Transformers,
+        name: "transformers",
+        title: "Transformers",
+        is_code: false,
+        is_private: true,
+        artifact: Artifact::Folder(TRANSFORMERS_ENTRY),
+        runner: "fieldmark-runner-python",
         library: "",
         has_gradients: false,
     },

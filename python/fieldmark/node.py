@@ -74,8 +74,8 @@ class Node:
     ) -> Table:
         """Returns a prediction for each row: a `label` and its `probability`, a `value`, a `text`, or the raw outputs.
 
-        `data` is a DataFrame, an array, a list of texts or a file. `model` is a release, or the path of a model file or
-        package directory; a path needs no node. If `data` is an image, its pixels are scaled to `range`.
+        `data` is a DataFrame, an array, a list of texts or a file. `model` is a release, "hf:OWNER/NAME", or the path of
+        a model file or package directory; only a release needs a node. If `data` is an image, its pixels are scaled to `range`.
 
         With `id` or `slice`, the node records the predictions of a release, as `fieldmark serve --feedback` does, and the
         result has the columns by which `feedback` takes their labels. Each is a column of `data`, a sequence with one value
@@ -179,7 +179,7 @@ class Node:
         `data` is a DataFrame, an Arrow table, a file, the name of a registered dataset, or "feedback:MODEL" for the labelled
         requests to a served model. `models` are releases, paths of model files or directories such as "./risk.onnx" (which
         need no node), or language models on a local server such as "qwen3:8b". GGUF files and releases are language models
-        that Fieldmark runs itself.
+        that Fieldmark runs itself. "hf:OWNER/NAME" is downloaded from the Hugging Face Hub.
 
         For language models, `task` is a task file with the prompt, or a list of them: each model and prompt is then a row.
         `judge` is the model that grades responses for an LLM-judge score. `endpoint` lists server URLs, `send_data_to` lists
@@ -255,6 +255,8 @@ class Node:
         name: str | None = None,
         version: str = "1.0.0",
         license: str = "unstated",
+        dry_run: bool = False,
+        confirm_redistribution: bool = False,
     ) -> str:
         """Publishes a model as a signed release and returns its `name@version`.
 
@@ -263,7 +265,11 @@ class Node:
         column names of a DataFrame. An estimator is rejected if the converted model's predictions on these rows differ from
         its own `predict`. `card` is a one-sentence description, or a full model card with a YAML header.
 
-        A package directory already contains all of this, so pass only its path.
+        A package directory already contains all of this, so pass only its path. A name such as "hf:OWNER/NAME" or
+        "ollama:NAME" is imported with its own card. If that model is gated, private or not openly licensed,
+        `confirm_redistribution` must confirm that you may redistribute it.
+
+        Warnings are printed before the release is signed. `dry_run` runs all checks and signs nothing.
 
         >>> from sklearn.datasets import load_iris
         >>> from sklearn.linear_model import LogisticRegression
@@ -277,14 +283,19 @@ class Node:
                 if sample is not None or card or name:
                     raise FieldmarkError(f"{model} is a package directory, which has its own sample, card and name; omit them")
                 folder = Path(model)
+            elif packages.is_named(model):
+                if sample is not None or card:
+                    raise FieldmarkError(f"{model} has its own sample and card; omit them", "usage")
+                folder = packages.imported(str(model), name, scratch, version=version, license=license)
             elif name is None:
                 raise FieldmarkError("a release requires a name: publish(model, sample, card, name=…)")
             else:
                 folder = packages.package(model, sample, name, scratch)
                 packages.describe(folder, card, version=version, license=license)
-            published = self._ask("publish", folder)
+            flags = ["--dry-run"] * dry_run + ["--confirm-redistribution"] * confirm_redistribution
+            published = self._ask("publish", *flags, folder)
         release = f"{published['name']}@{published['version']}"
-        print(_spread(release, published), file=sys.stderr)
+        print(f"{release} passed all checks; nothing was signed." if dry_run else _spread(release, published), file=sys.stderr)
         return release
 
     def withdraw(self, model: str, reason: str) -> None:
@@ -376,7 +387,7 @@ class Node:
         try:
             return ask([*self._home, *words, "--", *models])
         except FieldmarkError as missing:
-            are_paths = all(model.startswith((".", "/")) for model in models)
+            are_paths = all(model.startswith((".", "/", "hf:")) for model in models)
             if are_paths or missing.code not in ("not-found", "no-node"):
                 raise
         return self._ask(*words, "--", *models)

@@ -42,15 +42,33 @@ def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
     return _given(scratch / "model.onnx", sample, scratch / name)
 
 
+def is_named(model: object) -> bool:
+    """Returns whether `model` is a name on the Hugging Face Hub or in the Ollama store."""
+    return isinstance(model, str) and model.startswith(("hf:", "ollama:"))
+
+
+def imported(model: str, name: str | None, scratch: Path, *, version: str, license: str) -> Path:
+    """Builds a package directory from an `hf:` or `ollama:` name, keeping the model's own card."""
+    stated = [] if license == "unstated" else [f"--license={license}"]
+    folder = scratch / (name or model.partition(":")[2].partition("@")[0].rpartition("/")[2].replace(":", "-") or "model")
+    ask(["import", "--from", model, *stated, "--", folder])
+    _set_version(folder, version)
+    return folder
+
+
 def describe(folder: Path, card: str, *, version: str, license: str) -> None:
     """Writes the version and the model card to a package directory."""
-    manifest = folder / "fieldmark.toml"
-    text = manifest.read_text("utf-8")
-    manifest.write_text(re.sub('(?m)^version = "1.0.0"$', f"version = {json.dumps(version)}", text, count=1), "utf-8")
+    _set_version(folder, version)
     if not card.startswith("---"):
         header = f"license: other\nlicense_name: {json.dumps(license)}"
         card = f"---\n{header}\n---\n\n# {folder.name}\n\n{card}\n"
     (folder / "README.md").write_text(card, "utf-8")
+
+
+def _set_version(folder: Path, version: str) -> None:
+    manifest = folder / "fieldmark.toml"
+    text = manifest.read_text("utf-8")
+    manifest.write_text(re.sub('(?m)^version = "1.0.0"$', f"version = {json.dumps(version)}", text, count=1), "utf-8")
 
 
 def _given(file: Path, sample: Any, folder: Path) -> Path:

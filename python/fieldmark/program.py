@@ -48,6 +48,9 @@ def ask(words: Sequence[str | os.PathLike[str]]) -> Any:
             for line in asked.stderr or []:
                 if line.startswith('{"progress":'):
                     progress.show(_spoken(json.loads(line)["progress"]))
+                elif line.startswith('{"warning":'):
+                    progress.clear()
+                    print(f"warning: {_spoken(json.loads(line)['warning'])}", file=sys.stderr, flush=True)
                 else:
                     said.append(line)
         except BaseException:
@@ -114,6 +117,7 @@ def _spoken(text: str) -> str:
     scratch = re.escape(os.path.join(gettempdir(), SCRATCH)) + r"\w+/"
     # Of a model that is no folder, the version is an argument.
     text = text.replace("raise the version in fieldmark.toml", "raise the version")
+    text = text.replace("--confirm-redistribution", "confirm_redistribution=True")
     if re.search(rf"{scratch}data\.csv", text):
         # The first line of a table is its header, and the first row of a DataFrame is row 0.
         text = re.sub(r"\bline (\d+)", lambda found: f"row {int(found[1]) - 2}", text)

@@ -383,5 +383,6 @@ pub(crate) fn release(name: &str) -> Release {
         described: false,
         trained: None,
         measured_from: 0,
+        origin: None,
     }
 }

@@ -23,8 +23,8 @@ import torch
 from command import fieldmark, imported
 from huggingface_hub import snapshot_download
 from PIL import Image
+from records import QUESTIONS, TEXTS, photos
 from sentence_transformers import CrossEncoder, SentenceTransformer
-from sklearn.datasets import load_sample_images
 from transformers import (
     AutoImageProcessor,
     AutoModel,
@@ -33,34 +33,10 @@ from transformers import (
     AutoTokenizer,
 )
 
-THINGS = ["The film", "Her new novel", "This phone", "The soup", "Der Kaffee", "The hotel near the station"]
-OPINIONS = [
-    "is a delight",
-    "was NOT worth the money!!",
-    "bored me to tears…",
-    "isn't bad, but I expected more",
-    "ist großartig 🎉",
-]
-# The last ones are too long, or hardly texts.
-TEXTS = [f"{thing} {opinion}." for thing, opinion in itertools.product(THINGS, OPINIONS)]
-TEXTS += ["Nothing happens, and then nothing happens again. " * 90, "?", "  two   spaces\tand a tab ", "ＦＵＬＬ width", "4/10"]
-QUESTIONS = ["how was the film", "Which phone is worth its money?", "guter Kaffee", "hotel near station", "?"]
-
 # Texts that are asked at once.
 TOGETHER = 5
 
 Answer = Callable[[Any], Any]
-
-
-def photos() -> Iterator[Image.Image]:
-    """Parts of two photos, of many sizes and proportions."""
-    random = np.random.default_rng(4)
-    for pixels in load_sample_images().images:
-        height, width, _ = pixels.shape
-        for _ in range(15):
-            left, top = random.integers(0, width // 2), random.integers(0, height // 2)
-            wide, high = random.integers(60, width - left), random.integers(60, height - top)
-            yield Image.fromarray(pixels[top : top + high, left : left + wide])
 
 
 def export(model: torch.nn.Module, inputs: dict[str, torch.Tensor], output: str, folder: pathlib.Path) -> None:
@@ -152,9 +128,9 @@ def main(parts: list[str]) -> None:
     print("| model | library | records | greatest difference | equal classes |\n| --- | --- | --- | --- | --- |")
     with tempfile.TemporaryDirectory() as home:
         records = {"texts": TEXTS, "pairs": list(itertools.product(QUESTIONS, TEXTS[:10])), "photos": []}
-        for at, photo in enumerate(photos()):
+        for at, photo in enumerate(photos(crops=15)):
             records["photos"].append(pathlib.Path(home, f"{at}.png"))
-            photo.save(records["photos"][-1])
+            Image.fromarray(photo).save(records["photos"][-1])
         for name, library, make, kind in MODELS:
             if not parts or any(part in name for part in parts):
                 print(compare(name, library, make, records[kind]), flush=True)

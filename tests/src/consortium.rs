@@ -45,14 +45,18 @@ impl Consortium {
     /// # Errors
     /// When a node does not start.
     pub fn with_companies(companies: &'static [&'static str]) -> Result<Self> {
+        Self::with_programs(&Programs::beside_this_test()?, companies)
+    }
+
+    /// The same with other programs.
+    ///
+    /// # Errors
+    /// When a node does not start.
+    pub fn with_programs(programs: &Programs, companies: &'static [&'static str]) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let mut cast = Vec::from(COMMITTEE.map(|name| (name, &["aggregator", "provider"] as &[&str])));
         cast.extend(companies.iter().map(|name| (*name, &["contributor"] as &[&str])));
-        let people = People::init(
-            &Programs::beside_this_test()?,
-            &folder.path().join("nodes"),
-            &cast,
-        )?;
+        let people = People::init(programs, &folder.path().join("nodes"), &cast)?;
         people.trust(&COMMITTEE)?;
         let nodes = Nodes::start(&people, folder.path())?;
         Ok(Self {

@@ -98,6 +98,31 @@ impl Hosts {
         Ok(made)
     }
 
+    /// Makes `count` hosts that everybody can dial.
+    ///
+    /// # Errors
+    /// As [`Hosts::new`].
+    pub fn on_the_internet(programs: &Programs, count: usize) -> Result<Self> {
+        Self::make(programs, count, Subnet::World)
+    }
+
+    /// Moves a host behind the router of a new home, while its programs keep running.
+    ///
+    /// # Errors
+    /// When there is no such host, or the kernel has no nftables.
+    pub fn take_home(&mut self, programs: &Programs, host: usize) -> Result<()> {
+        let number = self.hosts.len() + self.routers.len();
+        let world = self.routers.first().context("no router was made")?;
+        let host = self.hosts.get_mut(host).context("no such host was made")?;
+        let (router, subnet) = (Home::of(1).router(world, programs, number)?, Subnet::Home(number));
+        router.run(&subnet.lan().unwrap_or_default())?;
+        host.namespace.run("ip link delete eth0\n")?;
+        host.place = Place { number: 1, subnet };
+        join(&router, &host.namespace, host.place, "eth0")?;
+        self.routers.push(router);
+        Ok(())
+    }
+
     fn make(programs: &Programs, count: usize, subnet: Subnet) -> Result<Self> {
         let router = Namespace::outer()?;
         router.run(&[AT_ONCE, ROUTER].concat())?;

@@ -2,8 +2,10 @@
 
 mod browser;
 mod consortium;
+mod crowd;
 mod hosts;
 mod language_models;
+mod mock_hub;
 mod models;
 mod python;
 mod server;
@@ -11,6 +13,7 @@ mod torchscript;
 
 pub use browser::{Browser, CHROMIUM, FileServer, Page};
 pub use consortium::{COMPANIES, Consortium, OPERATOR};
+pub use crowd::{Crowd, two_class_package};
 pub use fieldmark_demo::{
     CommandOutput, Digits, LABELS, Node, NodeOptions, Nodes, PAUSE, PIXEL_MAX, Participant, People, Programs,
     Random, Ready, SIDE, SLICES, Spec, answer, together, until,
@@ -18,7 +21,8 @@ pub use fieldmark_demo::{
 pub use fieldmark_skip::{prepared, skip};
 pub use hosts::{Home, Host, Hosts, Line, Running, Traffic, or_skip};
 pub use language_models::{LANGUAGE_MODELS, LanguageServer, SMOL_Q4, TINY, TINY_Q4, gguf, gguf_package};
+pub use mock_hub::MockHub;
 pub use models::{MODELS, Packages, packages, user_cache};
-pub use python::python3;
+pub use python::{python3, transformers_script, with_transformers};
 pub use server::{ProcessUsage, Server, descendants};
 pub use torchscript::{torchscript, torchscript_with_flag};

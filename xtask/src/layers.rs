@@ -44,6 +44,7 @@ const FL: &str = "fieldmark-fl";
 const ACCOUNTING: &str = "fieldmark-accounting";
 const RUNNER: &str = "fieldmark-runner";
 const SANDBOX: &str = "fieldmark-sandbox";
+const TOKENS: &str = "fieldmark-tokens";
 const PYTHON_RUNNER: &str = "fieldmark-runner-python";
 const GGUF_RUNNER: &str = "fieldmark-runner-gguf";
 const ONNX: &str = "fieldmark-runner-onnx";
@@ -54,6 +55,7 @@ const DATA: &str = "fieldmark-node-data";
 const SUPERVISOR: &str = "fieldmark-supervisor";
 const NET: &str = "fieldmark-libp2p";
 const BLOBS: &str = "fieldmark-blobs";
+const SWARM: &str = "fieldmark-swarm";
 const PACKAGE: &str = "fieldmark-package";
 const COMPRESS: &str = "fieldmark-compress";
 const PAGES: &str = "fieldmark-pages";
@@ -71,6 +73,7 @@ const EXPORT: &str = "fieldmark-export";
 const TABLES: &str = "fieldmark-tables";
 const PROMPTS: &str = "fieldmark-prompts";
 const IMPORTS: &str = "fieldmark-imports";
+const SOURCES: &str = "fieldmark-sources";
 const STORE: &str = "fieldmark-store";
 const CARD: &str = "fieldmark-card";
 const RESULTS: &str = "fieldmark-results";
@@ -90,7 +93,7 @@ const XTASK: &str = "xtask";
 const BASE: &[&str] = &[PROTO, PROTOCOL, FL, RESULTS, SCORERS];
 
 /// The node's state machines and what they use.
-const PURE_NODE: &[&str] = &[API, LEDGER, CORE];
+const PURE_NODE: &[&str] = &[API, LEDGER, CORE, SWARM];
 
 /// `node/data`
 const DATASETS: &[&str] = &[DATA, IMAGES, TABLES];
@@ -99,7 +102,7 @@ const DATASETS: &[&str] = &[DATA, IMAGES, TABLES];
 const RUNTIME: &[&str] = &[TENSORS, GPUS, SUPERVISOR, SERVING, SPOOL, LOADGEN];
 
 /// `node/models`, without `export`, which is above `node/eval`.
-const MODELS: &[&str] = &[STORE, CARD, PACKAGE, COMPRESS];
+const MODELS: &[&str] = &[STORE, CARD, PACKAGE, SOURCES, COMPRESS];
 
 /// `node/eval`
 const EVALUATION: &[&str] = &[EVAL, PREDICTION, PROMPTS, PROVIDERS, IMPORTS, EXPLAIN, PIPELINE];
@@ -108,7 +111,7 @@ const EVALUATION: &[&str] = &[EVAL, PREDICTION, PROMPTS, PROVIDERS, IMPORTS, EXP
 const SHELLS: &[&str] = &[ROCKS, NET, BLOBS, HTTP, PAGES];
 
 /// What a runner may use.
-const BELOW_RUNNER: &[&[&str]] = &[&[PROTO, PROTOCOL, TENSORS, SANDBOX]];
+const BELOW_RUNNER: &[&[&str]] = &[&[PROTO, PROTOCOL, TENSORS, SANDBOX, TOKENS]];
 
 /// All libraries, for the packages at the top.
 const LIBRARIES: &[&[&str]] = &[
@@ -156,6 +159,7 @@ const LAYERS: &[Layer] = &[
         "node/runtime/runners/sandbox",
         &[&[PROTO, PROTOCOL, TENSORS, GPUS]],
     ),
+    layer(TOKENS, "node/runtime/runners/tokens", &[&[SANDBOX]]),
     layer(LAUNCHER, "node/runtime/runners/launcher", &[]),
     layer(RUNNER, "node/runtime/runners/torch", BELOW_RUNNER),
     layer(ONNX, "node/runtime/runners/onnx", BELOW_RUNNER),
@@ -168,6 +172,7 @@ const LAYERS: &[Layer] = &[
         "node/models/package",
         &[BASE, DATASETS, RUNTIME, &[STORE, SKIP]],
     ),
+    layer(SOURCES, "node/models/sources", &[&[PROTOCOL, HTTP, PACKAGE]]),
     // It compares variants with their original.
     layer(
         COMPRESS,
@@ -204,7 +209,8 @@ const LAYERS: &[Layer] = &[
     layer(API, "node/api", &[&[PROTO, PROTOCOL, RESULTS]]),
     layer(CORE, "node/core", &[BASE, &[API, LEDGER]]),
     layer(NET, "node/network/libp2p", &[&[PROTOCOL, SKIP]]),
-    layer(BLOBS, "node/network/blobs", &[&[STORE, NET]]),
+    layer(SWARM, "node/network/swarm", &[]),
+    layer(BLOBS, "node/network/blobs", &[&[STORE, NET, SWARM]]),
     layer(PAGES, "node/pages", &[BASE, PURE_NODE, &[CARD, EVAL, EXPLAIN]]),
     layer(
         NODE,
@@ -231,7 +237,7 @@ const LAYERS: &[Layer] = &[
 
 /// Packages without socket, task, file, clock or thread of their own.
 const PURE: &[&str] = &[
-    PROTO, PROTOCOL, RESULTS, SCORERS, API, LEDGER, FL, ACCOUNTING, CORE,
+    PROTO, PROTOCOL, RESULTS, SCORERS, API, LEDGER, FL, ACCOUNTING, CORE, SWARM,
 ];
 
 /// Crates that do IO, wait or start threads.

@@ -174,8 +174,11 @@ impl Wheel {
              leaves its owners\nLicense: Apache-2.0 OR MIT\nRequires-Python: >=3.10\nRequires-Dist: onnxruntime==1.23.2\n\
              Provides-Extra: torch\nRequires-Dist: torch==2.11.0; extra == 'torch'\nProvides-Extra: \
              sklearn\nRequires-Dist: scikit-learn; extra == 'sklearn'\nRequires-Dist: skl2onnx; extra == 'sklearn'\nRequires-Dist: \
-             onnxmltools; extra == 'sklearn'\nRequires-Dist: pandas; extra == 'sklearn'\nDescription-Content-Type: \
-             text/markdown\n\n{readme}"
+             onnxmltools; extra == 'sklearn'\nRequires-Dist: pandas; extra == 'sklearn'\nProvides-Extra: transformers\n\
+             Requires-Dist: transformers~=5.27.1; extra == 'transformers'\nRequires-Dist: torch>=2.11; extra == 'transformers'\n\
+             Requires-Dist: torchvision; extra == 'transformers'\nRequires-Dist: timm>=1.0.32; extra == 'transformers'\n\
+             Requires-Dist: sentencepiece; extra == 'transformers'\nRequires-Dist: protobuf; extra == 'transformers'\n\
+             Description-Content-Type: text/markdown\n\n{readme}"
         );
         let kind = format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: {TAG}\n");
         let command = "[console_scripts]\nfieldmark = fieldmark.program:main\n";

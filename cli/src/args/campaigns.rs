@@ -89,7 +89,7 @@ pub(crate) struct Stop {
 
 #[derive(Debug, Args)]
 pub(crate) struct Plan {
-    /// Release, or path to a package directory such as ./digits
+    /// Release, hf:OWNER/NAME, or path to a package directory such as ./digits
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
     /// Labelled data similar to the companies' data: CSV, Parquet, NPZ or an image directory

@@ -25,7 +25,7 @@ pub(crate) struct Export {
     /// Accept photos for a numeric input that is not declared as an image, scaling pixels to this range, such as 0..16
     #[arg(long, value_name = "LOW..HIGH", value_parser = range, allow_hyphen_values = true)]
     pub(crate) range: Option<Range>,
-    /// Directory of `npm pack` archives, for machines without npm or network access [default: download once with npm]
+    /// Directory of npm package archives, for machines without npm or network access [default: download once with npm]
     #[arg(long, value_name = "DIR", env = "FIELDMARK_NPM_PACKAGES")]
     pub(crate) npm_packages: Option<PathBuf>,
     /// Skip the test run in Node.js; the page still tests itself when opened

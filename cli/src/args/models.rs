@@ -16,11 +16,11 @@ pub(crate) struct Model {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ModelAction {
-    /// Create a model package from an ONNX, TorchScript, GGUF or Python model
+    /// Create a model package from a Hugging Face, Ollama, ONNX, TorchScript, GGUF or Python model
     #[command(
         name = "import",
         alias = "init-model",
-        after_help = "Examples:\n  fieldmark import --from model.pt\n  fieldmark import --from model.onnx models/digits\n  fieldmark import --from my-model/"
+        after_help = "Examples:\n  fieldmark import --from hf:sentence-transformers/all-MiniLM-L6-v2\n  fieldmark import --from ollama:qwen3:8b\n  fieldmark import --from model.pt\n  fieldmark import --from model.onnx models/digits\n  fieldmark import --from my-model/"
     )]
     Import(Import),
     /// Validate and hash a package, and run it once on its sample input
@@ -31,8 +31,12 @@ pub(crate) enum ModelAction {
     )]
     Check(Check),
     /// Publish a model package as a release
-    #[command(after_help = "Example:\n  fieldmark publish models/digits-cnn")]
-    Publish(Package),
+    ///
+    /// A release can never be changed. Warnings are printed before it is signed, and a terminal waits 5 seconds for Ctrl-C.
+    #[command(
+        after_help = "Examples:\n  fieldmark publish models/digits-cnn --dry-run\n  fieldmark publish models/digits-cnn"
+    )]
+    Publish(Publish),
     /// Search the releases known to this node
     #[command(after_help = "Example:\n  fieldmark search digits --tag image-classification")]
     Search(Search),
@@ -106,9 +110,15 @@ pub(crate) enum ModelAction {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Package {
+pub(crate) struct Publish {
     /// Package directory with fieldmark.toml, README.md and the model files
     pub(crate) dir: PathBuf,
+    /// Check and run the package and show what would be published, without signing anything
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Confirm that you may redistribute an imported model that is gated, private or not openly licensed
+    #[arg(long)]
+    pub(crate) confirm_redistribution: bool,
 }
 
 #[derive(Debug, Args)]
@@ -132,7 +142,7 @@ pub(crate) struct Reference {
 
 #[derive(Debug, Args)]
 pub(crate) struct Infer {
-    /// Release, or path to a package directory such as ./digits (no node needed)
+    /// Release, or (without a node) hf:OWNER/NAME or the path of a package directory such as ./digits
     #[arg(value_name = "MODEL")]
     pub(crate) reference: String,
     /// Input for a text model; a language model's response is streamed
@@ -156,8 +166,8 @@ pub(crate) struct Infer {
 pub(crate) struct Question {
     /// Input file [default: the package's sample input]
     ///
-    /// Accepts .json with arrays keyed by input name, .npy, .csv with one row per line, an image (.png, .jpg, .bmp, .webp) or,
-    /// for text models, a file with one text per line.
+    /// Accepts .json with arrays keyed by input name, .npy, .csv with one row per line, an image (.png, .jpg, .bmp, .webp),
+    /// .wav for speech models or, for text models, a file with one text per line.
     #[arg(long, value_name = "FILE")]
     pub(crate) input: Option<PathBuf>,
     /// Scale image pixels to this range, such as 0..16 [default: 0..1, or 0..255 for integer inputs]
@@ -243,8 +253,11 @@ impl RunnerArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
-    /// TorchScript, ONNX or GGUF file, directory with predict.py, or model directory downloaded from a hub
-    #[arg(long, value_name = "PATH")]
+    /// hf:OWNER/NAME[@REVISION][:QUANT], ollama:NAME, a model file, or a model directory
+    ///
+    /// Files are TorchScript, ONNX or GGUF. A directory has a predict.py, or was downloaded from a hub. hf: names use the
+    /// Hugging Face cache, HF_TOKEN and HF_ENDPOINT; QUANT selects a GGUF file (default: Q4_K_M), or is `onnx`.
+    #[arg(long, value_name = "MODEL")]
     pub(crate) from: PathBuf,
     /// Package directory to create [default: ./MODEL_NAME, or the directory with predict.py]
     pub(crate) dir: Option<PathBuf>,
@@ -313,7 +326,7 @@ pub(crate) struct Withdraw {
 
 #[derive(Debug, Args)]
 pub(crate) struct RunPackage {
-    /// Package directory or release
+    /// Package directory, release or hf:OWNER/NAME
     #[arg(value_name = "MODEL")]
     pub(crate) package: PathBuf,
     #[command(flatten)]

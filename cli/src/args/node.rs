@@ -17,9 +17,9 @@ pub(crate) struct Node {
 pub(crate) enum NodeAction {
     /// Run a node until it receives SIGINT or SIGTERM
     #[command(
-        after_help = "Examples:\n  fieldmark node run\n  fieldmark node run --announce models.example.org --pages 127.0.0.1:8080"
+        after_help = "Examples:\n  fieldmark node run\n  fieldmark node run --announce models.example.org --pages 127.0.0.1:8080\n  fieldmark node run --hub 127.0.0.1:8090"
     )]
-    Run(Run),
+    Run(Box<Run>),
     /// Commands that monitor a node.
     #[command(flatten)]
     View(NodeView),
@@ -53,6 +53,21 @@ pub(crate) struct Run {
     /// Listen address of the public web pages [default: disabled]
     #[arg(long, value_name = "ADDR")]
     pub(crate) pages: Option<SocketAddr>,
+    /// Serve models to huggingface_hub, llama-server and Ollama at this address [without a value: 127.0.0.1:8090]
+    ///
+    /// Set HF_ENDPOINT=http://ADDR for transformers and llama-server, or pull ADDR/AUTHOR/NAME with Ollama. Releases that are not
+    /// stored locally are downloaded from peers on demand.
+    #[arg(long, value_name = "ADDR", num_args = 0..=1, default_missing_value = "127.0.0.1:8090")]
+    pub(crate) hub: Option<SocketAddr>,
+    /// Token that hub clients must send: `hf_` and 34 to 64 letters or digits; required unless --hub is a loopback address
+    #[arg(
+        long,
+        value_name = "TOKEN",
+        env = "FIELDMARK_HUB_TOKEN",
+        hide_env_values = true,
+        hide_short_help = true
+    )]
+    pub(crate) hub_token: Option<String>,
     /// Listen address for model transfers to other nodes [default: the UDP port after libp2p's, on all interfaces]
     #[arg(long, value_name = "ADDR", hide_short_help = true)]
     pub(crate) blobs: Option<SocketAddr>,

@@ -11,7 +11,7 @@ use super::models::RunnerArgs;
 /// Options of `serve`.
 #[derive(Debug, Args)]
 pub(crate) struct Serve {
-    /// Paths to package directories such as ./digits, or releases in the data directory
+    /// Paths to package directories such as ./digits, releases in the data directory, or hf:OWNER/NAME
     #[arg(required_unless_present = "upstream", value_name = "MODEL")]
     pub(crate) models: Vec<String>,
     /// Record requests and responses in the data directory, and accept labels at /v1/feedback

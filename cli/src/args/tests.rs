@@ -6,6 +6,8 @@ use clap::error::ErrorKind;
 use super::datasets::{Dataset, DatasetAction};
 use super::*;
 
+mod advice;
+
 fn parse(line: &str) -> Result<Cli, ErrorKind> {
     Cli::try_parse_from(words(line)).map_err(|e| e.kind())
 }

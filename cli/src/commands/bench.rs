@@ -54,6 +54,7 @@ pub(crate) fn bench(global: &Global, args: &Bench, out: &Output) -> anyhow::Resu
             let spinner = out.spinner("reading the model");
             let servables = Servables {
                 global: global.clone(),
+                runner: args.runner.clone(),
                 builder: packages::builder(global, &args.runner, spinner.clone())?,
                 pool,
                 recording: None,
@@ -115,7 +116,7 @@ fn made_up(inputs: &[TensorSpec], writes: bool) -> anyhow::Result<Vec<Tensor>> {
 }
 
 async fn here(servables: &Servables, args: &Bench, out: &Output) -> anyhow::Result<(String, Vec<Report>)> {
-    let source = Source::of(&servables.global, &args.model, out)?;
+    let source = Source::of(&servables.global, &servables.runner, &args.model, out)?;
     let spinner = out.spinner("loading the model");
     let servable = servables.servable(&source).await?;
     let (title, writes) = (servable.title(), writes(&servable.platform, &servable.outputs));

@@ -83,6 +83,7 @@ pub(crate) fn doctor(global: &Global, out: &Output) -> anyhow::Result<()> {
     checks.extend(home.as_ref().map(isolation_policy));
     checks.push(image_decoder());
     checks.push(gpus::llama_server());
+    checks.push(gpus::transformers());
     checks.extend(gpus::gpus(runners.as_ref())?);
     let failed = checks.iter().filter(|check| check.required && !check.ok).count();
     out.result(
@@ -164,10 +165,10 @@ fn running_node(dir: &Path, checks: &mut Vec<Check>) -> bool {
     };
     match Client::new(endpoint.clone(), dir).get::<Status>("status") {
         Ok(status) => {
-            let peers = status.peers.len();
+            let peers = text::plural(status.peers.len(), "peer");
             checks.push(Check::good(
                 "node",
-                format!("running, API at {}, {peers} peers", endpoint.address),
+                format!("running, API at {}, {peers}", endpoint.address),
             ));
             checks.extend(reach::unanswered(&status).map(|why| advised("peers", why)));
             checks.push(reached(&status));

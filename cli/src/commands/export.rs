@@ -240,6 +240,10 @@ fn refuse_runtime(runtime: &Runtime) -> Result<(), Failure> {
             "the model is a GGUF language model, which ONNX Runtime does not support. Apps built on llama.cpp can load \
              the file directly (`fieldmark pull NAME --out DIR`)"
         }
+        Runtime::Transformers => {
+            "the model runs on Transformers, and browsers and phones need ONNX. Import an ONNX export of it instead; many \
+             Hugging Face repositories have one in onnx/"
+        }
         Runtime::Unknown(_) => {
             "the model's runtime is unsupported; only ONNX and TorchScript models can be exported"
         }
@@ -298,9 +302,10 @@ impl Exported {
         format!(
             "{first}\n  the page takes {}; it uploads nothing\n  {tried}\n\
              Copy the directory to a web server, or preview it locally:\n  python3 -m http.server --bind 127.0.0.1 \
-             --directory {folder}\nIt works offline after one visit over HTTPS or localhost. It does not run when \
+             --directory {}\nIt works offline after one visit over HTTPS or localhost. It does not run when \
              opened as a file.",
-            self.takes
+            self.takes,
+            super::invite::quoted(&folder.to_string())
         )
     }
 }

@@ -38,7 +38,7 @@ fn row(release: &HeldRow) -> Vec<String> {
     let here = match release.state.as_str() {
         "unfinished" => format!("{} downloaded", text::bytes(release.held_bytes)),
         _ if !release.whole => "files are missing; pull it again".to_owned(),
-        "lent" => "cached for peers".to_owned(),
+        "lent" => "cached".to_owned(),
         _ => "complete".to_owned(),
     };
     vec![
@@ -95,7 +95,7 @@ pub(crate) fn withdraw(global: &Global, args: &Withdraw, out: &Output) -> anyhow
         )
     })?;
     out.note(
-        "Its leaderboard rows are kept, and its files stay on this machine until you run `fieldmark rm`.",
+        "Its leaderboard rows are kept, and its files stay on this machine until you run `fieldmark rm MODEL`.",
     );
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! The data directory, the running node and the terminal, as the evaluation pipeline sees them.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use fieldmark_protocol::{RecordId, Runtime};
 use indicatif::ProgressBar;
 use signal_hook::consts::SIGINT;
 
-use super::{fit, packages, pull, releases, user_cache};
+use super::{fit, packages, pull, releases, sources, user_cache};
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
 use crate::client::{Client, data_dir, encoded};
@@ -33,6 +35,8 @@ struct Command {
     runner: RunnerArgs,
     out: Output,
     interrupted: std::cell::OnceCell<Arc<AtomicBool>>,
+    /// The package of each `hf:` name, so that a command uses one commit throughout.
+    imported: RefCell<BTreeMap<String, PathBuf>>,
 }
 
 /// The host of one command.
@@ -42,6 +46,7 @@ pub(super) fn new(global: &Global, runner: &RunnerArgs, out: &Output) -> Context
         runner: runner.clone(),
         out: out.clone(),
         interrupted: std::cell::OnceCell::new(),
+        imported: RefCell::default(),
     })
 }
 
@@ -101,6 +106,14 @@ impl Host for Command {
 
     fn runners(&self, spinner: &ProgressBar) -> anyhow::Result<RunnerBuilder> {
         packages::builder(&self.global, &self.runner, spinner.clone())
+    }
+
+    fn hub_package(&self, name: &str) -> anyhow::Result<Option<PathBuf>> {
+        if fieldmark_sources::is_hub(name) && !self.imported.borrow().contains_key(name) {
+            let package = sources::package(&self.global, &self.runner, name, &self.out)?;
+            self.imported.borrow_mut().insert(name.to_owned(), package);
+        }
+        Ok(self.imported.borrow().get(name).cloned())
     }
 
     fn is_release(&self, name: &str) -> bool {

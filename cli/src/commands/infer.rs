@@ -34,12 +34,12 @@ pub(crate) fn infer(global: &Global, args: &Infer, out: &Output) -> anyhow::Resu
         text: args.text.as_deref(),
         question: &args.question,
     };
-    let answer = if is_path(&args.reference) {
+    let answer = if is_path(&args.reference) || fieldmark_sources::is_source(&args.reference) {
         identified::refuse(
             args,
             "a package directory is run without the node; publish it, or use `fieldmark serve --feedback`",
         )?;
-        let folder = super::absolute(Path::new(&args.reference))?;
+        let folder = folder(global, &args.question, Path::new(&args.reference), out)?;
         in_folder(global, asked, &folder, out)?
     } else {
         on_node(global, asked, args, out)?
@@ -49,7 +49,7 @@ pub(crate) fn infer(global: &Global, args: &Infer, out: &Output) -> anyhow::Resu
 
 /// `run`
 pub(crate) fn run(global: &Global, args: &RunPackage, out: &Output) -> anyhow::Result<()> {
-    let folder = folder(global, &args.package, out)?;
+    let folder = folder(global, &args.question, &args.package, out)?;
     let asked = Asked {
         text: None,
         question: &args.question,
@@ -102,7 +102,10 @@ fn note_ids(answer: &Inferred, out: &Output) {
 }
 
 /// The package folder that is meant, or else the one of a release, which is fetched if a node runs.
-fn folder(global: &Global, named: &Path, out: &Output) -> anyhow::Result<PathBuf> {
+fn folder(global: &Global, question: &Question, named: &Path, out: &Output) -> anyhow::Result<PathBuf> {
+    if let Some(name) = named.to_str().filter(|name| fieldmark_sources::is_source(name)) {
+        return super::sources::package(global, &question.runner, name, out);
+    }
     let reference = named.to_str().filter(|text| !named.exists() && !is_path(text));
     let Some(reference) = reference else {
         return super::absolute(named);

@@ -1,5 +1,6 @@
 //! Requests to a model from files: JSON, arrays, tables, texts and pictures.
 
+mod audio;
 mod texts;
 
 use std::collections::BTreeMap;
@@ -59,6 +60,7 @@ pub(crate) fn read(
             Ok(vec![whole(values::read(&value, &specs)?)])
         }
         _ if is_picture => picture(path, signature, range, note),
+        "wav" => Ok(vec![whole(audio::read(path, signature)?)]),
         "npy" => Ok(vec![whole(vec![array(path, signature)?])]),
         "jsonl" | "ndjson" if compares_texts => {
             let (pair, rows) = texts::pairs(path, &text()?, note)?;
@@ -92,7 +94,7 @@ pub(crate) fn read(
         }
         _ => {
             let message = format!(
-                "{}: unsupported input format; expected .json, .csv, .npy, an image, or one text per line for text models",
+                "{}: unsupported input format; expected .json, .csv, .npy, .wav, an image, or one text per line for text models",
                 path.display()
             );
             Err(Failure::usage(message).into())

@@ -1,82 +1,21 @@
-//! `publish`, `search` and `show`.
+//! `search` and `show`.
 
 use fieldmark_api::campaigns::Origin;
-use fieldmark_api::releases::{
-    ArtifactRow, Holder, Holders, Publish, Published, ReleaseDetail, ReleaseRow, Releases, TensorRow,
-};
+use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, Releases, TensorRow};
 use fieldmark_protocol::card::Card;
+use fieldmark_protocol::release::HubOrigin;
 use fieldmark_supervisor::Machine;
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::fit::Fits;
 use super::reach;
-use crate::args::{Global, Package, Reference, Search};
+use crate::args::{Global, Reference, Search};
 use crate::client::{Client, encoded};
 use crate::output::Output;
 use crate::text;
 
 /// Lines of a model card that are shown.
 const CARD_LINES_MAX: usize = 60;
-
-/// A release that was published, and who has it already.
-#[derive(Debug, Serialize)]
-struct Spread {
-    #[serde(flatten)]
-    published: Published,
-    holders: Vec<Holder>,
-}
-
-/// `publish`
-pub(crate) fn publish(global: &Global, args: &Package, out: &Output) -> anyhow::Result<()> {
-    let client = Client::connect(global)?;
-    let folder = super::absolute(&args.dir)?;
-    super::compress::parent::fill_in(global, &folder, out)?;
-    let spinner = out.spinner("checking, running and publishing the package");
-    let body = Publish {
-        package: folder.clone(),
-    };
-    let mut published = client.post::<Published>("releases", &body)?.into_read();
-    spinner.set_message("checking which nodes have it");
-    let mut advice = super::packages::advice(&folder);
-    published.warnings.retain(|line| !advice.contains(line));
-    advice.append(&mut published.warnings);
-    published.warnings.clone_from(&advice);
-    // The release stands, whoever answers.
-    let holders = client.get::<Holders>(&format!("releases/{}/holders", published.release));
-    let spread = Spread {
-        published,
-        holders: holders.map(|found| found.into_read().holders).unwrap_or_default(),
-    };
-    spinner.finish_and_clear();
-    out.result(&json!(spread), || {
-        let published = &spread.published;
-        format!(
-            "published {}@{} as release {}",
-            published.name, published.version, published.release
-        )
-    })?;
-    out.note(&spread.describe());
-    super::packages::warn(&advice, out);
-    Ok(())
-}
-
-impl Spread {
-    /// Where a release that was just published can be fetched from.
-    fn describe(&self) -> String {
-        match super::pull::holders(&self.holders) {
-            Some(others) => format!("It is also available from {others}."),
-            None if self.published.served => {
-                "No other node has it yet, so it can be downloaded only while this node is running.".to_owned()
-            }
-            None => {
-                "This node is not a provider, so the release cannot be downloaded from it; publish from a node created \
-                 with `fieldmark init --role provider`."
-                    .to_owned()
-            }
-        }
-    }
-}
 
 /// `search`
 pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Result<()> {
@@ -144,8 +83,13 @@ fn add_fits(release: &mut Value, fits: Option<&Fits>) {
 
 fn search_row((release, fits): (&ReleaseRow, &Option<Fits>)) -> Vec<String> {
     let withdrawn = if release.withdrawn { " (withdrawn)" } else { "" };
+    let republished = match &release.origin {
+        Some(origin) if origin.modified => " (derived)",
+        Some(_) => " (republished)",
+        None => "",
+    };
     vec![
-        format!("{}@{}{withdrawn}", release.name, release.version),
+        format!("{}@{}{republished}{withdrawn}", release.name, release.version),
         text::named(release.author_name.as_deref(), &release.author),
         release.license.clone(),
         text::bytes(release.size_bytes),
@@ -189,6 +133,27 @@ fn origin(campaign: &Origin) -> String {
     )
 }
 
+/// The row that names the source of a republished model. It is empty for other models.
+pub(super) fn hub_origin(origin: Option<&HubOrigin>) -> (&'static str, String) {
+    let row = |origin: &HubOrigin| {
+        let kind = if origin.source.starts_with("ollama:") {
+            "digest"
+        } else {
+            "commit"
+        };
+        let source = format!("{} at {kind} {}", origin.source, origin.commit);
+        (origin.relation(), source)
+    };
+    origin.map(row).unwrap_or_default()
+}
+
+/// The table of a release's files.
+pub(super) fn files(artifacts: &[ArtifactRow]) -> String {
+    let row = |a: &ArtifactRow| vec![a.path.clone(), text::bytes(a.size), a.blake3.clone()];
+    let rows: Vec<Vec<String>> = artifacts.iter().map(row).collect();
+    text::table(&["file", "size", "BLAKE3"], &rows)
+}
+
 fn tensors(all: &[TensorRow]) -> String {
     let one = |tensor: &TensorRow| {
         let shape: Vec<String> = tensor.shape.iter().map(i64::to_string).collect();
@@ -209,6 +174,7 @@ fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
         ("release", format!("{}@{}", row.name, row.version)),
         ("id", row.id.to_string()),
         ("author", format!("{} {author}", row.author)),
+        hub_origin(row.origin.as_ref()),
         ("licence", row.license.clone()),
         ("task", row.task.clone()),
         ("tags", text::joined(&row.tags)),
@@ -239,12 +205,7 @@ fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
 }
 
 fn show_text(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
-    let file = |a: &ArtifactRow| vec![a.path.clone(), text::bytes(a.size), a.blake3.clone()];
-    let files: Vec<Vec<String>> = release.artifacts.iter().map(file).collect();
-    let mut parts = vec![
-        facts(release, fits),
-        text::table(&["file", "size", "BLAKE3"], &files),
-    ];
+    let mut parts = vec![facts(release, fits), files(&release.artifacts)];
     let reference = text::plain(&release.reference);
     parts.extend(
         release

@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 
 use fieldmark_api::node::{RunnerView, Status};
 use fieldmark_node::home::{Endpoint, Home};
+use fieldmark_node::http::hub::HubOptions;
 use fieldmark_node::{Ready, RunOptions};
 use fieldmark_supervisor::Isolation;
 use serde_json::Value;
@@ -34,6 +35,7 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
         bootstrap: args.bootstrap.clone(),
         api: loopback(args)?,
         pages: args.pages,
+        hub: hub(args)?,
         blobs: args.blobs,
         announce: args.announce.clone(),
         mdns: args.mdns,
@@ -90,6 +92,19 @@ fn loopback(args: &Run) -> anyhow::Result<Option<std::net::SocketAddr>> {
     Ok(args.api)
 }
 
+fn hub(args: &Run) -> anyhow::Result<Option<HubOptions>> {
+    let options = args
+        .hub
+        .map(|address| HubOptions::new(address, args.hub_token.clone()));
+    let usage = |error| crate::failure::Failure::usage(format!("{error}")).into();
+    options.transpose().map_err(usage)
+}
+
+/// The hub's endpoint; empty if it is off.
+fn hub_url(ready: &Ready) -> String {
+    ready.hub.map(|hub| format!("http://{hub}")).unwrap_or_default()
+}
+
 /// Prints the node's events beside it, until it ends.
 fn follow(client: Client, out: Output) {
     std::thread::spawn(move || {
@@ -110,6 +125,7 @@ fn ready_text(ready: &Ready) -> String {
         ("node key", ready.node_key.to_string()),
         ("API", format!("http://{}", ready.api)),
         ("pages", pages),
+        ("hub", hub_url(ready)),
         ("blobs", ready.blobs.to_string()),
         ("listening", ready.multiaddrs.join(" ")),
     ])
@@ -132,6 +148,7 @@ fn status_text(status: &Status) -> String {
         ("node key", ready.node_key.to_string()),
         ("API", ready.api.to_string()),
         ("pages", pages.unwrap_or_default()),
+        ("hub", hub_url(ready)),
         ("blobs", ready.blobs.to_string()),
         ("reachable at", reach::best(status).to_owned()),
         ("reachable from", status.reachable_from.clone()),

@@ -1,10 +1,8 @@
 //! `import` and `check`: package folders, without a node.
 
-use std::path::Path;
-
 use fieldmark_node::home::{Home, HomeError};
 use fieldmark_package::starter::{self, Start};
-use fieldmark_package::{self as package, Allowances, Package, Packed, Progress, RunnerBuilder};
+use fieldmark_package::{self as package, Allowances, Packed, Progress, RunnerBuilder};
 use fieldmark_supervisor::SupervisorConfig;
 use indicatif::ProgressBar;
 use serde_json::json;
@@ -12,6 +10,7 @@ use serde_json::json;
 use crate::args::Global;
 use crate::args::models::{Check, Import, RunnerArgs};
 use crate::client::data_dir;
+use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
 
@@ -45,26 +44,34 @@ fn allowed(global: &Global) -> anyhow::Result<Allowances> {
     }
 }
 
+/// The configuration of the runner with which an import tries a model.
+pub(super) fn import_config(global: &Global, args: &RunnerArgs) -> anyhow::Result<SupervisorConfig> {
+    let builder = builder(global, args, ProgressBar::hidden())?;
+    let mut config = builder.config;
+    builder.asked.apply(&mut config.limits);
+    Ok(config)
+}
+
 /// `import`
 pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Result<()> {
-    // A link keeps its name: the cache of a hub calls files by their hashes.
-    for path in std::iter::once(&args.from)
-        .chain(&args.columns_of)
-        .chain(&args.lora)
+    let source = args
+        .from
+        .to_str()
+        .filter(|name| fieldmark_sources::is_source(name));
+    let local = source.is_none().then_some(&args.from);
+    if let Some(name) = local.filter(|path| !path.exists()).and_then(|path| path.to_str())
+        && let Some(hint) = package::origin::hub_hint(name)
     {
+        let message = format!("{name}: no such file or directory{hint}");
+        return Err(Failure::new(Exit::NotFound, "not-found", message).into());
+    }
+    // A link keeps its name: the cache of a hub calls files by their hashes.
+    for path in local.into_iter().chain(&args.columns_of).chain(&args.lora) {
         super::absolute(path)?;
     }
-    let spinner = out.spinner("inspecting the model");
-    let builder = if args.no_run {
-        None
-    } else {
-        Some(builder(global, &args.runner, spinner.clone())?)
-    };
-    let config = builder.map(|builder| {
-        let mut config = builder.config;
-        builder.asked.apply(&mut config.limits);
-        config
-    });
+    let config = (!args.no_run)
+        .then(|| import_config(global, &args.runner))
+        .transpose()?;
     let start = Start {
         from: args.from.clone(),
         into: args.dir.clone(),
@@ -73,9 +80,16 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
         adapters: args.lora.clone(),
         labels: args.labels.clone(),
         instruction: args.instruction.clone(),
+        python: Some(args.runner.python.clone()),
     };
-    let started = super::block_on(Box::pin(starter::start(&start, config.as_ref())))??;
-    spinner.finish_and_clear();
+    let started = if let Some(name) = source {
+        super::sources::import(name, &start, config.as_ref(), out)?
+    } else {
+        let spinner = out.spinner("inspecting the model");
+        let started = super::block_on(Box::pin(starter::start(&start, config.as_ref())))??;
+        spinner.finish_and_clear();
+        started
+    };
     let folder = started.folder.display().to_string();
     let value = json!({
         "folder": folder,
@@ -92,7 +106,10 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
             lines.push("Fill in or review:".to_owned());
             lines.extend(started.open.iter().map(|open| format!("  {}", text::plain(open))));
         }
-        lines.push(format!("Next: fieldmark check {folder}"));
+        lines.push(format!(
+            "Next: fieldmark check {}",
+            super::invite::quoted(&folder)
+        ));
         lines.join("\n")
     })
 }
@@ -119,15 +136,6 @@ pub(crate) fn check(global: &Global, args: &Check, out: &Output) -> anyhow::Resu
     out.result(&value, || packed_text(&packed))?;
     warn(&packed.advice, out);
     Ok(())
-}
-
-/// What the owner of a package should know before others find it; nothing where the folder is no package, which is
-/// said by whoever publishes it.
-pub(crate) fn advice(folder: &Path) -> Vec<String> {
-    Package::read(folder).map_or_else(
-        |_| Vec::new(),
-        |package| [package.advice(), package.placeholders()].concat(),
-    )
 }
 
 /// Shows advice, a line each.

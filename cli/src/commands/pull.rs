@@ -270,6 +270,7 @@ mod tests {
             whole: false,
             published_at_ms: 0,
             withdrawn: false,
+            origin: None,
         };
         let error = stopped(&release, 1024).to_string();
         assert!(

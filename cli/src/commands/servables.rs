@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use super::releases;
 use super::serve::Recording;
 use crate::args::Global;
+use crate::args::models::RunnerArgs;
 use crate::failure::Failure;
 use crate::output::{Output, causes};
 pub(crate) use fieldmark_pipeline::is_path;
@@ -37,7 +38,15 @@ pub(crate) enum Source {
 impl Source {
     /// What the user means. A bare name is always a release, even beside a folder of that name; a path where there is
     /// nothing is refused, and a release that was withdrawn is said to be.
-    pub(crate) fn of(global: &Global, named: &str, out: &Output) -> anyhow::Result<Self> {
+    pub(crate) fn of(
+        global: &Global,
+        runner: &RunnerArgs,
+        named: &str,
+        out: &Output,
+    ) -> anyhow::Result<Self> {
+        if fieldmark_sources::is_source(named) {
+            return Ok(Self::Folder(super::sources::package(global, runner, named, out)?));
+        }
         if is_path(named) {
             return Ok(Self::Folder(super::absolute(Path::new(named))?));
         }
@@ -58,6 +67,7 @@ impl Source {
 #[derive(Debug, Clone)]
 pub(crate) struct Servables {
     pub(crate) global: Global,
+    pub(crate) runner: RunnerArgs,
     pub(crate) builder: RunnerBuilder,
     pub(crate) pool: PoolOptions,
     /// Where requests are recorded, if they are.
@@ -129,7 +139,7 @@ impl Models {
         let mut sources: BTreeMap<String, Vec<Source>> = BTreeMap::new();
         let mut titles = Vec::new();
         for named in named {
-            let source = Source::of(&servables.global, named, out)?;
+            let source = Source::of(&servables.global, &servables.runner, named, out)?;
             let package = Package::read(&source.folder(&servables.global)?)?;
             let title = package.title();
             if titles.contains(&title) {

@@ -101,6 +101,7 @@ fn find(
     builder.asked.request_seconds = args.timeout;
     let servables = Servables {
         global: global.clone(),
+        runner: args.runner.clone(),
         builder,
         pool: pool_options(args),
         recording,

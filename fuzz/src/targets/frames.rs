@@ -124,6 +124,9 @@ pub(super) fn blob_request(bytes: &[u8]) {
     if let Some(again) = fieldmark_blobs::decoders::request(bytes) {
         assert_eq!(again, bytes);
     }
+    if let Some(again) = fieldmark_blobs::decoders::offer(bytes) {
+        assert_eq!(again, bytes);
+    }
     if let Some(byte) = bytes.first() {
         let again = fieldmark_blobs::decoders::status(*byte);
         assert!(again.is_none_or(|again| again == *byte));
@@ -144,6 +147,8 @@ pub(super) fn blob_requests() -> Vec<Vec<u8>> {
         request(1 << 20, 3, 2),
         request(1, 0, 1),
         request(u64::MAX, u32::MAX, u32::MAX),
+        [&[2][..], &[7; 32], &[0, 0, 0, 0, 0, 0x30, 0, 0]].concat(),
+        vec![5, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 47, 0, 0, 0, 1],
     ]
 }
 

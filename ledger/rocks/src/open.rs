@@ -36,8 +36,8 @@ pub enum OpenError {
     },
     /// A file of another user, as a start with `sudo` leaves them.
     #[error(
-        "the store in {} has files owned by {owner} that you cannot open; take ownership with `sudo chown -R \"$USER\" {}`, or \
-         run this as {owner}", dir.display(), dir.display()
+        "the store in {} has files owned by {owner} that you cannot open; make yourself the owner of the directory and \
+         all its files, or run this as {owner} (see docs/operations.md)", dir.display()
     )]
     Foreign { dir: PathBuf, owner: String },
     /// Files are missing or changed.

@@ -332,6 +332,7 @@ fn version_1() -> Vec<Record> {
         described: false,
         trained: None,
         measured_from: 0,
+        origin: None,
     };
     let prev = Some((0, first.id()));
     let second = Record::sign(

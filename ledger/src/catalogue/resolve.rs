@@ -326,7 +326,9 @@ fn whose(store: &dyn Read, name: &str, fitting: &[ReleaseView]) -> Result<Option
     Ok(ours.into_iter().find(has_one))
 }
 
-fn is_by(view: &ReleaseView, author: &str) -> bool {
+/// Whether `author` is the published name of a release's author, or the start of their key.
+#[must_use]
+pub fn is_by(view: &ReleaseView, author: &str) -> bool {
     let digits = author.to_ascii_lowercase();
     let by_key = is_prefix(&digits) && view.author.to_string().starts_with(&digits);
     by_key

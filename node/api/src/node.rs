@@ -24,6 +24,10 @@ pub struct Ready {
     /// Address of the public pages, if enabled.
     #[schema(value_type = Option<String>)]
     pub pages: Option<SocketAddr>,
+    /// Address of the model hub, if enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub hub: Option<SocketAddr>,
     /// Address of the blob transfer service.
     #[schema(value_type = String)]
     pub blobs: SocketAddr,
@@ -43,7 +47,7 @@ pub struct Status {
     pub reachable: Vec<String>,
     /// Where others can connect from, unless a firewall blocks them: `everywhere`, `this network` or `this machine`.
     pub reachable_from: String,
-    /// Whether another machine has connected to this node since it started.
+    /// Whether another machine has connected to this node since it started or changed networks.
     pub reached: bool,
     /// Public addresses of connected peers, through which nodes that cannot reach this one can join.
     #[serde(default)]

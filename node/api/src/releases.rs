@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use fieldmark_protocol::card::Card;
+use fieldmark_protocol::release::HubOrigin;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::Trial;
 use serde::{Deserialize, Serialize};
@@ -73,6 +74,9 @@ pub struct ReleaseRow {
     pub published_at_ms: u64,
     /// Whether it was withdrawn.
     pub withdrawn: bool,
+    /// Where the model was imported from, if it is republished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<HubOrigin>,
 }
 
 /// Selects which release a model name resolves to.
@@ -149,6 +153,34 @@ pub struct Publish {
     /// Absolute path of a package directory.
     #[schema(value_type = String)]
     pub package: PathBuf,
+    /// Confirms the right to redistribute an imported model that is gated, private or not openly licensed.
+    #[serde(default)]
+    pub confirm_redistribution: bool,
+}
+
+/// The release that publishing a package would sign.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ReleasePreview {
+    /// ID of the Release record, if exactly this release is already published.
+    pub release: Option<RecordId>,
+    /// Name of the model.
+    pub name: String,
+    /// Version.
+    pub version: String,
+    /// Licence.
+    pub license: String,
+    /// One-paragraph summary.
+    pub summary: String,
+    /// Where the model was imported from, if it is republished.
+    pub origin: Option<HubOrigin>,
+    /// Total size of all artifacts, in bytes.
+    pub size_bytes: u64,
+    /// The files that would become public.
+    pub artifacts: Vec<ArtifactRow>,
+    /// Result of the test run on the sample input.
+    pub trial: Trial,
+    /// Warnings for the author.
+    pub warnings: Vec<String>,
 }
 
 /// A newly published release.

@@ -11,7 +11,7 @@ use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::aggregation::{Abort, AbortReason, BatchId};
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::endorsement::Endorsement;
-use fieldmark_protocol::machine::{StoreError, Topic};
+use fieldmark_protocol::machine::{Read, StoreError, Topic};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
@@ -155,20 +155,20 @@ pub(crate) fn recorded(signed: Result<RecordId, CommandError>) -> Result<Reply, 
     signed.map(|id| Reply::Recorded(vec![id]))
 }
 
-/// Publishes a release; its artifacts are in the blob store already.
-pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult {
-    if let Err(error) = release.check() {
-        return refuse("invalid", error.to_string());
-    }
-    let mine = catalogue::by_author(&ctx.view, &ctx.identity())?;
+/// The record of a release that `author` has already published, or a conflict if that version has different content.
+///
+/// # Errors
+/// [`StoreError`] if the store fails.
+pub fn published(
+    store: &dyn Read,
+    author: &PublicKey,
+    release: &Release,
+) -> Result<Result<Option<RecordId>, CommandError>, StoreError> {
+    let mine = catalogue::by_author(store, author)?;
     let same =
         |r: &&catalogue::ReleaseView| r.release.name == release.name && r.release.version == release.version;
-    if let Some(before) = mine.iter().find(same) {
-        if before.release == *release {
-            provide(ctx)?;
-            return Ok(Ok(Reply::Recorded(vec![before.id])));
-        }
-        return refuse(
+    Ok(match mine.iter().find(same) {
+        Some(before) if before.release != *release => Err(CommandError::new(
             "conflict",
             format!(
                 "{}@{} is already published with different content (release {}); releases are immutable, so raise the \
@@ -177,7 +177,23 @@ pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult
                 release.version,
                 before.id.short()
             ),
-        );
+        )),
+        before => Ok(before.map(|before| before.id)),
+    })
+}
+
+/// Publishes a release; its artifacts are in the blob store already.
+pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult {
+    if let Err(error) = release.check() {
+        return refuse("invalid", error.to_string());
+    }
+    match published(&ctx.view, &ctx.identity(), release)? {
+        Ok(None) => {}
+        Ok(Some(before)) => {
+            provide(ctx)?;
+            return Ok(Ok(Reply::Recorded(vec![before])));
+        }
+        Err(conflict) => return Ok(Err(conflict)),
     }
     let signed = append(ctx, Signer::Identity, Kind::Release, release.encode())?;
     if let Ok(id) = signed {

@@ -1,10 +1,12 @@
 //! Fetches the artifacts of releases: which blobs are missing, whom to ask ([`ways`]), and when to ask again. The
-//! verified transfer and its bitmap are the blob plane's; one provider at a time is asked.
+//! blob plane fetches one blob from all those providers at once, and `fieldmark-swarm` decides which part comes from which.
+//! Nodes that download the same release find each other ([`downloaders`]) and are providers too.
 //!
 //! A download goes on until it is complete or its user ends it, over restarts too. Whoever waits for it is told when it
 //! does not get on. Where nobody who has a release can be reached, a node that everybody can dial is asked to fetch it
 //! first ([`help`]); [`lending`] is that node's side.
 
+mod downloaders;
 mod help;
 mod holders;
 mod lending;
@@ -21,11 +23,13 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use crate::compute::Job;
 use crate::context::{Context, Work};
 use crate::io::{CommandError, CommandId, Event, Reply};
+use downloaders::Downloaders;
 use help::Help;
 use holders::Questions;
-use ways::{Provider, Ways};
+use ways::Ways;
 
 pub use holders::{ANSWERS_MS, RELEASES_MAX};
+pub use ways::Provider;
 
 /// Wait after a round without a download, in milliseconds; doubles with each up to [`RETRY_MS_MAX`].
 pub const RETRY_MS: u64 = 500;
@@ -42,8 +46,6 @@ pub const PATIENCE_MS: u64 = 20_000;
 pub const ROUNDS_BEFORE_REPLY: u32 = 2;
 /// See [`ROUNDS_BEFORE_REPLY`].
 pub const PATIENCE_MS_MIN: u64 = 5_000;
-/// A fetch that lasted longer has moved something before it failed, for connecting takes less.
-const CONNECT_MS_MAX: u64 = 15_000;
 
 /// Behind it: nothing, or [`FOR_OTHERS`].
 const WANTED: u8 = b'w';
@@ -71,14 +73,23 @@ pub(crate) fn mark_complete(ctx: &mut Context<'_>, release: RecordId) {
     ctx.persist(batch);
 }
 
+/// Why a fetch did not complete its blob.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FetchFailure {
+    /// Whether it fetched a part of it.
+    pub has_moved: bool,
+    /// The providers that were tried, each with what a user is told.
+    pub causes: Vec<(PublicKey, String)>,
+}
+
 #[derive(Debug)]
 struct Download {
     author: PublicKey,
     missing: BTreeMap<ContentHash, u64>,
     bytes: u64,
     ways: Ways,
-    /// Who is being asked for a blob, and since when.
-    asking: Option<(Provider, u64)>,
+    /// Who is being asked for a blob.
+    asking: Option<Vec<Provider>>,
     retry_at: u64,
     /// When something came last, or the download began.
     moved_at: u64,
@@ -118,6 +129,7 @@ pub(crate) struct Blobs {
     started_at: u64,
     downloads: BTreeMap<RecordId, Download>,
     questions: Questions,
+    downloaders: Downloaders,
 }
 
 impl Blobs {
@@ -229,7 +241,7 @@ impl Blobs {
     /// Nodes that a blob is being fetched from.
     pub(crate) fn providers(&self) -> BTreeSet<PublicKey> {
         let asking = self.downloads.values().filter_map(|d| d.asking.as_ref());
-        asking.map(|(provider, _)| provider.node).collect()
+        asking.flatten().map(|provider| provider.node).collect()
     }
 
     /// Tells users that wait in vain, and gives out fetches whose time has come.
@@ -237,7 +249,8 @@ impl Blobs {
         self.ask_for_help(ctx);
         self.tell_waiting(ctx);
         self.end_unasked(ctx);
-        self.ask_holders(ctx);
+        self.ask_holders(ctx)?;
+        self.add_providers(ctx)?;
         let due = self
             .downloads
             .iter()
@@ -249,7 +262,24 @@ impl Blobs {
         Ok(())
     }
 
-    /// Asks the next node for the next blob of a release.
+    /// Passes providers that have become known to the fetches that are running.
+    fn add_providers(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        for (release, download) in &mut self.downloads {
+            if let Some(asking) = &mut download.asking
+                && std::mem::take(&mut download.ways.has_news)
+            {
+                let further = download.ways.open(ctx, asking)?;
+                if !further.is_empty() {
+                    asking.extend_from_slice(&further);
+                    ctx.add_providers(*release, further);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Fetches the next blob of a release. The smallest goes first, so that configuration files do not wait for weights, and
+    /// all downloaders of a release work on the same blob.
     fn go_on(&mut self, ctx: &mut Context<'_>, release: RecordId) -> Result<(), StoreError> {
         let others_are_busy = self.others_are_busy();
         let Some(download) = self.downloads.get_mut(&release) else {
@@ -259,18 +289,20 @@ impl Blobs {
             download.retry_at = ctx.now.saturating_add(RETRY_MS);
             return Ok(());
         }
-        let Some((&blob, &size)) = download.missing.first_key_value() else {
+        let Some((&blob, &size)) = download.missing.iter().min_by_key(|(_, size)| **size) else {
             self.complete(ctx, release);
             return Ok(());
         };
-        if let Some(provider) = download.ways.next(ctx, &download.author)? {
+        let providers = download.ways.next(ctx, &download.author)?;
+        if !providers.is_empty() {
+            download.asking = Some(providers.clone());
+            let later = download.missing.iter().filter(|(other, _)| **other != blob);
             let job = Job::Fetch {
                 blob,
                 size,
-                provider: provider.node,
-                addresses: provider.addresses.clone(),
+                providers,
+                later: later.map(|(other, size)| (*other, *size)).collect(),
             };
-            download.asking = Some((provider, ctx.now));
             ctx.compute(job, Work::Fetch { release, blob });
             return Ok(());
         }
@@ -289,21 +321,21 @@ impl Blobs {
         ctx: &mut Context<'_>,
         release: RecordId,
         blob: ContentHash,
-        result: Result<(), String>,
+        result: Result<(), FetchFailure>,
     ) -> Result<(), StoreError> {
         let Some(download) = self.downloads.get_mut(&release) else {
             return Ok(());
         };
-        let Some((provider, since)) = download.asking.take() else {
+        let Some(asked) = download.asking.take() else {
             return Ok(());
         };
         download.retry_at = ctx.now;
-        if result.is_ok() || ctx.now.abs_diff(since) > CONNECT_MS_MAX {
+        if result.as_ref().err().is_none_or(|failure| failure.has_moved) {
             download.moved_at = ctx.now;
         }
         match result {
             Ok(()) => {
-                download.ways.succeeded(&provider.node);
+                download.ways.succeeded(&asked);
                 let size = download.missing.remove(&blob).unwrap_or(0);
                 if download.lent_at.is_some() {
                     lending::count(ctx, size)?;
@@ -312,8 +344,8 @@ impl Blobs {
                     self.complete(ctx, release);
                 }
             }
-            Err(detail) => {
-                download.ways.failed(&provider, &detail);
+            Err(failure) => {
+                let detail = download.ways.failed(&asked, &failure);
                 // Nobody waits for this way alone where the release is lent, or on its way to a node that helps.
                 if download.lent_at.is_none() && !download.help.is_under_way() {
                     ctx.event(Event::PullFailed { release, detail });
@@ -369,8 +401,22 @@ impl Blobs {
                 .map(|since| download.idle_since(*since).saturating_add(PATIENCE_MS));
             told.chain([download.retry_at, download.help.deadline()])
         });
-        next.chain([self.questions.deadline()]).min().unwrap_or(u64::MAX)
+        let is_fetching = self.downloads.values().any(|download| download.asking.is_some());
+        next.chain([self.questions.deadline(is_fetching)])
+            .min()
+            .unwrap_or(u64::MAX)
     }
+}
+
+/// A text of at most `chars_max` characters, cut after a word. The dots are ASCII, because the hub sends it in a header.
+fn clipped(text: &str, chars_max: usize) -> String {
+    const DOTS: &str = "...";
+    if text.chars().nth(chars_max).is_none() {
+        return text.to_owned();
+    }
+    let head: String = text.chars().take(chars_max.saturating_sub(DOTS.len())).collect();
+    let words = head.rsplit_once(' ').map_or(head.as_str(), |(words, _)| words);
+    format!("{words}{DOTS}")
 }
 
 /// Wait after so many rounds in vain.

@@ -15,6 +15,7 @@ use fieldmark_protocol::report::{Metadata, SeatReport, seal_info};
 use fieldmark_protocol::task::{Extra, Statistics};
 use fieldmark_protocol::{PublicKey, RecordId};
 
+use crate::blobs::{FetchFailure, Provider};
 use crate::campaigns::{Finished, Lesson};
 use crate::datasets::Pinned;
 
@@ -143,15 +144,15 @@ pub enum Job {
     },
     /// Port: make the release that came of a campaign, and keep its artifacts.
     Improve(Box<Finished>),
-    /// Port: fetch a blob from a provider, with resume.
+    /// Port: fetch a blob from several providers at once, with resume.
     Fetch {
         blob: ContentHash,
         /// Its size in bytes.
         size: u64,
-        /// The provider's node key.
-        provider: PublicKey,
-        /// Where its blob plane is, as `host:port`, best first. Empty: only over the connection to the node itself.
-        addresses: Vec<String>,
+        /// Best first, and never empty. [`Output::Providers`](crate::io::Output::Providers) adds more.
+        providers: Vec<Provider>,
+        /// The release's other missing blobs with their sizes. Those that a reader waits for are fetched meanwhile.
+        later: Vec<(ContentHash, u64)>,
     },
     /// Port: post a signed message to a webhook.
     Post(Post),
@@ -268,7 +269,7 @@ pub enum JobResult {
     /// The release that a campaign ended in, or why there is none.
     Improved(Result<Box<Release>, String>),
     /// The blob is here, or why not.
-    Fetched(Result<(), String>),
+    Fetched(Result<(), FetchFailure>),
     /// The webhook acknowledged the message, or why not.
     Posted(Result<(), Unsent>),
     /// Public share and sealed shares.

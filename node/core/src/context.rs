@@ -21,6 +21,7 @@ use rand_core::{Rng, SeedableRng};
 use fieldmark_protocol::wire;
 
 use crate::addresses::{Listening, is_relayed};
+use crate::blobs::Provider;
 use crate::compute::Job;
 use crate::io::{CommandError, CommandId, Event, InboundId, JobId, Output, Reply, RequestId, Verdict};
 use crate::limits::{Admission, Limiter, Traffic};
@@ -486,6 +487,15 @@ impl<'a> Context<'a> {
         let jobs: Vec<JobId> = jobs.map(|(job, _)| job).collect();
         for job in jobs {
             self.push(Output::Cancel { job });
+        }
+    }
+
+    /// Gives the running fetch of a release further providers.
+    pub(crate) fn add_providers(&mut self, of: RecordId, providers: Vec<Provider>) {
+        let is_of = |work: &Work| matches!(work, Work::Fetch { release, .. } if *release == of);
+        let running = self.shared.jobs.iter().find(|(_, work)| is_of(work));
+        if let Some((&job, _)) = running {
+            self.push(Output::Providers { job, providers });
         }
     }
 

@@ -477,7 +477,7 @@ fn take_part(
             batch,
             "refused",
             format!(
-                "{}; to accept that, run `fieldmark feedback join` again",
+                "{}; to accept that, run `fieldmark feedback join SERIES` again",
                 error.message
             ),
         );

@@ -1,7 +1,8 @@
 //! Which releases a node holds, until when, and what their names mean here.
 //!
 //! A release that the user published or pulled is held until the user removes it. One that was fetched for a challenge
-//! or for other nodes alone is lent: it goes when no running challenge needs it any more, or after a day. What blobs that leaves to be kept is told by
+//! or for other nodes alone is lent: it goes when no running challenge needs it any more, or after a day. So is one that was
+//! fetched for clients of the hub, for a week. What blobs that leaves to be kept is told by
 //! [`Command::Tidy`](crate::io::Command::Tidy), in one step with forgetting what is no longer complete; the shell then
 //! removes the other blobs.
 //!
@@ -228,6 +229,22 @@ pub(crate) fn lend(ctx: &mut Context<'_>, release: &RecordId) {
     let mut batch = Batch::new();
     batch.put(Column::Meta, key(LENT, release), until.to_be_bytes());
     ctx.persist(batch);
+}
+
+/// A client of the hub wants a release. Such clients must not decide what names mean here or fill the quota for good, so the
+/// release is lent, unless the user holds it or is pulling it.
+pub(crate) fn cache(ctx: &mut Context<'_>, release: &RecordId) -> Result<(), StoreError> {
+    let Some(view) = catalogue::release(&ctx.view, release)? else {
+        return Ok(());
+    };
+    let is_pulled = ctx.view.get(Column::Meta, &key(PULLING, release))?.is_some();
+    if !is_pulled && !names::is_held(&ctx.view, &view)? {
+        let until = ctx.now.saturating_add(LENT_MS_MAX);
+        let mut batch = Batch::new();
+        batch.put(Column::Meta, key(LENT, release), until.to_be_bytes());
+        ctx.persist(batch);
+    }
+    Ok(())
 }
 
 /// A file of a release was fetched, perhaps the last one.

@@ -24,6 +24,7 @@ use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 pub use fieldmark_results::CommandError;
 use fieldmark_results::traffic::{FeedbackOutcome, Recorded};
 
+use crate::blobs::Provider;
 use crate::campaigns;
 use crate::compute::{Job, JobResult};
 use crate::contributor::{Contribution, Preview};
@@ -188,6 +189,11 @@ pub enum Output {
     Cancel {
         job: JobId,
     },
+    /// Further providers for a running [`Job::Fetch`].
+    Providers {
+        job: JobId,
+        providers: Vec<Provider>,
+    },
     /// Answer the local user.
     Reply {
         id: CommandId,
@@ -347,6 +353,8 @@ pub enum Command {
     Trust(TrustPolicy),
     /// Fetch a release's artifacts.
     Pull { release: RecordId },
+    /// Fetch them for a client of the hub. Unlike a pull, this changes no names and does not keep the release for good.
+    Cache { release: RecordId },
     /// Sign that a release of this identity should not be used any more.
     Withdraw {
         release: RecordId,

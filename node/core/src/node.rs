@@ -269,7 +269,7 @@ impl Machines {
             | rpc_request::Body::VerifyFinish(_)
             | rpc_request::Body::Conclude(_) => self.helper.request(ctx, peer, inbound, body),
             rpc_request::Body::Inclusion(query) => included(ctx, inbound, &query),
-            rpc_request::Body::Holds(question) => self.blobs.asked(ctx, inbound, &question),
+            rpc_request::Body::Holds(question) => self.blobs.asked(ctx, peer, inbound, &question),
             _ => self.sync.request(ctx, peer, inbound, body),
         }
     }
@@ -430,6 +430,7 @@ impl Machines {
             Command::SetAside(_) => Ok(Reply::Recorded(Vec::new())),
             Command::Trust(trust) => Ok(self.trust(ctx, trust)),
             Command::Pull { release } => return self.pull(ctx, id, release),
+            Command::Cache { release } => return self.cache(ctx, id, release),
             Command::CancelPull { release } => Ok(self.blobs.cancel(ctx, release)),
             // Replies when the peers have.
             Command::Holders { release } => {
@@ -453,6 +454,11 @@ impl Machines {
     /// Replies when the download ends.
     fn pull(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
         held::wanted(ctx, &release)?;
+        self.blobs.pull(ctx, id, release)
+    }
+
+    fn cache(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
+        held::cache(ctx, &release)?;
         self.blobs.pull(ctx, id, release)
     }
 

@@ -175,7 +175,7 @@ mod tests {
         );
         let holds = wire::Holds {
             releases: vec![vec![7; 2], vec![8; 2]],
-            wanted: false,
+            ..Default::default()
         };
         assert_eq!(asked(Body::Holds(holds)), "ba01080a0207070a020808");
     }
@@ -202,7 +202,7 @@ mod tests {
             (
                 Body::Holds(wire::Holds {
                     releases: vec![vec![7; 2]],
-                    wanted: false,
+                    ..Default::default()
                 }),
                 vec![0xba, 1, 4, 10, 2, 7, 7],
             ),

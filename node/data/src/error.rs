@@ -100,25 +100,31 @@ fn converted(path: &Path) -> String {
         "json" => ("json", ""),
         "jsonl" | "ndjson" => ("json", ", lines=True"),
         "xlsb" | "numbers" => return "save it as .xlsx".to_owned(),
-        "feather" | "arrow" | "ipc" => ("feather", ""),
-        "orc" => ("orc", ""),
-        "h5" | "hdf5" => ("hdf", ""),
         "pkl" | "pickle" => ("pickle", ""),
-        "sav" => ("spss", ""),
         "dta" => ("stata", ""),
-        "sas7bdat" | "xpt" => ("sas", ""),
+        "feather" | "arrow" | "ipc" | "orc" | "h5" | "hdf5" | "sav" | "sas7bdat" | "xpt" => {
+            return "convert it to Parquet with pandas (see docs/guides/converting.md)".to_owned();
+        }
         "gz" | "tgz" | "bz2" | "xz" | "zst" | "zip" | "7z" | "tar" | "rar" => {
             return "extract it first".to_owned();
         }
         _ => return "convert it to one of these formats".to_owned(),
     };
-    let (from, to) = (path.display(), path.with_extension("parquet"));
+    // A name with characters that are special to the shell or Python is left for the user to write.
+    let is_plain = |c: char| c.is_alphanumeric() || "/._-+@ ".contains(c);
+    let path = if path.to_string_lossy().chars().all(is_plain) {
+        path
+    } else {
+        Path::new("FILE")
+    };
+    let (from, to) = (path.display(), path.with_extension("converted.csv"));
     let other = match reader {
         "json" => "for language models or supplied scores, use --target text or --target none; otherwise ",
         _ => "",
     };
     format!(
-        "{other}convert it with:\n  python -c \"import pandas; pandas.read_{reader}('{from}'{more}).to_parquet('{}')\"",
+        "{other}convert it with pandas (for columns of lists, see docs/guides/converting.md):\n  \
+         python3 -c \"import pandas; pandas.read_{reader}('{from}'{more}).to_csv('{}', index=False)\"",
         to.display()
     )
 }

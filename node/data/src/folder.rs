@@ -119,7 +119,7 @@ impl Folder {
             });
         }
         if let Some(other) = inside.other.filter(|_| inside.folders.is_empty()) {
-            return Err(DataError::options(folder, unlabelled(folder, &other)));
+            return Err(DataError::options(folder, unlabelled(&other)));
         }
         if let Some((column, _)) = inside.folders.first().and_then(|name| name.split_once('='))
             && inside.folders.iter().all(|name| name.contains('='))
@@ -154,17 +154,15 @@ fn is_dataset(folder: &Path) -> bool {
 }
 
 /// Why a folder with this file and others alike is no dataset.
-fn unlabelled(folder: &Path, file: &str) -> String {
+fn unlabelled(file: &str) -> String {
     if Path::new(file)
         .extension()
         .is_some_and(|ending| ending == "arrow")
         || file == "dataset_info.json"
     {
-        let folder = folder.display();
-        return format!(
-            "this directory is in the internal format of Hugging Face datasets; convert it with:\n  python -c \"import \
-             datasets; datasets.load_from_disk('{folder}').to_parquet('{folder}.parquet')\""
-        );
+        return "this directory is in the internal format of Hugging Face datasets; load it with that library and save it as \
+                Parquet (see docs/guides/converting.md)"
+            .to_owned();
     }
     format!(
         "the directory has no table and no labels for its files, such as '{}'; put the images in one subdirectory per label, or \

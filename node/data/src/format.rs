@@ -262,7 +262,7 @@ fn refuse_others(path: &Path, text: bool) -> Result<(), DataError> {
     let (what, fix) = if start.starts_with(b"version https://git-lfs") {
         (
             "a Git LFS pointer, not the actual file",
-            "run `git lfs pull` to download it",
+            "download it with Git LFS (see docs/operations.md)",
         )
     } else if text && start.starts_with(b"PK\x03\x04") {
         (

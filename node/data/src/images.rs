@@ -266,7 +266,11 @@ fn decoded(path: &Path, bytes: &[u8]) -> Result<Decoded, DataError> {
     }
     if bytes.starts_with(b"version https://git-lfs") {
         let detail = "it is a Git LFS pointer, not the actual image";
-        return Err(bad(path, detail, "run `git lfs pull` to download it"));
+        return Err(bad(
+            path,
+            detail,
+            "download it with Git LFS (see docs/operations.md)",
+        ));
     }
     decode(bytes).map_err(|error| {
         let fix = match error {

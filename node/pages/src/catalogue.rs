@@ -67,7 +67,9 @@ fn entry(release: &ReleaseSummary) -> Markup {
             (tags(&release.tags))
             p.meta {
                 @if !release.task.is_empty() { (release.task) " · " }
-                (text::author(&release.author)) " · " (text::bytes(release.size_bytes)) " · "
+                (text::author(&release.author)) " · "
+                @if let Some(origin) = &release.origin { (origin.relation()) " " (origin.source) " · " }
+                (text::bytes(release.size_bytes)) " · "
                 @if release.license.is_empty() { "no licence stated" } @else { (release.license) }
                 " · " (text::day(release.published_at_ms))
             }

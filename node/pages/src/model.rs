@@ -73,6 +73,16 @@ fn head(page: &ModelPage) -> Markup {
                 dt { "Updates" }
                 dd { a.feed href={ "/models/" (page.id) "/feed.atom" } rel="alternate" type="application/atom+xml" { "Atom feed" } }
             }
+            @if let Some(origin) = &release.origin {
+                div.wide {
+                    dt { "Origin, as stated by the author" }
+                    dd {
+                        (origin.relation()) " " code.hash { (origin.source) }
+                        @if origin.source.starts_with("ollama:") { " at digest " } @else { " at commit " }
+                        code.hash { (origin.commit) }
+                    }
+                }
+            }
             div.wide { dt { "Release record" } dd { code.hash { (page.id) } } }
             div.wide { dt { "Author's identity" } dd { code.hash { (page.author.identity) } } }
         }

@@ -63,6 +63,8 @@ pub struct ReleaseSummary {
     pub published_at_ms: u64,
     /// Whether its author withdrew it since.
     pub withdrawn: bool,
+    /// Where the model was imported from, if it is republished.
+    pub origin: Option<fieldmark_protocol::release::HubOrigin>,
 }
 
 /// One release with its card.

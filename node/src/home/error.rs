@@ -47,7 +47,7 @@ pub enum HomeError {
         known: u32,
     },
     /// Others can read or enter what only the owner may.
-    #[error("{}: accessible to other users (mode {found:04o}); run `chmod {expected:o} {}`, and treat its contents as \
+    #[error("{}: accessible to other users (mode {found:04o}); run `chmod {expected:o} '{}'`, and treat its contents as \
         exposed", path.display(), path.display())]
     Mode {
         /// The file or folder.

@@ -16,7 +16,7 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::card::{self, CARD_BYTES_MAX, Card};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_BYTES_MAX, MANIFEST_FILE};
-use fieldmark_protocol::release::Release;
+use fieldmark_protocol::release::{Artifact, Release};
 use fieldmark_store::{BlobHash, BlobStore};
 
 use super::extract::{Json, Path, Query};
@@ -131,6 +131,7 @@ fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<Releas
         whole: held_bytes == release.size() && is_complete(store, &view.id)?,
         published_at_ms: view.created_at_ms,
         withdrawn: view.withdrawn.is_some(),
+        origin: release.origin.clone(),
     })
 }
 
@@ -169,6 +170,15 @@ fn card_text(card: &str) -> String {
     text.get(..end).unwrap_or_default().to_owned()
 }
 
+fn artifact_row(artifact: &Artifact) -> ArtifactRow {
+    ArtifactRow {
+        path: artifact.path.clone(),
+        size: artifact.size,
+        blake3: artifact.blake3.to_string(),
+        sha256: artifact.sha256.to_string(),
+    }
+}
+
 fn detail(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<ReleaseDetail, Failure> {
     let release = &view.release;
     let card = file(view, blobs, CARD_FILE, CARD_BYTES_MAX);
@@ -181,16 +191,10 @@ fn detail(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<Rel
         };
         specs.iter().map(row).collect()
     };
-    let artifact = |a: &fieldmark_protocol::release::Artifact| ArtifactRow {
-        path: a.path.clone(),
-        size: a.size,
-        blake3: a.blake3.to_string(),
-        sha256: a.sha256.to_string(),
-    };
     Ok(ReleaseDetail {
         row: row(store, view, blobs)?,
         entry: release.entry.clone(),
-        artifacts: release.artifacts.iter().map(artifact).collect(),
+        artifacts: release.artifacts.iter().map(artifact_row).collect(),
         inputs: tensors(&release.inputs),
         outputs: tensors(&release.outputs),
         labels: release.labels.clone(),

@@ -284,6 +284,7 @@ fn summary(view: &ReleaseView) -> ReleaseSummary {
     let release = &view.release;
     ReleaseSummary {
         id: view.id,
+        origin: release.origin.clone(),
         name: release.name.clone(),
         version: release.version.clone(),
         author: author(view),

@@ -15,6 +15,7 @@ use crate::handle::NodeHandle;
 pub(crate) async fn publish(node: &NodeHandle, package: &Path) -> RecordId {
     let body = Json(Publish {
         package: package.to_owned(),
+        confirm_redistribution: false,
     });
     let published = Box::pin(super::models::exchange::publish(State(node.clone()), body)).await;
     published.unwrap().0.release

@@ -70,6 +70,8 @@ pub enum Role {
     Value,
     /// Numbers that stand for the input, which are no answer by themselves.
     Embedding,
+    /// A result that Fieldmark serves but has no scorer for, such as entities, boxes or a transcript.
+    Unscored,
 }
 
 impl Role {
@@ -85,6 +87,7 @@ impl Role {
             Self::IndependentLogits => "independent-logits",
             Self::Value => "value",
             Self::Embedding => "embedding",
+            Self::Unscored => "unscored",
         }
     }
 
@@ -194,6 +197,10 @@ pub struct Tokenizer {
     /// What stands before every text, or before the first of two, as `query: ` does for some models of embeddings.
     #[serde(default)]
     pub prefix: String,
+    /// Whether every text is padded to `length_max`, for a TorchScript module that was traced for that length only. An ONNX graph
+    /// declares a fixed length itself.
+    #[serde(default)]
+    pub pad_to_max: bool,
 }
 
 /// A description that contradicts itself or the tensor it belongs to.
@@ -268,6 +275,16 @@ impl Input {
 }
 
 impl Output {
+    /// How to compare models whose output has [`Role::Unscored`].
+    #[must_use]
+    pub fn unscored(&self) -> String {
+        format!(
+            "the model can be served, but Fieldmark has no scorer for its output '{}'; score each record with your own metric, \
+             and compare models by passing those scores with --scores",
+            self.name
+        )
+    }
+
     /// Name, datatype and shape.
     #[must_use]
     pub fn spec(&self) -> TensorSpec {

@@ -1,7 +1,9 @@
 //! What a machine asks for: messages, dials, work, timers, and answers to its user.
 
+use fieldmark_node_core::blobs::{FetchFailure, Provider};
 use fieldmark_node_core::compute::{Job, JobResult};
 use fieldmark_node_core::io::{Command, Event, Input, JobId, Output};
+use fieldmark_protocol::id::ContentHash;
 
 use super::{Happening, World};
 use crate::equivocator;
@@ -58,7 +60,7 @@ impl World {
                 }
             }
             Output::Event(event) => self.event(at, &event),
-            // A batch never leaves the driver, nobody answers a search here, and work is not ended early.
+            // A batch never leaves the driver, nobody answers a search here, and work is neither ended early nor given more providers.
             _ => {}
         }
     }
@@ -102,29 +104,7 @@ impl World {
     pub(super) fn work_done(&mut self, at: HostId, job: JobId, work: &Job) {
         let identity = self.host(at).participant.identity();
         let result = match work {
-            Job::Fetch {
-                blob,
-                provider,
-                addresses,
-                ..
-            } => {
-                let found = self.by_node_key.get(provider).copied().filter(|from| {
-                    let host = self.host(*from);
-                    let is_there = host.is_up() && self.network.reachable(at, *from);
-                    // Over the connection between the two, or at an address that can be dialled.
-                    let may_ask = host.peers.contains_key(&self.host(at).participant.node_key())
-                        || (!host.participant.hidden && !addresses.is_empty());
-                    is_there && may_ask && host.blobs.contains(blob)
-                });
-                if found.is_some() {
-                    self.host_mut(at).blobs.insert(*blob);
-                }
-                Some(JobResult::Fetched(
-                    found
-                        .map(|_| ())
-                        .ok_or_else(|| "the provider cannot be reached".into()),
-                ))
-            }
+            Job::Fetch { blob, providers, .. } => Some(JobResult::Fetched(self.fetch(at, blob, providers))),
             _ => self.ports.run(at, identity, work),
         };
         let Some(result) = result else { return };
@@ -135,6 +115,29 @@ impl World {
         let result = self.worked(at, work, result);
         self.log(at, format_args!("job {job} done: {}", job_name(work)));
         self.input(at, Input::Done { job, result });
+    }
+
+    /// A blob comes whole from any provider that has it. Transfers of parts are simulated in `tests/simulation/swarm.rs`.
+    fn fetch(&mut self, at: HostId, blob: &ContentHash, providers: &[Provider]) -> Result<(), FetchFailure> {
+        let gives = |provider: &Provider| {
+            self.by_node_key.get(&provider.node).is_some_and(|from| {
+                let host = self.host(*from);
+                let is_there = host.is_up() && self.network.reachable(at, *from);
+                // Over the connection between the two, or at an address that can be dialled.
+                let may_ask = host.peers.contains_key(&self.host(at).participant.node_key())
+                    || (!host.participant.hidden && !provider.addresses.is_empty());
+                is_there && may_ask && host.blobs.contains(blob)
+            })
+        };
+        if providers.iter().any(gives) {
+            self.host_mut(at).blobs.insert(*blob);
+            return Ok(());
+        }
+        let cause = |provider: &Provider| (provider.node, "the provider cannot be reached".to_owned());
+        Err(FetchFailure {
+            has_moved: false,
+            causes: providers.iter().map(cause).collect(),
+        })
     }
 
     /// What a user publishes lies in its node's blob store already.

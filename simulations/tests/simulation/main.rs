@@ -3,3 +3,4 @@
 mod campaign;
 mod committee;
 mod scenarios;
+mod swarm;

@@ -31,7 +31,15 @@ impl Running {
     /// # Errors
     /// When it ends instead; the message repeats its last words.
     pub fn start(participant: &Participant) -> Result<Self> {
-        let mut command = participant.command(&["node", "run"]);
+        Self::start_with(participant, &[])
+    }
+
+    /// The same with options of `node run`.
+    ///
+    /// # Errors
+    /// As [`Running::start`].
+    pub fn start_with(participant: &Participant, options: &[&str]) -> Result<Self> {
+        let mut command = participant.command(&[&["node", "run"], options].concat());
         let (events, log) = (
             participant.data.with_extension("jsonl"),
             participant.data.with_extension("log"),

@@ -431,7 +431,7 @@ fn what_cannot_be_exported_is_refused_with_the_way_that_there_is() -> Result<()>
     for (model, dir, expected) in [
         (fixture("reference/pipeline"), "site", "skl2onnx"),
         (demo("logistic"), "model", "the directory contains README.md"),
-        (demo("logistic"), "site", "npm pack onnxruntime-web@"),
+        (demo("logistic"), "site", "cannot download onnxruntime-web@"),
     ] {
         let said = refusal(&model, dir)?;
         ensure!(said.contains(expected), "{said}");
@@ -445,5 +445,49 @@ fn what_cannot_be_exported_is_refused_with_the_way_that_there_is() -> Result<()>
         said.contains("model.onnx_data") && said.contains("fieldmark import"),
         "{said}"
     );
+    Ok(())
+}
+
+#[test]
+fn the_printed_command_previews_the_page() -> Result<()> {
+    let Some(author) = Author::with_npm()? else {
+        return Ok(());
+    };
+    author.copy(&fixture("reference/dynamic"))?;
+    let mut export = author.programs.fieldmark();
+    export.current_dir(&author.folder).args(["--home", "data"]);
+    export.args([
+        "model",
+        "export",
+        "./model",
+        "--for",
+        "web",
+        "my site",
+        "--no-test",
+    ]);
+    let printed = answer(&author.programs, export, COMMAND_MAX)?.success()?.stdout;
+    let line = printed.lines().find(|line| line.contains("http.server"));
+    // A free port instead of 8000.
+    let line = format!("exec {} 0 > log", line.context("no command was printed")?);
+    let mut shell = author.programs.leashed(Path::new("/bin/sh"));
+    shell.args(["-c", &line]).current_dir(&author.folder);
+    let mut server = shell.env("PYTHONUNBUFFERED", "1").spawn()?;
+    let page = fieldmark_tests::until("the server to start", Duration::from_secs(60), || {
+        let log = fs::read_to_string(author.path("log")).unwrap_or_default();
+        let url = log.split(['(', ')']).nth(1).filter(|_| log.ends_with('\n'));
+        let get = |url| {
+            Ok(ureq::get(url)
+                .config()
+                .proxy(None)
+                .build()
+                .call()?
+                .body_mut()
+                .read_to_string()?)
+        };
+        url.map(get).transpose()
+    });
+    server.kill()?;
+    server.wait()?;
+    assert_eq!(page?, fs::read_to_string(author.path("my site/index.html"))?);
     Ok(())
 }

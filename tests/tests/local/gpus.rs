@@ -126,7 +126,7 @@ fn a_chosen_gpu_that_fails_is_passed_over_with_a_word_and_a_named_one_is_not() -
         said.contains("rent runs on the CPU: amd:0 is unavailable"),
         "{said}"
     );
-    assert!(said.contains("pip install onnxruntime-migraphx"), "{said}");
+    assert!(said.contains("package onnxruntime-migraphx"), "{said}");
     let named =
         typed(folder.path(), &[&evaluate[..], &["--device", "amd:0"]].concat())?.context("it was made")?;
     assert!(
@@ -152,7 +152,7 @@ fn doctor_names_the_gpu_and_what_each_runtime_lacks_for_it() -> Result<()> {
             .unwrap_or_default()
             .to_owned()
     };
-    let gpu = "AMD GPU 1002:ffff, 8.00 GiB of memory, 8.00 GiB free; usable by python";
+    let gpu = "AMD GPU 1002:ffff, 8.00 GiB of memory, 8.00 GiB free; usable by transformers, python";
     assert_eq!(said("GPU amd:0", "detail"), gpu, "{told}");
     assert!(
         said("GPU amd:0 for torchscript", "fix").contains("ONNX"),

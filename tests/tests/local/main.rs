@@ -1,5 +1,6 @@
 //! End-to-end tests of the commands that work on one machine: evaluate, serve, compress, explain, export and simulate.
 
+mod advice;
 mod clients;
 mod compress;
 mod evaluate;

@@ -7,45 +7,25 @@
 //! so and pass.
 
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+pub(crate) use fieldmark_tests::two_class_package as model;
 use fieldmark_tests::{Host, Participant, Running};
 use serde_json::{Value, json};
 
 mod challenge;
+mod hub;
 mod language;
 mod reach;
 pub(crate) mod released;
 mod routers;
+mod sharing;
 mod tours;
 mod transfer;
 
 /// How long news may take to reach another host.
 const FOUND_MAX: Duration = Duration::from_secs(60);
-
-/// An ONNX model whose scores are its two inputs: the larger one decides the class.
-const ONNX: &[u8] = b"\x08\x08:K\x0a\x15\x0a\x01x\x12\x06scores\x22\x08Identity\x12\x01gZ\x14\x0a\x01x\x12\x0f\x0a\x0d\x08\x01\x12\x09\x0a\x03\x12\x01n\x0a\x02\x08\x02b\x19\x0a\x06scores\x12\x0f\x0a\x0d\x08\x01\x12\x09\x0a\x03\x12\x01n\x0a\x02\x08\x02B\x04\x0a\x00\x10\x0d";
-
-/// Writes a package of a classifier of two numbers.
-pub(crate) fn model(folder: &Path, name: &str) -> Result<PathBuf> {
-    let package = folder.join(name);
-    fs::create_dir_all(&package)?;
-    fs::write(package.join("model.onnx"), ONNX)?;
-    let manifest = format!(
-        "[model]\nname = \"{name}\"\nversion = \"1.0.0\"\nruntime = \"onnx\"\nartifact = \"model.onnx\"\n\
-         labels = [\"left\", \"right\"]\n\n[[input]]\nname = \"x\"\ndatatype = \"FP32\"\nshape = [-1, 2]\n\n\
-         [[output]]\nname = \"scores\"\ndatatype = \"FP32\"\nshape = [-1, 2]\n\n[sample]\nfile = \"sample.json\"\n"
-    );
-    fs::write(package.join("fieldmark.toml"), manifest)?;
-    fs::write(package.join("sample.json"), r#"{"x": [[0.25, 0.75]]}"#)?;
-    fs::write(
-        package.join("README.md"),
-        "---\nlicense: mit\n---\n# Sides\n\nThe larger one wins.\n",
-    )?;
-    Ok(package)
-}
 
 /// Publishes a small model from this host.
 fn publish(host: &Host, author: &Participant, name: &str) -> Result<()> {

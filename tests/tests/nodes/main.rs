@@ -23,4 +23,7 @@ mod released;
 )]
 #[path = "../../../node/eval/providers/tests/faults/server.rs"]
 mod server;
+mod sources;
 mod texts;
+mod torchscript_tokens;
+mod transformers;

@@ -1,9 +1,9 @@
-//! The suite of blobs: how fast one moves from node to node, beside a bare QUIC stream with the same settings; and over a
-//! long line that loses packets, beside `curl`.
+//! The suite of blobs: how fast one moves from node to node, beside a bare QUIC stream with the same settings; over a
+//! long line that loses packets, beside `curl`; and from several providers and to several downloaders on limited links.
 //!
-//! The first bench program belongs to the blobs' package (`node/network/blobs/benches/blobs.rs`), the second to the tests
-//! (`tests/benches/line.rs`), for it needs hosts of its own and their programs. They are built with the features of the
-//! whole workspace, so that nothing is compiled for them alone.
+//! The first bench program belongs to the blobs' package (`node/network/blobs/benches/blobs.rs`), the others to the tests
+//! (`tests/benches/line.rs`, `swarm.rs`), for they need hosts of their own and their programs. They are built with the features of
+//! the whole workspace, so that nothing is compiled for them alone.
 
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
@@ -43,13 +43,13 @@ pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         near.arg("--dir").arg(dir);
     }
     workspace.build(PROGRAMS)?;
-    let mut far = bench(workspace, "line", options.json);
-    let is_done = process::status(&mut near)?.success() && process::status(&mut far)?.success();
-    Ok(if is_done {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    let on_hosts = ["line", "swarm"].map(|name| bench(workspace, name, options.json));
+    for mut command in std::iter::once(near).chain(on_hosts) {
+        if !process::status(&mut command)?.success() {
+            return Ok(ExitCode::FAILURE);
+        }
+    }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn bench(workspace: &Workspace, name: &str, as_json: bool) -> Command {

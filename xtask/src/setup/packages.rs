@@ -40,6 +40,14 @@ pub(crate) const MODULE: Packages = Packages {
     prefix: "module",
 };
 
+/// What runs Transformers models, and the libraries that they are compared with.
+pub(crate) const TRANSFORMERS: Packages = Packages {
+    variable: "FIELDMARK_TRANSFORMERS",
+    title: "PyTorch and transformers for tests (2.6 GB)",
+    requirements: "tests/transformers/requirements.txt",
+    prefix: "transformers",
+};
+
 /// ONNX Runtime and what reads data for it, beside which `evaluate` is measured.
 pub(crate) const EVALUATION: Packages = Packages {
     variable: "FIELDMARK_EVALUATION",

@@ -58,7 +58,8 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
         return Err(Failure::new(Exit::Failed, "invalid", message).into());
     }
     let slices: Vec<String> = file.summary().slices.iter().map(ToString::to_string).collect();
-    let folder = Source::of(global, &args.model, out)?.folder(global)?;
+    let source = spinner.suspend(|| Source::of(global, &args.runner, &args.model, out))?;
+    let folder = source.folder(global)?;
     let package = Package::read(&folder)?;
     let builder = packages::builder(global, &args.runner, spinner.clone())?;
     let rehearsed = async {

@@ -62,8 +62,9 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         let verdict = match named {
             Named::File(..) if found.refused.is_none() => format!(
                 "Nothing was sent or charged. {} is not registered, so it was not checked against the challenge and your trust \
-                 policy; joining would register it as dataset '{name}'. For a complete preview, run `fieldmark data add` first \
-                 (with `--target text` for free-text answers, or `--target none` without labels).",
+                 policy; joining would register it as dataset '{name}'. For a complete preview, run \
+                 `fieldmark data add FILE --name NAME` first (with `--target text` for free-text answers, or \
+                 `--target none` without labels).",
                 joining.args.dataset
             ),
             _ => verdict(&found),

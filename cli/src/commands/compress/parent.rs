@@ -13,7 +13,12 @@ use crate::text;
 
 /// Writes the parent into the manifest of such a package. A release cannot be changed, so it is refused while its original is none.
 /// What else is wrong with the folder is said by whoever publishes it.
-pub(in crate::commands) fn fill_in(global: &Global, folder: &Path, out: &Output) -> anyhow::Result<()> {
+pub(in crate::commands) fn fill_in(
+    global: &Global,
+    folder: &Path,
+    is_dry_run: bool,
+    out: &Output,
+) -> anyhow::Result<()> {
     let package = Package::read(folder).ok();
     let orphan = package.filter(|package| package.manifest().model.parent.is_none());
     let Some(original) = orphan.and_then(|package| package.compressed().ok()??.original) else {
@@ -29,6 +34,10 @@ pub(in crate::commands) fn fill_in(global: &Global, folder: &Path, out: &Output)
         );
         return Err(Failure::new(Exit::Failed, "refused", message).into());
     };
+    if is_dry_run {
+        out.note(&format!("would set the parent to {title} in fieldmark.toml"));
+        return Ok(());
+    }
     variant::set_parent(folder, parent)?;
     out.note(&format!("set the parent to {title} in fieldmark.toml"));
     Ok(())

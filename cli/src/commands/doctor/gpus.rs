@@ -1,7 +1,8 @@
-//! The checks of `llama-server` and of GPUs. None is required: every model runs on the processor.
+//! The checks of `llama-server`, transformers and GPUs. None is required: every model runs on the processor.
 
 use std::path::Path;
 
+use fieldmark_package::transformers::Installation;
 use fieldmark_protocol::runtime::Runtime;
 use fieldmark_supervisor::{Gpu, LlamaServer, Machine, Memory, SupervisorConfig, WSL_NODE, probe_gpu};
 
@@ -22,10 +23,17 @@ pub(super) fn llama_server() -> Check {
         Some(version) => Check::good(SERVER, format!("{program}, version {version}")).optional(),
         None => failed(
             SERVER,
-            &format!(
-                "{program} does not report its version; run `{program} --version` to see what is missing"
-            ),
+            &format!("{program} does not report its version; start it in a terminal to see what is missing"),
         ),
+    }
+}
+
+/// Whether the packages that run Transformers models are installed.
+pub(super) fn transformers() -> Check {
+    const NAME: &str = "transformers";
+    match Installation::find(Path::new("python3")) {
+        Ok(installed) => Check::good(NAME, format!("version {}", installed.version())).optional(),
+        Err(error) => failed(NAME, &error.to_string()),
     }
 }
 

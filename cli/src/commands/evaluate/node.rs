@@ -5,6 +5,7 @@ use std::time::Duration;
 use fieldmark_api::datasets::Datasets;
 use fieldmark_api::runs::{Evaluate as Ask, Progress};
 use fieldmark_results::Evaluated;
+use fieldmark_sources::is_hub;
 use indicatif::ProgressBar;
 use serde_json::Map;
 
@@ -22,7 +23,10 @@ const LOOK: Duration = Duration::from_millis(200);
 pub(super) fn asked(global: &Global, args: &Evaluate, out: &Output) -> anyhow::Result<Option<Evaluated>> {
     if !args.runner.is_default()
         || !reading::is_default(&args.reading)?
-        || args.references.iter().any(|named| is_path(named))
+        || args
+            .references
+            .iter()
+            .any(|named| is_path(named) || is_hub(named))
     {
         return Ok(None);
     }

@@ -34,7 +34,7 @@ pub struct HeldRow {
     pub held_bytes: u64,
     /// Whether all files are stored locally.
     pub whole: bool,
-    /// `held` (kept until removed), `lent` (kept while a challenge needs it) or `unfinished` (partly downloaded).
+    /// `held` (kept until removed), `lent` (cached for a challenge, peers or the hub) or `unfinished` (partly downloaded).
     pub state: String,
     /// Shortest reference that identifies the release on this node.
     pub reference: String,

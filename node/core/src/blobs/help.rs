@@ -43,6 +43,8 @@ pub(super) struct Help {
     helper: Option<Helper>,
     looked_at: u64,
     moved_at: u64,
+    /// Whether the download was stuck at the last look.
+    was_stuck: bool,
     /// Who does not help, and why; nothing from those that do not know the question.
     refusals: BTreeMap<PublicKey, String>,
 }
@@ -102,8 +104,9 @@ impl Help {
     }
 
     fn refused(&mut self, node: PublicKey, cause: &str) {
-        let plain = cause.chars().filter(|c| !c.is_control());
-        self.refusals.insert(node, plain.take(CAUSE_CHARS_MAX).collect());
+        let plain: String = cause.chars().filter(|c| !c.is_control()).collect();
+        self.refusals
+            .insert(node, super::clipped(&plain, CAUSE_CHARS_MAX));
         self.helper = None;
         (self.looked_at, self.moved_at) = (0, 0);
     }
@@ -131,13 +134,15 @@ impl Blobs {
     pub(super) fn ask_for_help(&mut self, ctx: &mut Context<'_>) {
         for (release, download) in &mut self.downloads {
             let help = &mut download.help;
-            if ctx.now.abs_diff(help.looked_at) < AGAIN_MS {
-                continue;
-            }
-            help.looked_at = ctx.now;
             let is_idle = download.asking.is_none() && download.lent_at.is_none();
             let has_tried = download.ways.rounds >= ROUNDS_BEFORE_REPLY;
             let is_stuck = has_tried && ctx.now.abs_diff(download.moved_at) >= FIRST_MS;
+            // The first question does not wait for the next look, or the user might be told before that nobody helps.
+            let is_first = is_idle && is_stuck && !help.was_stuck;
+            if !is_first && ctx.now.abs_diff(help.looked_at) < AGAIN_MS {
+                continue;
+            }
+            (help.looked_at, help.was_stuck) = (ctx.now, is_idle && is_stuck);
             if !is_idle || !(is_stuck || help.is_asked()) {
                 continue;
             }

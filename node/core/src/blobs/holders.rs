@@ -1,4 +1,4 @@
-//! Who holds a release whole: asking the connected peers, for downloads and for users, and answering them.
+//! Who holds a release whole or is downloading it: asking the connected peers, for downloads and for users, and answering them.
 //!
 //! Only peers that know digests know this question.
 
@@ -8,7 +8,7 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{PublicKey, RecordId, wire};
 
-use super::{Blobs, is_complete};
+use super::{Blobs, Download, is_complete};
 use crate::context::{Context, Purpose};
 use crate::io::{CommandError, CommandId, InboundId, Reply};
 use crate::rpc::RefusalCode;
@@ -44,11 +44,17 @@ impl Questions {
         self.looked_at = None;
     }
 
-    pub(super) fn deadline(&self) -> u64 {
-        let since = self.of_users.values().map(|question| question.since);
-        since
-            .min()
-            .map_or(u64::MAX, |since| since.saturating_add(ANSWERS_MS))
+    /// While something is being fetched, peers that connect are asked within a second.
+    pub(super) fn deadline(&self, is_fetching: bool) -> u64 {
+        let answers = self
+            .of_users
+            .values()
+            .map(|question| question.since.saturating_add(ANSWERS_MS));
+        let look = self
+            .looked_at
+            .filter(|_| is_fetching)
+            .map(|at| at.saturating_add(ASK_MS));
+        answers.chain(look).min().unwrap_or(u64::MAX)
     }
 }
 
@@ -66,53 +72,81 @@ pub(super) fn ask(
     wanted: bool,
     purpose: Purpose,
 ) {
-    let releases = releases.iter().map(|release| release.to_vec()).collect();
-    ctx.send(
-        peer,
-        rpc_request::Body::Holds(wire::Holds { releases, wanted }),
-        purpose,
-    );
+    let question = wire::Holds {
+        releases: to_wire(releases),
+        wanted,
+        ..wire::Holds::default()
+    };
+    ctx.send(peer, rpc_request::Body::Holds(question), purpose);
+}
+
+fn to_wire(releases: &[RecordId]) -> Vec<Vec<u8>> {
+    releases.iter().map(|release| release.to_vec()).collect()
+}
+
+fn from_wire(ids: &[Vec<u8>]) -> impl Iterator<Item = RecordId> {
+    ids.iter()
+        .take(RELEASES_MAX)
+        .filter_map(|id| RecordId::from_slice(id).ok())
 }
 
 impl Blobs {
-    /// Answers a peer: which of these releases are here, and whether the others are being fetched, if it wants that.
+    /// Answers a peer: which of these releases are here or on their way, who else downloads them, and whether the others are
+    /// being fetched for it, if it wants that.
     pub(crate) fn asked(
         &mut self,
         ctx: &mut Context<'_>,
+        peer: PublicKey,
         inbound: InboundId,
         question: &wire::Holds,
     ) -> Result<(), StoreError> {
-        let (mut releases, mut missing) = (Vec::new(), Vec::new());
-        for id in question.releases.iter().take(RELEASES_MAX) {
-            let Ok(release) = RecordId::from_slice(id) else {
-                continue;
-            };
-            if is_complete(&ctx.view, &release)? {
-                releases.push(release.to_vec());
+        let (mut held, mut missing) = (Vec::new(), Vec::new());
+        for release in from_wire(&question.releases) {
+            let list = if is_complete(&ctx.view, &release)? {
+                &mut held
             } else {
-                missing.push(release);
-            }
+                &mut missing
+            };
+            list.push(release);
         }
         let wanted = question.wanted && !missing.is_empty();
-        for release in missing.into_iter().filter(|_| wanted) {
-            if let Err(cause) = self.lend(ctx, release)? {
+        for release in missing.iter().filter(|_| wanted) {
+            if let Err(cause) = self.lend(ctx, *release)? {
                 ctx.refuse(inbound, RefusalCode::Retry, cause);
                 return Ok(());
             }
         }
-        ctx.respond(
-            inbound,
-            rpc_response::Body::Holds(wire::Holds { releases, wanted }),
-        );
+        let downloading = self.shared_of(&missing);
+        let in_common = |release: &RecordId| held.contains(release) || downloading.contains(release);
+        let common: Vec<RecordId> = from_wire(&question.downloading).filter(in_common).collect();
+        for release in &common {
+            if let Some(download) = self.downloads.get_mut(release) {
+                download.ways.downloads(peer);
+            }
+        }
+        let others = self.downloaders.meet(peer, &common, ctx.now);
+        let answer = wire::Holds {
+            releases: to_wire(&held),
+            wanted,
+            downloading: to_wire(&downloading),
+            downloaders: others.iter().map(|node| node.to_vec()).collect(),
+        };
+        ctx.respond(inbound, rpc_response::Body::Holds(answer));
         Ok(())
     }
 
+    /// Those of some releases that peers are told this node is downloading.
+    fn shared_of(&self, releases: &[RecordId]) -> Vec<RecordId> {
+        let is_shared = |release: &&RecordId| self.downloads.get(release).is_some_and(Download::is_shared);
+        releases.iter().filter(is_shared).copied().collect()
+    }
+
     /// Asks every peer once for each download; a look a second is enough.
-    pub(super) fn ask_holders(&mut self, ctx: &mut Context<'_>) {
+    pub(super) fn ask_holders(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         self.answer_late(ctx);
         let looked = self.questions.looked_at;
         if self.downloads.is_empty() || looked.is_some_and(|at| ctx.now.abs_diff(at) < ASK_MS) {
-            return;
+            return Ok(());
         }
         self.questions.looked_at = Some(ctx.now);
         for peer in peers(ctx) {
@@ -123,9 +157,17 @@ impl Blobs {
                 }
             }
             if !releases.is_empty() {
-                ask(ctx, peer, &releases, false, Purpose::Holds);
+                let question = wire::Holds {
+                    releases: to_wire(&releases),
+                    downloading: to_wire(&self.shared_of(&releases)),
+                    ..wire::Holds::default()
+                };
+                ctx.send(peer, rpc_request::Body::Holds(question), Purpose::Holds);
             }
         }
+        self.downloads
+            .values()
+            .try_for_each(|download| download.dial_introduced(ctx))
     }
 
     /// A user asks which connected peers hold a release.
@@ -159,25 +201,35 @@ impl Blobs {
             self.helped(ctx, peer, release, body);
             return;
         }
-        let held = match body {
-            Some(rpc_response::Body::Holds(held)) => held.releases,
-            _ => Vec::new(),
+        let answer = match body {
+            Some(rpc_response::Body::Holds(answer)) => answer,
+            _ => wire::Holds::default(),
         };
         if let Purpose::Holder(command) = purpose {
             if let Some(question) = self.questions.of_users.get_mut(&command) {
                 question.waits_for.remove(&peer);
-                if !held.is_empty() {
+                if !answer.releases.is_empty() {
                     question.holders.insert(peer);
                 }
                 self.answer(ctx, command);
             }
             return;
         }
-        for id in held.iter().take(RELEASES_MAX) {
-            let release = RecordId::from_slice(id).ok();
-            if let Some(download) = release.and_then(|release| self.downloads.get_mut(&release)) {
+        let held = from_wire(&answer.releases).map(|release| (release, true));
+        for (release, is_whole) in held.chain(from_wire(&answer.downloading).map(|release| (release, false)))
+        {
+            let Some(download) = self.downloads.get_mut(&release) else {
+                continue;
+            };
+            if is_whole {
                 download.ways.holds(peer);
                 download.retry_at = download.retry_at.min(ctx.now);
+            } else {
+                download.ways.downloads(peer);
+            }
+            download.introduce(&answer.downloaders, ctx.node_key());
+            if !answer.downloaders.is_empty() {
+                self.questions.ask_soon();
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Tests of `blobs`: a node that wants a release of somebody else, as time goes by.
 
 mod helping;
+mod sharing;
 
 use fieldmark_fl::seal;
 use fieldmark_ledger::store::MemoryStore;
@@ -23,7 +24,12 @@ struct Node {
     driver: Driver<MemoryStore>,
     release: RecordId,
     now: u64,
+    /// Fetches, each with its best provider.
     jobs: Vec<(JobId, PublicKey, Vec<String>)>,
+    /// All providers that each fetch began with, and those that were added.
+    providers: BTreeMap<JobId, Vec<PublicKey>>,
+    added: Vec<(JobId, PublicKey)>,
+    dialled: Vec<PublicKey>,
     cancelled: Vec<JobId>,
     asked: Vec<(u64, PublicKey)>,
     /// Who was asked to fetch it.
@@ -40,6 +46,20 @@ fn key(seed: u8) -> SecretKey {
 /// Ada's node, certified for nothing.
 fn adas() -> PublicKey {
     key(11).public()
+}
+
+/// A node whose address is known, and that has nothing to do with Ada.
+const STRANGER: u8 = 50;
+
+fn announce(store: &mut MemoryStore, seed: u8, blobs: &str) {
+    let address = NodeAddress::sign(&key(seed), vec!["/memory/1".into()], Some(blobs.into()), 5);
+    let mut batch = Batch::new();
+    batch.put(
+        Column::Addresses,
+        key(seed).public().to_vec(),
+        address.to_wire().encode_to_vec(),
+    );
+    store.commit(&batch).unwrap();
 }
 
 fn core() -> NodeCore {
@@ -70,20 +90,17 @@ impl Node {
         ada.say(&mut store, Kind::NodeCertificate, certificate.encode());
         let release = ada.release(&mut store, "1.0.0");
         if let Some(blobs) = address {
-            let address = NodeAddress::sign(&key(11), vec!["/memory/1".into()], Some(blobs.into()), 5);
-            let mut batch = Batch::new();
-            batch.put(
-                Column::Addresses,
-                adas().to_vec(),
-                address.to_wire().encode_to_vec(),
-            );
-            store.commit(&batch).unwrap();
+            announce(&mut store, 11, blobs);
         }
+        announce(&mut store, STRANGER, "192.0.2.9:4601");
         let mut node = Self {
             driver: Driver::new(core(), store),
             release,
             now: 1_000_000,
             jobs: Vec::new(),
+            providers: BTreeMap::new(),
+            added: Vec::new(),
+            dialled: Vec::new(),
             cancelled: Vec::new(),
             asked: Vec::new(),
             helpers: Vec::new(),
@@ -98,13 +115,18 @@ impl Node {
         for output in self.driver.step([(self.now, input)]).unwrap() {
             match output {
                 Output::Compute { job, work } => {
-                    if let Job::Fetch {
-                        provider, addresses, ..
-                    } = *work
-                    {
-                        self.jobs.push((job, provider, addresses));
+                    if let Job::Fetch { providers, .. } = *work {
+                        self.jobs
+                            .push((job, providers[0].node, providers[0].addresses.clone()));
+                        self.providers
+                            .insert(job, providers.iter().map(|provider| provider.node).collect());
                     }
                 }
+                Output::Providers { job, providers } => {
+                    self.added
+                        .extend(providers.iter().map(|provider| (job, provider.node)));
+                }
+                Output::Reach { peer, .. } => self.dialled.push(peer),
                 Output::Cancel { job } => self.cancelled.push(job),
                 Output::Reply { id, result } => self.replies.push((id, result)),
                 Output::Respond { data, .. } => self.answers.push(crate::rpc::response(&data).unwrap()),
@@ -134,7 +156,11 @@ impl Node {
         let releases = releases.iter().map(|release| release.to_vec()).collect();
         self.answer(
             request,
-            rpc_response::Body::Holds(wire::Holds { releases, wanted }),
+            rpc_response::Body::Holds(wire::Holds {
+                releases,
+                wanted,
+                ..Default::default()
+            }),
         );
     }
 
@@ -149,7 +175,15 @@ impl Node {
     }
 
     fn done(&mut self, job: JobId, result: Result<(), String>) {
-        let result = JobResult::Fetched(result);
+        let result = JobResult::Fetched(result.map_err(|cause| {
+            FetchFailure {
+                has_moved: false,
+                causes: self.providers[&job]
+                    .iter()
+                    .map(|node| (*node, cause.clone()))
+                    .collect(),
+            }
+        }));
         self.step(Input::Done { job, result });
     }
 
@@ -253,7 +287,7 @@ fn a_connected_peer_that_holds_a_release_gives_it_over_the_connection() {
         request,
         rpc_response::Body::Holds(wire::Holds {
             releases,
-            wanted: false,
+            ..Default::default()
         }),
     );
     let (_, provider, addresses) = node.jobs.pop().unwrap();
@@ -299,7 +333,7 @@ fn holders_are_those_who_say_so_in_time() {
         request,
         rpc_response::Body::Holds(wire::Holds {
             releases,
-            wanted: false,
+            ..Default::default()
         }),
     );
     let request = node.asked[1].0;
@@ -318,7 +352,7 @@ fn a_node_tells_which_releases_it_has_whole() {
         let releases = vec![node.release.to_vec(); 2 * RELEASES_MAX];
         let body = Some(rpc_request::Body::Holds(wire::Holds {
             releases,
-            wanted: false,
+            ..Default::default()
         }));
         let data = wire::RpcRequest { body }.encode_to_vec();
         let (peer, inbound) = (key(40).public(), 3);
@@ -332,4 +366,11 @@ fn a_node_tells_which_releases_it_has_whole() {
     let (job, ..) = node.jobs.pop().unwrap();
     node.done(job, Ok(()));
     assert_eq!(ask(&mut node), RELEASES_MAX);
+}
+
+#[test]
+fn long_causes_are_cut_after_a_word() {
+    assert_eq!(clipped("connection refused", 18), "connection refused");
+    assert_eq!(clipped("connection refused", 17), "connection...");
+    assert_eq!(clipped("connection", 7), "conn...");
 }

@@ -1,7 +1,8 @@
-//! Possible providers of a release: which to ask next, and where their blob planes are.
+//! Possible providers of a release: which to ask, and where their blob planes are.
 //!
-//! The author's nodes come first, certified as providers or not, then connected peers that say they hold the release,
-//! then some of the nodes that provide blobs at all. Each is asked once in a round, connected ones before all others.
+//! The author's nodes, certified as providers or not, and the connected peers that say they hold or download the release are
+//! asked together, connected ones first. When they have failed, some of the nodes that provide blobs at all are. Each may fail
+//! once in a round.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,10 +12,13 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::address::{NodeAddress, Roles};
 use fieldmark_protocol::machine::StoreError;
 
+use super::FetchFailure;
 use crate::context::Context;
 
 /// Most nodes that a release is looked for at; the worst leave for others.
 const WAYS_MAX: usize = 64;
+/// Most providers of one fetch.
+const FETCH_PROVIDERS_MAX: usize = 32;
 /// Most nodes of an author that are looked at.
 const AUTHORS_MAX: usize = 16;
 /// Other providers that are drawn when everyone before them failed.
@@ -31,6 +35,7 @@ const TOLD_MAX: usize = 6;
 pub(super) enum Reason {
     Author,
     Holder,
+    Downloader,
     Provider,
 }
 
@@ -53,14 +58,19 @@ pub(super) struct Ways {
     has_drawn: bool,
     /// Connected peers that were asked whether they hold it.
     pub(super) asked: BTreeSet<PublicKey>,
+    /// Nodes that are said to download it, and are dialled until they have been asked.
+    pub(super) introduced: BTreeSet<PublicKey>,
+    /// Whether a running fetch may lack a provider.
+    pub(super) has_news: bool,
 }
 
 /// A node to ask for a blob.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Provider {
-    pub(super) node: PublicKey,
-    /// As [`sockets`] gives them.
-    pub(super) addresses: Vec<String>,
+pub struct Provider {
+    /// Its node key.
+    pub node: PublicKey,
+    /// Where its blob plane is, as `host:port`, best first. Empty: only over the connection to the node itself.
+    pub addresses: Vec<String>,
 }
 
 impl Ways {
@@ -88,14 +98,21 @@ impl Ways {
         if let Some(way) = self.nodes.get_mut(&peer) {
             way.again_after = 0;
         }
+        self.has_news = true;
     }
 
-    /// Whom to ask next; `None` when a round is over, because everyone who can be reached failed in it.
+    /// A connected peer says that it downloads the release. Saying so again does not make up for a failure.
+    pub(super) fn downloads(&mut self, peer: PublicKey) {
+        self.add(peer, Reason::Downloader);
+        self.has_news = true;
+    }
+
+    /// Whom to ask next; nobody when a round is over, because everyone who can be reached failed in it.
     pub(super) fn next(
         &mut self,
         ctx: &mut Context<'_>,
         author: &PublicKey,
-    ) -> Result<Option<Provider>, StoreError> {
+    ) -> Result<Vec<Provider>, StoreError> {
         for certified in identity::nodes_of(&ctx.view, author)?
             .into_iter()
             .take(AUTHORS_MAX)
@@ -107,37 +124,47 @@ impl Ways {
                 ctx.reach(&node)?;
             }
         }
-        if let Some(provider) = self.best(ctx)? {
-            return Ok(Some(provider));
-        }
-        if !std::mem::replace(&mut self.has_drawn, true) {
+        let mut providers = self.open(ctx, &[])?;
+        if providers.is_empty() && !std::mem::replace(&mut self.has_drawn, true) {
             self.draw_providers(ctx)?;
-            if let Some(provider) = self.best(ctx)? {
-                return Ok(Some(provider));
-            }
+            providers = self.open(ctx, &[])?;
         }
-        self.has_drawn = false;
-        self.rounds = self.rounds.saturating_add(1);
-        Ok(None)
+        if providers.is_empty() {
+            self.has_drawn = false;
+            self.rounds = self.rounds.saturating_add(1);
+        }
+        Ok(providers)
     }
 
-    /// The best node that can be reached and has not failed in this round.
-    fn best(&self, ctx: &Context<'_>) -> Result<Option<Provider>, StoreError> {
+    /// The nodes that can be reached, have not failed in this round, and are not being asked, best first.
+    pub(super) fn open(&self, ctx: &Context<'_>, asking: &[Provider]) -> Result<Vec<Provider>, StoreError> {
+        let is_new = |node: &PublicKey| asking.iter().all(|provider| provider.node != *node);
         let open = self
             .nodes
             .iter()
-            .filter(|(_, way)| way.again_after <= self.rounds);
+            .filter(|(node, way)| way.again_after <= self.rounds && is_new(node));
         let mut open: Vec<(&PublicKey, &Way)> = open.collect();
-        open.sort_by_key(|(node, way)| (way.again_after, !ctx.connected(node), way.reason, **node));
+        // Among equals, each node has its own order, so that a crowd does not choose the same few.
+        let own = ctx.node_key();
+        let distance = |node: &PublicKey| -> Vec<u8> {
+            node.as_bytes()
+                .iter()
+                .zip(own.as_bytes())
+                .map(|(a, b)| a ^ b)
+                .collect()
+        };
+        open.sort_by_cached_key(|(node, way)| (!ctx.connected(node), way.reason, distance(node)));
+        let mut providers = Vec::new();
         for (node, _) in open {
             let address = addresses::of(&ctx.view, node)?;
             let addresses = address.map_or_else(Vec::new, |address| sockets(&address));
             if ctx.connected(node) || !addresses.is_empty() {
                 let node = *node;
-                return Ok(Some(Provider { node, addresses }));
+                providers.push(Provider { node, addresses });
             }
         }
-        Ok(None)
+        providers.truncate(FETCH_PROVIDERS_MAX.saturating_sub(asking.len()));
+        Ok(providers)
     }
 
     fn draw_providers(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
@@ -162,30 +189,51 @@ impl Ways {
         Ok(())
     }
 
-    /// A node gave a blob.
-    pub(super) fn succeeded(&mut self, node: &PublicKey) {
+    /// These nodes were asked, and a blob or a part of it came.
+    pub(super) fn succeeded(&mut self, asked: &[Provider]) {
         self.rounds = 0;
-        if let Some(way) = self.nodes.get_mut(node) {
-            way.again_after = 0;
+        for provider in asked {
+            if let Some(way) = self.nodes.get_mut(&provider.node) {
+                way.again_after = 0;
+            }
         }
     }
 
-    /// A node did not give a blob.
-    pub(super) fn failed(&mut self, provider: &Provider, detail: &str) {
-        if let Some(way) = self.nodes.get_mut(&provider.node) {
-            way.again_after = self.rounds.saturating_add(1);
-            let place = provider
-                .addresses
-                .first()
-                .map_or("the existing connection", String::as_str);
-            let detail: String = detail.chars().take(FAILURE_CHARS_MAX).collect();
-            way.failure = format!("{place}: {detail}");
+    /// These nodes were asked, and the blob is incomplete. Returns the cause of the best of them that was tried.
+    pub(super) fn failed(&mut self, asked: &[Provider], failure: &FetchFailure) -> String {
+        if failure.has_moved {
+            self.succeeded(asked);
         }
+        let cause_of = |provider: &Provider| failure.causes.iter().find(|(node, _)| *node == provider.node);
+        let mut tried: Vec<(&Provider, &str)> = asked
+            .iter()
+            .filter_map(|provider| Some((provider, cause_of(provider)?.1.as_str())))
+            .collect();
+        // Otherwise the same fetch would start again at once.
+        if tried.is_empty() {
+            tried.extend(asked.iter().map(|provider| (provider, "the download failed")));
+        }
+        for (provider, cause) in &tried {
+            if let Some(way) = self.nodes.get_mut(&provider.node) {
+                way.again_after = self.rounds.saturating_add(1);
+                let place = provider
+                    .addresses
+                    .first()
+                    .map_or("the existing connection", String::as_str);
+                let cause = super::clipped(cause, FAILURE_CHARS_MAX);
+                way.failure = format!("{place}: {cause}");
+            }
+        }
+        tried
+            .first()
+            .map_or_else(String::new, |(_, cause)| (*cause).to_owned())
     }
 
-    /// Whether anybody was asked for a blob and did not give it.
+    /// Whether anybody who should have a blob was asked for it and did not give it.
     pub(super) fn has_failed(&self) -> bool {
-        self.nodes.values().any(|way| !way.failure.is_empty())
+        self.nodes
+            .values()
+            .any(|way| !way.failure.is_empty() && way.reason != Reason::Downloader)
     }
 
     /// What was tried, for people. Nodes that were asked on the off chance are only counted.
@@ -193,7 +241,7 @@ impl Ways {
         let mut nodes: Vec<(&PublicKey, &Way)> = self.nodes.iter().collect();
         nodes.retain(|(_, way)| !way.failure.is_empty());
         nodes.sort_by_key(|(_, way)| way.reason);
-        let likely = nodes.partition_point(|(_, way)| way.reason < Reason::Provider);
+        let likely = nodes.partition_point(|(_, way)| way.reason <= Reason::Holder);
         let told = |(node, way): &(&PublicKey, &Way)| {
             let of = if way.reason == Reason::Author {
                 " of its author"

@@ -77,7 +77,7 @@ pub fn draft(
         checks.say("name", None, message);
     }
     let model = match model(spec, store)? {
-        Ok((id, release)) => trained(&release, &spec.train).map(|trained| (id, trained)),
+        Ok((id, release)) => trained(&release, &spec.train).map(|trained| (id, release, trained)),
         Err(mistake) => Err(mistake),
     };
     checks.known_committee(store, &spec.committee)?;
@@ -88,10 +88,12 @@ pub fn draft(
     // Whoever is named twice takes part once.
     checks.known(key, people, |text| identity_of(store, text).map(|_| Vec::new()))?;
     match model {
-        Ok((model, trained)) if checks.0.is_empty() => {
+        Ok((model, release, trained)) if checks.0.is_empty() => {
             let wishes = wishes(spec, store, now_ms, (model, trained))?;
-            compose(wishes)
-                .map_err(|error| Refused::Mistakes(vec![Mistake::new(key_of(&error), error.to_string())]))
+            let mut campaign = compose(wishes)
+                .map_err(|error| Refused::Mistakes(vec![Mistake::new(key_of(&error), error.to_string())]))?;
+            campaign.round.version = campaign.round.version.max(release.task_version());
+            Ok(campaign)
         }
         model => {
             checks.0.extend(model.err());

@@ -1,5 +1,9 @@
 //! Every kind of mistake in a campaign's file, with the words in which its author is told: `golden/mistakes.txt`.
 
+use fieldmark_protocol::Kind;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::{SCORER_VERSION, TRAINING_VERSION};
+
 use super::{CampaignSpec, Trained, draft};
 use crate::challenges::Mistake;
 use crate::challenges::golden::{NOW_MS, Node};
@@ -44,4 +48,26 @@ fn mistakes_are_told_in_the_same_words() {
     testing::told_as_in(include_str!("golden/mistakes.txt"), SOUND, |text| {
         told(&node, text)
     });
+}
+
+#[test]
+fn a_campaign_has_at_least_the_task_version_of_its_base() {
+    let mut node = Node::new();
+    let release = Release {
+        name: "mood".into(),
+        measured_from: SCORER_VERSION,
+        ..testing::release("1.0.0")
+    };
+    testing::Signer::identity(30).say(&mut node.store, Kind::Release, release.encode());
+    for (model, version) in [("digits", TRAINING_VERSION), ("mood", SCORER_VERSION)] {
+        let mut spec = SpecFile::<CampaignSpec>::read(SOUND.as_bytes()).unwrap().spec;
+        spec.model = model.to_owned();
+        let trained = Trained {
+            parameters: vec!["head.weight".into()],
+            length: 650,
+        };
+        let campaign = draft(&spec, &node.store, &node.operator, NOW_MS, |_, _| Ok(trained)).unwrap();
+        campaign.check().unwrap();
+        assert_eq!(campaign.round.version, version, "{model}");
+    }
 }

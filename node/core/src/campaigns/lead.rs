@@ -72,7 +72,7 @@ pub(super) fn stop(ctx: &mut Context<'_>, campaign: &RecordId, reason: &str) -> 
     if view.author != ctx.identity() {
         return refuse(
             "refused",
-            "only its author can stop a campaign; to stop contributing, run `fieldmark campaign leave`",
+            "only its author can stop a campaign; to stop contributing, run `fieldmark campaign leave CAMPAIGN`",
         );
     }
     if view.stopped.is_some() {

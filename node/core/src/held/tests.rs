@@ -180,6 +180,25 @@ fn what_was_fetched_for_other_nodes_takes_no_name_and_goes_after_a_day() {
 }
 
 #[test]
+fn a_download_for_the_hub_takes_no_name_and_is_cached_for_a_week() {
+    let mut node = Node::new();
+    let [first, second] = node.bobs;
+    node.now = LENT_MS_MAX;
+    node.step(|ctx| wanted(ctx, &first));
+    for release in [first, second] {
+        node.step(|ctx| cache(ctx, &release));
+        node.complete(release);
+        node.step(|ctx| cache(ctx, &release));
+    }
+    node.step(name);
+    assert_eq!(node.means("digits"), first);
+    node.now += LENT_MS_MAX;
+    assert_eq!(node.kept(), ["1.0", "2.0"]);
+    node.now += 1;
+    assert_eq!(node.kept(), ["1.0"]);
+}
+
+#[test]
 fn folders_without_names_tell_what_is_held_and_ones_own_first() {
     let mut node = Node::new();
     let (adas, bobs) = (node.adas, node.bobs);

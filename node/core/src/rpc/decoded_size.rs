@@ -16,6 +16,7 @@ pub(super) enum Shape {
     Part,
     /// One list of texts or ids, by the number of its field.
     List(u32),
+    Holds,
     KeyShare,
     Init,
     Finish,
@@ -45,7 +46,8 @@ fn field(shape: Shape, number: u32) -> Option<FieldSize<Shape>> {
     match (shape, number) {
         (S::Request | S::Response, 1) | (S::Part, 4) => holds::<()>(S::Frontier),
         (S::Request | S::Response, 22) => holds::<()>(S::Part),
-        (S::Request | S::Response, 23) | (S::Request, 3 | 4) => holds::<()>(S::List(1)),
+        (S::Request | S::Response, 23) => holds::<()>(S::Holds),
+        (S::Request, 3 | 4) => holds::<()>(S::List(1)),
         (S::Request, 5) | (S::Response, 20) => holds::<()>(S::List(3)),
         (S::Request, 6) | (S::Response, 5) => holds::<()>(S::KeyShare),
         (S::Request, 7) => holds::<()>(S::Init),
@@ -64,6 +66,7 @@ fn field(shape: Shape, number: u32) -> Option<FieldSize<Shape>> {
         (S::Proofs, 1) => holds::<wire::EquivocationProof>(S::Plain),
         (S::Outcomes, 1) => holds::<wire::VerifyOutcome>(S::Plain),
         (S::KeyShare, 5 | 6) | (S::Init, 5) | (S::Conclusion, 3) => Some(FieldSize::texts()),
+        (S::Holds, 1 | 3 | 4) => Some(FieldSize::texts()),
         (S::List(of), number) if of == number => Some(FieldSize::texts()),
         _ => None,
     }

@@ -201,7 +201,7 @@ pub(crate) fn read<'o>(
     if runs.iter().all(|run| run.answers.is_empty()) {
         return Err(ScoresError::NoScores {
             path: path.to_owned(),
-            reason: ": it has no results. Run `promptfoo eval` again".to_owned(),
+            reason: ": it has no results. Run the evaluation in promptfoo again".to_owned(),
         });
     }
     Ok(FileRuns { runs, notes })

@@ -39,6 +39,8 @@ pub trait Host: std::fmt::Debug {
     fn cache(&self) -> anyhow::Result<PathBuf>;
     /// Starts runners with the user's limits.
     fn runners(&self, spinner: &ProgressBar) -> anyhow::Result<RunnerBuilder>;
+    /// The package directory of an `hf:` name, which is downloaded and imported if necessary. `None` for other names.
+    fn hub_package(&self, name: &str) -> anyhow::Result<Option<PathBuf>>;
     /// Whether a name refers to a known release.
     fn is_release(&self, name: &str) -> bool;
     /// Whether a release generates text, as far as that is known without downloading it.

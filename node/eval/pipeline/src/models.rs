@@ -55,7 +55,9 @@ impl Models {
         let made = tempfile::tempdir().context("cannot create a temporary directory")?;
         let mut found = Vec::with_capacity(count);
         for (at, named) in references.iter().enumerate() {
-            let (id, folder) = if is_path(named) || is_model_file(named) {
+            let (id, folder) = if let Some(folder) = spinner.suspend(|| host.hub_package(named))? {
+                (None, folder)
+            } else if is_path(named) || is_model_file(named) {
                 let path = absolute(Path::new(named))?;
                 let into = made.path().join(at.to_string());
                 (None, spinner.suspend(|| packaged(&path, &into, &builder, host))?)
@@ -231,6 +233,7 @@ fn packaged(path: &Path, into: &Path, builder: &RunnerBuilder, host: &Context) -
     let start = Start {
         from: path.to_owned(),
         into: Some(into.join(name)),
+        python: Some(builder.python.clone()),
         ..Start::default()
     };
     let mut config = builder.config.clone();

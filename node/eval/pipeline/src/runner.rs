@@ -220,6 +220,7 @@ fn for_targets(
     signature: &Signature,
     file: &DatasetFile,
 ) -> Result<(Decoder, BTreeMap<String, String>), Unfit> {
+    signature.check_scored()?;
     let (decoder, labels) = (Decoder::of(signature), &file.summary().labels);
     match (file.summary().target, &decoder) {
         (TargetKind::Value, _) => Ok((Decoder::Value(Regressor::new(signature)?), BTreeMap::new())),

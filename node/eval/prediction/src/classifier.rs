@@ -42,6 +42,7 @@ impl Classifier {
     /// # Errors
     /// [`Unfit::Answer`] where there are none, or it cannot be told which class is which.
     pub fn new(signature: &Signature, labels: &[String]) -> Result<Self, Unfit> {
+        signature.check_scored()?;
         // A multi-label model has no classes that exclude each other; [`Independent`] reads its outputs.
         if Independent::new(signature).is_some() {
             return Ok(Self {

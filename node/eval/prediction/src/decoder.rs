@@ -30,7 +30,8 @@ impl Decoder {
     /// The decoder that follows from the model alone.
     #[must_use]
     pub fn of(signature: &Signature) -> Self {
-        if signature.writes() {
+        let are_texts = signature.outputs.iter().all(|output| output.datatype == "BYTES");
+        if signature.writes() || signature.is_unscored() && are_texts {
             return Self::Text;
         }
         if let Some(independent) = Independent::new(signature) {

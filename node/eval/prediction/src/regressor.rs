@@ -18,6 +18,7 @@ impl Regressor {
     /// # Errors
     /// [`Unfit::Answer`] where there is none.
     pub fn new(signature: &Signature) -> Result<Self, Unfit> {
+        signature.check_scored()?;
         let outputs = &signature.outputs;
         let single = |output: &&Output| {
             let other = output.role.is_some_and(|role| role != Role::Value);

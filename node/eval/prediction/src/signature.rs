@@ -4,6 +4,8 @@ use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::{Input, Manifest, Output, Role};
 use fieldmark_protocol::release::{Release, TensorSpec};
 
+use crate::Unfit;
+
 /// What a model takes and returns.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Signature {
@@ -74,6 +76,24 @@ impl Signature {
     #[must_use]
     pub fn writes(&self) -> bool {
         self.answers_in_words() && self.labels.is_empty()
+    }
+
+    /// Whether it has no output that a scorer can read.
+    #[must_use]
+    pub fn is_unscored(&self) -> bool {
+        let is_unscored = |output: &Output| output.role == Some(Role::Unscored);
+        !self.outputs.is_empty() && self.outputs.iter().all(is_unscored)
+    }
+
+    /// Rejects a model that can only be served.
+    ///
+    /// # Errors
+    /// [`Unfit::Answer`] if [`Self::is_unscored`].
+    pub fn check_scored(&self) -> Result<(), Unfit> {
+        match self.outputs.first().filter(|_| self.is_unscored()) {
+            Some(output) => Err(Unfit::Answer(output.unscored())),
+            None => Ok(()),
+        }
     }
 
     /// The columns of tables that it takes by name.

@@ -36,7 +36,7 @@ impl Method {
         match runtime {
             Runtime::Onnx | Runtime::TorchScript => &Self::OF_ONNX,
             Runtime::Gguf => &Self::OF_GGUF,
-            Runtime::Python | Runtime::Unknown(_) => &[],
+            Runtime::Python | Runtime::Transformers | Runtime::Unknown(_) => &[],
         }
     }
 

@@ -1,4 +1,4 @@
-// From a text, or two, to the tensors that a graph takes, as node/runtime/runners/onnx/src/tokens.rs makes them.
+// From a text, or two, to the tensors that a graph takes, as node/runtime/runners/tokens makes them.
 // Words become tokens by the models of @huggingface/tokenizers.
 
 import { BPE, Unigram, WordPiece } from './tokenizers.js';

@@ -41,8 +41,8 @@ pub enum ExportError {
     Tokenizer(String),
     /// npm did not bring a package.
     #[error(
-        "cannot download {package}: {cause}. On a machine with npm and network access, run `npm pack {package}`, then pass the \
-         directory containing that file to --npm-packages"
+        "cannot download {package}: {cause}. Download its npm archive on a machine with network access, then pass the \
+         directory containing that file to --npm-packages (see docs/guides/compress-explain-export.md)"
     )]
     Npm { package: String, cause: String },
     /// A tarball that is not the pinned one.

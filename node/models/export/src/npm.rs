@@ -152,7 +152,7 @@ mod tests {
         let ensured = || TOKENIZERS.ensure(cache.path(), Some(tarballs.path()));
         let missing = ensured().unwrap_err().to_string();
         assert!(
-            missing.contains("npm pack @huggingface/tokenizers@0.2.0"),
+            missing.contains("cannot download @huggingface/tokenizers@0.2.0"),
             "{missing}"
         );
         fs::write(

@@ -1,8 +1,8 @@
 //! What a package that serves lacks to be scored as its author expects. Nothing of it is refused: a model may be made
 //! to serve alone.
 
-use fieldmark_protocol::card;
 use fieldmark_protocol::manifest::{Input, Output, Role};
+use fieldmark_protocol::{Runtime, card};
 
 use crate::{CalibratedOn, Package};
 
@@ -14,7 +14,10 @@ impl Package {
         let (model, outputs) = (&self.manifest.model, &self.manifest.outputs);
         let mut advice = Vec::new();
         let answers: Vec<&Output> = outputs.iter().filter(|output| is_answer(output)).collect();
-        if answers.is_empty() {
+        let unscored = outputs.iter().find(|output| output.role == Some(Role::Unscored));
+        if let Some(output) = unscored.filter(|_| answers.is_empty()) {
+            advice.push(output.unscored());
+        } else if answers.is_empty() {
             advice.push(
                 "the model can be served, but not scored: scoring needs an output with a label, a number, or one score per \
                  label for each record"
@@ -37,11 +40,21 @@ impl Package {
         }
         let inputs = &self.manifest.inputs;
         let unnamed = |input: &&Input| !input.is_described() && several_values(input);
-        if let Some(input) = inputs.iter().find(unnamed).filter(|_| inputs.len() > 1) {
+        if let Some(input) = inputs
+            .iter()
+            .find(unnamed)
+            .filter(|_| inputs.len() > 1 && unscored.is_none())
+        {
             advice.push(format!(
                 "the model has several inputs and '{}' declares no columns, so it cannot be filled from a table; add columns = […]",
                 input.name
             ));
+        }
+        if self.manifest.tokenizer.is_some() && model.runtime == Runtime::Python {
+            advice.push(
+                "[tokenizer] has no effect on a Python model: predict.py receives the texts, and must tokenize them itself"
+                    .to_owned(),
+            );
         }
         // A file of this name that says something else is its author's own.
         let calibrated = self
@@ -62,7 +75,7 @@ impl Package {
 
 /// Whether an output may be judged: one value a record, or one for each label.
 fn is_answer(output: &Output) -> bool {
-    output.role != Some(Role::Embedding) && output.shape.len() <= 2
+    !matches!(output.role, Some(Role::Embedding | Role::Unscored)) && output.shape.len() <= 2
 }
 
 fn is_scores(output: &Output) -> bool {

@@ -5,6 +5,7 @@
 //! in folders that can be deleted at any time and are then made again. Weights in GGUF are read where they lie.
 
 mod language;
+mod transformers;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -98,6 +99,7 @@ impl RunnerBuilder {
                 ..RunnerSpec::new(title, runtime.clone(), source.path(entry)?)
             },
             Runtime::Python => RunnerSpec::python(title, self.python_release(release, source).await?),
+            Runtime::Transformers => Box::pin(self.transformers_spec(title, release, source)).await?,
             Runtime::Unknown(name) => {
                 return Err(PackageError::Runtime {
                     runtime: name.clone(),
@@ -173,6 +175,7 @@ fn tokenizer(release: &Release, source: Source<'_>) -> Result<Option<TokenizerFi
         path: source.path(artifact)?,
         tokens_max: tokenizer.length_max.unwrap_or(0),
         prefix: tokenizer.prefix,
+        pads_to_max: tokenizer.pad_to_max,
     }))
 }
 

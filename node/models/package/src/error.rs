@@ -83,6 +83,9 @@ pub enum PackageError {
     /// No interpreter, or one that does not fit.
     #[error(transparent)]
     Interpreter(#[from] InterpreterError),
+    /// The packages that run Transformers releases are missing, or of another version.
+    #[error("{}: {problem}; run `pip install 'fieldmark[transformers]'`, or specify another interpreter with --python", python.display())]
+    Transformers { python: PathBuf, problem: String },
     /// The environment could not be built.
     #[error(transparent)]
     Environment(#[from] EnvironmentError),

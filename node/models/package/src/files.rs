@@ -28,7 +28,7 @@ pub(crate) fn pointer(path: &Path) -> Option<String> {
     let mut start = Vec::new();
     file.take(POINTER.len() as u64).read_to_end(&mut start).ok()?;
     (start == POINTER && bytes <= POINTER_BYTES_MAX).then(|| {
-        format!("a Git LFS pointer ({bytes} bytes); run `git lfs pull` in its repository to download the actual file")
+        format!("a Git LFS pointer ({bytes} bytes); download the actual file with Git LFS (see docs/operations.md)")
     })
 }
 
@@ -144,8 +144,8 @@ fn walk(folder: &Path, prefix: &str, links: Links, files: &mut Vec<String>) -> R
         }
         let is_followed = links == Links::Followed && path.is_file();
         if kind.is_symlink() && !is_followed {
-            let detail = "packages cannot contain symbolic links; copy the target with `cp -L`, or a whole directory with `cp \
-                -rL DIR NEW`"
+            let detail = "packages cannot contain symbolic links; replace it with its target, or copy the whole directory \
+                with `cp -rL DIR NEW`"
                 .to_owned();
             return fail(&path, detail);
         }

@@ -17,12 +17,14 @@ mod files;
 mod folder;
 mod guess;
 pub mod inspect;
+pub mod origin;
 mod pickle;
 pub mod place;
 mod progress;
 pub mod python;
 mod sample;
 pub mod starter;
+pub mod transformers;
 mod trial;
 mod weights;
 
@@ -58,6 +60,8 @@ pub struct Package {
     files: Vec<String>,
     /// What the reference file counts; nothing without one.
     counted: Counted,
+    /// Where it was imported from, if it has an origin file.
+    origin: Option<origin::Origin>,
 }
 
 /// A package that was hashed and tried out.
@@ -108,6 +112,7 @@ impl Package {
             .map_err(PackageError::manifest(folder))?;
         let card = files::read_listed(folder, &files, CARD_FILE, every)?;
         let package = Self {
+            origin: origin::Origin::read(folder, &files)?,
             folder: folder.to_owned(),
             manifest,
             card,
@@ -135,6 +140,7 @@ impl Package {
                 Err(PackageError::File { path: entry, detail })
             }
             Runtime::Python => builder::lock(&self.folder).map(drop),
+            Runtime::Transformers => transformers::check_package(&self.folder, &self.files, &self.manifest),
             Runtime::TorchScript | Runtime::Unknown(_) => Ok(()),
         }
     }
@@ -278,9 +284,19 @@ impl Package {
     }
 
     fn release(&self, artifacts: Vec<Artifact>) -> Result<Release, PackageError> {
-        self.manifest
-            .release(&self.card, artifacts, self.counted.clone())
-            .map_err(PackageError::manifest(&self.folder))
+        let origin = self.origin.as_ref().map(|origin| origin.of_release(&artifacts));
+        let release = self.manifest.release(&self.card, artifacts, self.counted.clone());
+        let checked = release.and_then(|release| {
+            let summary = origin.as_ref().and_then(|_| origin::summary(&self.card));
+            let release = Release {
+                origin,
+                summary: summary.unwrap_or(release.summary),
+                ..release
+            };
+            release.check()?;
+            Ok(release)
+        });
+        checked.map_err(PackageError::manifest(&self.folder))
     }
 
     /// Artifacts with empty hashes, for the checks that need no hash.

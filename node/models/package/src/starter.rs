@@ -12,6 +12,8 @@ mod language;
 mod picture;
 mod sentences;
 mod text;
+mod tokens;
+mod transformers;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,8 @@ use fieldmark_protocol::manifest::{CARD_FILE, Input, Language, MANIFEST_FILE, Ou
 use fieldmark_protocol::release::TensorSpec;
 use fieldmark_protocol::runtime::{PYTHON_ENTRY, Runtime};
 use fieldmark_supervisor::{Limits, Runner, RunnerSpec, SupervisorConfig};
+
+pub use files::fit as model_name;
 
 use beside::Beside;
 use files::{Artifact, Placed};
@@ -49,6 +53,8 @@ pub struct Start {
     pub labels: Vec<String>,
     /// Of a GGUF model: what it is told before each text.
     pub instruction: Option<String>,
+    /// The interpreter whose timm provides ImageNet's class names. Default: `python3`.
+    pub python: Option<PathBuf>,
 }
 
 /// A package folder that was started.
@@ -86,6 +92,8 @@ struct Draft {
     card: Option<String>,
     /// Whether every input is known well enough for a sample.
     sampled: bool,
+    /// The sample, if zeros or the default text would not do.
+    sample: Option<String>,
     open: Vec<String>,
     facts: Vec<String>,
     notes: Vec<String>,
@@ -105,6 +113,9 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
     start.check(gguf.is_some())?;
     if let Some(path) = gguf {
         return language::start(start, &path);
+    }
+    if let Some(download) = transformers::find(&artifact) {
+        return transformers::start(start, &download);
     }
     let folder = start.into.clone().unwrap_or_else(|| artifact.folder());
     refuse_started(&folder)?;
@@ -204,7 +215,7 @@ fn finish(artifact: &Artifact, folder: PathBuf, draft: Draft) -> Result<Started,
         });
         write(&card, &text, CARD_FILE, &mut written)?;
     }
-    if let Some(sample) = text::sample(&draft)
+    if let Some(sample) = draft.sample.clone().or_else(|| text::sample(&draft))
         && !folder.join(SAMPLE_FILE).exists()
     {
         write(&folder.join(SAMPLE_FILE), &sample, SAMPLE_FILE, &mut written)?;
@@ -235,6 +246,9 @@ async fn from_file(
     describe::fix_sizes(&mut found.inputs, &beside);
     let entry = placed.name().to_owned();
     let draft = match config {
+        _ if found.runtime == Runtime::TorchScript && describe::takes_texts(&found.inputs, &beside) => {
+            Box::pin(tokens::draft(entry, placed.path(), (found, &beside), config)).await
+        }
         None => unseen(entry, found, None),
         Some(config) => ran(entry, placed.path(), found, config).await,
     };

@@ -125,7 +125,7 @@ fn a_file_that_git_lfs_keeps_elsewhere_is_named() {
         let dir = package();
         fs::write(dir.path().join(file), pointer).unwrap();
         let error = Package::read(dir.path()).unwrap_err().to_string();
-        assert!(error.contains(file) && error.contains("git lfs pull"), "{error}");
+        assert!(error.contains(file) && error.contains("with Git LFS"), "{error}");
     }
 }
 
@@ -191,7 +191,7 @@ fn links_missing_files_and_other_runtimes_are_refused() {
     let dir = package();
     std::os::unix::fs::symlink("/etc/passwd", dir.path().join("link")).unwrap();
     let link = Package::read(dir.path()).unwrap_err().to_string();
-    assert!(link.contains("/link") && link.contains("cp -L"), "{link}");
+    assert!(link.contains("/link") && link.contains("cp -rL"), "{link}");
     let dir = package();
     fs::remove_file(dir.path().join("model.pt")).unwrap();
     assert!(

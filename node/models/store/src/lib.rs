@@ -24,5 +24,5 @@ mod store;
 pub use error::BlobError;
 pub use geometry::{BLOB_BYTES_MAX, BlobHash, GROUP_BYTES, ParseHashError, group_len, groups};
 pub use store::{
-    AcceptError, BlobReader, BlobStore, Collected, Imported, Opened, Partial, StoreConfig, Usage,
+    AcceptError, BlobReader, BlobStore, Collected, Imported, Opened, Partial, Present, StoreConfig, Usage,
 };

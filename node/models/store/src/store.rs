@@ -34,12 +34,15 @@ mod mark;
 mod partial;
 mod read;
 mod space;
+mod streaming;
 
 pub use import::Imported;
 use layout::Layout;
 pub use partial::{AcceptError, Opened, Partial};
 pub use read::BlobReader;
 use space::{FreeBytes, StoredBlob};
+use streaming::Hints;
+pub use streaming::Present;
 
 /// Where a store lives and how much it may hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +86,7 @@ struct Shared {
     quota_bytes: u64,
     free_bytes: FreeBytes,
     index: Mutex<Index>,
+    hints: Mutex<Hints>,
     /// Held until the last clone is dropped.
     _lock: File,
 }
@@ -145,6 +149,7 @@ impl BlobStore {
             quota_bytes: config.quota_bytes,
             free_bytes,
             index: Mutex::new(index),
+            hints: Mutex::default(),
             _lock: lock,
         };
         Ok(Self {

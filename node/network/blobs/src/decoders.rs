@@ -1,12 +1,19 @@
 //! The decoders of what strangers send and of what is found on disk, for fuzz targets alone: nothing else
 //! needs to reach them from outside.
 
-use crate::wire::{Frames, Request, Status};
+use crate::wire::{Frames, Inquiry, Request, Status, decode_offer, encode_offer};
 
-/// A request for groups, encoded again; `None` if it is none.
+/// A request for groups or an inquiry, encoded again; `None` if it is none.
 #[must_use]
 pub fn request(bytes: &[u8]) -> Option<Vec<u8>> {
-    Request::decode(bytes).ok().map(|request| request.encode())
+    let request = Request::decode(bytes).ok().map(|request| request.encode());
+    request.or_else(|| Inquiry::decode(bytes).map(|inquiry| inquiry.encode()))
+}
+
+/// The answer to an inquiry about the largest blob, encoded again; `None` if it is invalid.
+#[must_use]
+pub fn offer(bytes: &[u8]) -> Option<Vec<u8>> {
+    decode_offer(bytes, fieldmark_store::groups(fieldmark_store::BLOB_BYTES_MAX)).map(encode_offer)
 }
 
 /// The first byte of an answer, encoded again; `None` if it has no meaning.

@@ -49,6 +49,9 @@ pub enum FetchError {
     /// The provider does not have the blob, or does not give it to this node.
     #[error("{} does not offer blob {hash}", Peer(peer))]
     NotOffered { peer: NodeKey, hash: BlobHash },
+    /// The provider is downloading the blob too, and has none of the missing groups.
+    #[error("{} has only a part of blob {hash}", Peer(peer))]
+    Incomplete { peer: NodeKey, hash: BlobHash },
     /// The announced size is not what the provider has.
     #[error(
         "blob {hash} was announced with {announced} bytes, {} has {actual}",
@@ -98,12 +101,33 @@ pub enum FetchError {
         /// How long was waited.
         waited: Duration,
     },
+    /// The list of providers was empty.
+    #[error("no provider is known")]
+    NoProvider,
     /// This node is ending.
     #[error("the node is shutting down")]
     Stopped,
     /// The store failed.
     #[error(transparent)]
     Store(#[from] BlobError),
+}
+
+/// A fetch from several providers that did not complete its blob.
+#[derive(Debug)]
+pub struct Unfinished {
+    /// Bytes of the blob that it did fetch.
+    pub bytes: u64,
+    /// The error of each provider that was tried, or one without a provider where this node failed. Never empty.
+    pub errors: Vec<(Option<NodeKey>, FetchError)>,
+}
+
+impl From<FetchError> for Unfinished {
+    fn from(error: FetchError) -> Self {
+        Self {
+            bytes: 0,
+            errors: vec![(None, error)],
+        }
+    }
 }
 
 /// A way to a provider that led nowhere.
@@ -122,6 +146,11 @@ impl FetchError {
             self,
             Self::Unreachable { .. } | Self::Lost { .. } | Self::NoProgress { .. }
         )
+    }
+
+    /// Whether the same provider may do better later in the same fetch.
+    pub(crate) fn may_pass(&self) -> bool {
+        self.is_of_the_line() || matches!(self, Self::Unavailable { .. } | Self::NotOffered { .. })
     }
 
     /// One error for two ways that failed.

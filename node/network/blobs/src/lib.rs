@@ -3,7 +3,8 @@
 //! The blobs themselves are in `fieldmark-store`. This package does not know what a blob is for, who may have it (the caller
 //! passes an [`Access`] rule), where to find it (a [`Provider`]) or how to reach a node that accepts no connections (a [`Carrier`]).
 //!
-//! `wire` defines the bytes between two nodes, and `plane` the endpoint with its server and client.
+//! `wire` defines the bytes between two nodes, and `plane` the endpoint with its server and client. Which groups to request
+//! from which provider is decided in `fieldmark-swarm`.
 
 #[doc(hidden)]
 pub mod decoders;
@@ -12,7 +13,7 @@ mod plane;
 mod provider;
 mod wire;
 
-pub use error::{FetchError, PlaneError, Tried};
+pub use error::{FetchError, PlaneError, Tried, Unfinished};
 #[doc(hidden)]
 pub use plane::endpoint;
 pub use plane::{Access, BlobEndpoint, BlobServer, FetchReport, PlaneLimits, Progress};

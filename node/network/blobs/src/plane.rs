@@ -27,6 +27,7 @@ mod client;
 mod direct;
 mod intake;
 mod limits;
+mod link;
 mod order;
 mod progress;
 mod quic;
@@ -34,6 +35,7 @@ mod reach;
 mod server;
 mod socket;
 mod tls;
+mod transfer;
 
 pub use limits::PlaneLimits;
 pub use progress::{FetchReport, Progress};

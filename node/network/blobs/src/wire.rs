@@ -8,7 +8,13 @@
 //!                   | 4 unavailable
 //! group     length 4 | tree nodes from the root down to the group, 64 each | the group's bytes
 //!           a length of 0 ends the answer early: the provider cannot go on
+//!
+//! inquiry   version 2 | hash 32 | size 8                                          (41 bytes, then end)
+//! answer    status 5, then for each range of groups that the provider has: first group 4 | count of groups 4
+//!           or status 1 to 4 as above
 //! ```
+//!
+//! Nodes up to `1143b00` answer an inquiry with "malformed". They serve only complete blobs.
 //!
 //! Each group carries its whole path (1.5% at 1 GiB), so that groups verify one by one, in any order,
 //! from any provider.
@@ -17,10 +23,19 @@
 //! answer has at most [`CARRIED_GROUPS_MAX`] groups and [`CARRIED_BYTES_MAX`] bytes, whatever was asked for;
 //! who asked asks again for the rest.
 
+use std::cmp::Reverse;
+use std::ops::Range;
+
 use fieldmark_store::{BLOB_BYTES_MAX, BlobHash, GROUP_BYTES, groups};
 
-/// The only version there is.
+/// The first byte of a request.
 const VERSION: u8 = 1;
+/// The first byte of an inquiry.
+const INQUIRY: u8 = 2;
+/// Most ranges in the answer to an inquiry; a provider with more lists its longest.
+const RUNS_MAX: usize = 4096;
+/// Most bytes of that answer.
+pub(crate) const OFFER_BYTES_MAX: usize = 1 + 8 * RUNS_MAX;
 /// Bytes of a request.
 pub(crate) const REQUEST_BYTES: usize = 49;
 /// Most groups of a request: 16 MiB of a blob.
@@ -46,6 +61,14 @@ pub(crate) struct Request {
     pub(crate) count: u32,
 }
 
+/// The question which groups of a blob a provider has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Inquiry {
+    pub(crate) hash: BlobHash,
+    /// Size that the blob was announced with.
+    pub(crate) size: u64,
+}
+
 /// The first byte of an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
@@ -55,6 +78,8 @@ pub(crate) enum Status {
     OtherSize,
     Malformed,
     Unavailable,
+    /// Ranges of groups follow.
+    Offer,
 }
 
 /// A request is not one.
@@ -110,6 +135,47 @@ impl Request {
     }
 }
 
+impl Inquiry {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        [&[INQUIRY][..], &self.hash.0, &self.size.to_be_bytes()].concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (hash, size) = bytes.strip_prefix(&[INQUIRY])?.split_first_chunk()?;
+        let size = u64::from_be_bytes(size.try_into().ok()?);
+        let hash = BlobHash(*hash);
+        (size <= BLOB_BYTES_MAX).then_some(Self { hash, size })
+    }
+}
+
+/// The answer to an inquiry, from ascending ranges.
+pub(crate) fn encode_offer(mut runs: Vec<Range<u32>>) -> Vec<u8> {
+    if runs.len() > RUNS_MAX {
+        runs.sort_by_key(|run| Reverse(run.len()));
+        runs.truncate(RUNS_MAX);
+        runs.sort_by_key(|run| run.start);
+    }
+    let numbers = runs.iter().flat_map(|run| [run.start, run.end - run.start]);
+    let status = std::iter::once(Status::Offer.byte());
+    status.chain(numbers.flat_map(u32::to_be_bytes)).collect()
+}
+
+/// The ranges in the answer to an inquiry, if they are ascending, not empty, and within a blob of so many groups.
+pub(crate) fn decode_offer(answer: &[u8], groups: u32) -> Option<Vec<Range<u32>>> {
+    let (pairs, rest) = answer.strip_prefix(&[Status::Offer.byte()])?.as_chunks::<8>();
+    if !rest.is_empty() || pairs.len() > RUNS_MAX {
+        return None;
+    }
+    let mut before = 0;
+    let run = |pair: &[u8; 8]| {
+        let first = u32::from_be_bytes(*pair.first_chunk()?);
+        let end = first.checked_add(u32::from_be_bytes(*pair.last_chunk()?))?;
+        let is_in_order = std::mem::replace(&mut before, end) <= first;
+        (is_in_order && first < end && end <= groups).then_some(first..end)
+    };
+    pairs.iter().map(run).collect()
+}
+
 impl Status {
     pub(crate) fn byte(self) -> u8 {
         match self {
@@ -118,6 +184,7 @@ impl Status {
             Self::OtherSize => 2,
             Self::Malformed => 3,
             Self::Unavailable => 4,
+            Self::Offer => 5,
         }
     }
 
@@ -128,6 +195,7 @@ impl Status {
             2 => Some(Self::OtherSize),
             3 => Some(Self::Malformed),
             4 => Some(Self::Unavailable),
+            5 => Some(Self::Offer),
             _ => None,
         }
     }
@@ -222,6 +290,33 @@ mod tests {
         assert_eq!(frames.0.len(), 9);
         assert_eq!(Frames(&bytes[..10]).count(), 1);
         assert_eq!(Frames(&u32::MAX.to_be_bytes()).count(), 0);
+    }
+
+    #[test]
+    fn the_bytes_of_an_inquiry_and_its_answer_are_fixed() {
+        let inquiry = Inquiry {
+            hash: BlobHash([7; 32]),
+            size: 3 << 20,
+        };
+        let expected = [&[2][..], &[7; 32], &[0, 0, 0, 0, 0, 0x30, 0, 0]].concat();
+        assert_eq!(inquiry.encode(), expected);
+        assert_eq!(Inquiry::decode(&expected), Some(inquiry));
+        assert!(Request::decode(&expected).is_err());
+        let answer = [5, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 47, 0, 0, 0, 1];
+        assert_eq!(encode_offer(vec![1..3, 47..48]), answer);
+        assert_eq!(decode_offer(&answer, 48), Some(vec![1..3, 47..48]));
+    }
+
+    #[test]
+    fn offers_are_bounded_and_in_order() {
+        for bad in [vec![1..3, 47..49], vec![5..9, 8..10], vec![1..2, 4..4]] {
+            assert_eq!(decode_offer(&encode_offer(bad), 48), None);
+        }
+        assert_eq!(decode_offer(&[5, 0, 0, 0, 1], 48), None);
+        assert_eq!(decode_offer(&[5, 255, 255, 255, 255, 0, 0, 0, 2], 48), None);
+        let runs = (0..5000).map(|at| 4 * at..4 * at + 1 + u32::from(at == 4999));
+        let listed = decode_offer(&encode_offer(runs.collect()), 20_000).unwrap();
+        assert_eq!((listed.len(), listed.last()), (RUNS_MAX, Some(&(19_996..19_998))));
     }
 
     #[test]

@@ -214,6 +214,18 @@ impl Admission {
         newest.find(|held| held.peer == *peer).map(|held| &held.addr)
     }
 
+    /// Direct inbound connections to one of these addresses of this node, with where they came from.
+    pub(crate) fn inbound_at(&self, own: &[IpAddr]) -> BTreeMap<ConnectionId, Multiaddr> {
+        let direct = self
+            .connections
+            .iter()
+            .filter(|(_, held)| held.inbound && !held.relayed);
+        direct
+            .filter(|(_, held)| held.from.is_some_and(|from| own.contains(&from)))
+            .map(|(id, held)| (*id, held.addr.clone()))
+            .collect()
+    }
+
     /// The addresses at which this node dialled a connected peer.
     pub(crate) fn dialled(&self, peer: &PeerId) -> Vec<Multiaddr> {
         let direct = self.connections.values().filter(|held| !held.relayed);

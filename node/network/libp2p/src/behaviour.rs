@@ -17,6 +17,7 @@ use libp2p::{
 
 use crate::admission::Admission;
 use crate::blobs::{BLOB_ANSWER_BYTES_MAX, BLOB_REQUEST_BYTES_MAX, PER_PEER_MAX};
+use crate::circuits::Relay;
 use crate::codec::RpcCodec;
 use crate::config::{NetConfig, RESERVE};
 use crate::error::NetError;
@@ -84,7 +85,7 @@ pub(crate) type Gossip = gossipsub::Behaviour<gossipsub::IdentityTransform, Whit
 pub(crate) struct Parts {
     pub(crate) limits: connection_limits::Behaviour,
     pub(crate) admission: Admission,
-    pub(crate) relay: relay::Behaviour,
+    pub(crate) relay: Relay,
     pub(crate) relayed: relay::client::Behaviour,
     pub(crate) punch: dcutr::Behaviour,
     pub(crate) upnp: Toggle<upnp::tokio::Behaviour>,
@@ -168,7 +169,7 @@ fn connection_limits(config: &NetConfig) -> connection_limits::ConnectionLimits 
 }
 
 /// Places for nodes that nobody can dial. None are offered before this node knows that others reach it.
-fn relay(config: &NetConfig, local: PeerId, traffic: &Traffic) -> relay::Behaviour {
+fn relay(config: &NetConfig, local: PeerId, traffic: &Traffic) -> Relay {
     let places = config.limits.connections_max.saturating_add(RESERVE);
     let mut settings = relay::Config {
         // A full relay refuses renewals as well.
@@ -188,7 +189,7 @@ fn relay(config: &NetConfig, local: PeerId, traffic: &Traffic) -> relay::Behavio
     settings.circuit_src_rate_limiters.push(Box::new(has_room));
     let mut relay = relay::Behaviour::new(local, settings);
     relay.set_status(Some(relay::Status::Disable));
-    relay
+    Relay::new(relay)
 }
 
 /// Kademlia for peer routing alone: it stores no records. A node asks, and answers once another has reached it.

@@ -34,6 +34,7 @@ mod admission;
 mod behaviour;
 mod blobs;
 mod bootstrap;
+mod circuits;
 mod codec;
 mod config;
 #[doc(hidden)]
@@ -53,6 +54,8 @@ mod shell;
 mod topic;
 mod traffic;
 mod transport;
+mod unnamed;
+mod whereabouts;
 
 pub use blobs::{BLOB_ANSWER_BYTES_MAX, BLOB_REQUEST_BYTES_MAX};
 pub use config::{ANNOUNCE_MAX, BOOTSTRAP_MAX, LISTEN_MAX, Limits, NetConfig, RESERVE};

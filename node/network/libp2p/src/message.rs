@@ -113,6 +113,11 @@ pub enum Event {
         /// Addresses through relays; none where the internet reaches it directly, or it has no place yet.
         relayed: Vec<Multiaddr>,
     },
+    /// This node's addresses have changed, so earlier inbound connections no longer show that others reach it.
+    Moved {
+        /// Where the inbound connections come from that the change has left intact.
+        visitors: Vec<Multiaddr>,
+    },
     /// A first connection to a peer was made.
     Connected {
         peer: NodeKey,

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use libp2p::core::transport::ListenerId;
 use libp2p::kad::KBucketKey;
+use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 
 /// Places that a node keeps.
@@ -104,7 +105,10 @@ impl Places {
 
     /// This node is reached at an address through a relay.
     pub(crate) fn reached(&mut self, listener: ListenerId, addr: Multiaddr) {
+        // A relay that holds reservations itself also lists their addresses, but circuits cannot be nested.
+        let is_nested = addr.iter().filter(|part| *part == Protocol::P2pCircuit).count() > 1;
         if let Some(relay) = self.of(listener)
+            && !is_nested
             && !relay.through.contains(&addr)
         {
             relay.through.push(addr);
@@ -178,6 +182,14 @@ mod tests {
         let now = Instant::now();
         let (mut places, order) = connected_to(1, now);
         let (_, listener) = ask(&mut places, now).unwrap();
+        let nested = format!(
+            "{}/p2p/{}/p2p-circuit/p2p/{}/p2p-circuit",
+            addr(),
+            PeerId::random(),
+            order[0]
+        );
+        places.reached(listener, nested.parse().unwrap());
+        assert!(places.addresses().is_empty());
         for port in 1..=3 {
             let through = format!("/ip4/198.51.100.7/tcp/{port}/p2p/{}/p2p-circuit", order[0]);
             places.reached(listener, through.parse().unwrap());

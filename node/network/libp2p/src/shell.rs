@@ -31,10 +31,12 @@ use crate::pending::{PendingGossip, PendingInbound, PendingOutbound};
 use crate::reach::{Scope, is_relayed, scope_of};
 use crate::scoring::RateMeter;
 use crate::traffic::Traffic;
+use crate::whereabouts::Whereabouts;
 
 mod commands;
 mod dials;
 mod events;
+mod moves;
 mod relays;
 mod requests;
 mod routing;
@@ -107,6 +109,7 @@ struct Shell {
     /// When a peer was last offered to a full bucket of the routing table, or this node started.
     crowded_at: Instant,
     relays: Relays,
+    whereabouts: Whereabouts,
     rates: RateMeter,
     /// Since when this node has had peers; `None` while it has none.
     peers_since: Option<Instant>,
@@ -117,7 +120,8 @@ struct Shell {
 impl Shell {
     fn new(swarm: Swarm<Parts>, config: NetConfig, traffic: Traffic) -> Self {
         Self {
-            relays: Relays::new(*swarm.local_peer_id(), traffic, config.relay_bytes_per_day > 0),
+            relays: Relays::new(*swarm.local_peer_id(), traffic, &config),
+            whereabouts: Whereabouts::new(Instant::now()),
             swarm,
             network: config.network,
             dialler: Dialler::new(config.limits.pending_out_max),
@@ -158,6 +162,7 @@ impl Shell {
                 _ = tick.tick() => {
                     self.close_overdue();
                     self.dial_bootstrap();
+                    self.follow_moves();
                     self.keep_places();
                 }
                 _ = window.tick() => {
@@ -289,6 +294,7 @@ impl Shell {
     fn listening(&mut self, addr: Multiaddr) {
         if scope_of(&addr).is_some() {
             tracing::info!(address = %addr, "listening");
+            self.interface_changed(&addr, false);
             self.emit(Event::Listening { addr });
         }
     }
@@ -296,6 +302,8 @@ impl Shell {
     fn deaf(&mut self, addr: Multiaddr) {
         if scope_of(&addr).is_some() {
             tracing::info!(address = %addr, "no longer listening");
+            self.interface_changed(&addr, true);
+            self.withdraw(&addr);
             self.emit(Event::Deaf { addr });
         }
     }
@@ -304,7 +312,7 @@ impl Shell {
         let now = Instant::now();
         self.peers_since.get_or_insert(now);
         if first && endpoint.is_listener() && scope_of(endpoint.get_remote_address()) == Some(Scope::World) {
-            self.reached_from_the_internet();
+            self.reached_from_the_internet(connection);
         }
         let order = self.dialler.ended(connection);
         if first && order.is_none() && endpoint.is_dialer() {
@@ -328,6 +336,7 @@ impl Shell {
         let now = Instant::now();
         let alone = self.is_alone();
         self.bootstrap.lost(connection, now, alone);
+        self.whereabouts.closed(connection, last.then_some(peer), now);
         if last {
             self.relays.places.gone(&peer);
             self.tell_elsewhere();

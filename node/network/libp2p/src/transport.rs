@@ -14,6 +14,7 @@ use libp2p::core::upgrade::Version;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId, Transport, dns, identity, noise, quic, relay, tcp, yamux};
 
+use crate::circuits::PacedDials;
 use crate::traffic::{Counted, Traffic};
 
 /// Pause after which a packet keeps a QUIC connection alive. Routers forget UDP after 30 s.
@@ -47,7 +48,7 @@ pub(crate) fn transport(
     });
     let (relayed, client) = relay::client::new(keypair.public().to_peer_id());
     let (noise, yamux) = upgraded()?;
-    let relayed = relayed
+    let relayed = PacedDials::new(relayed)
         .upgrade(Version::V1Lazy)
         .authenticate(noise)
         .multiplex(yamux)

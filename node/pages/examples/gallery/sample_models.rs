@@ -13,6 +13,7 @@ use super::{MARCH, author, cell, id};
 pub(crate) fn catalogue() -> CataloguePage {
     let summary = |name: &str, version: &str, summary: &str, withdrawn| ReleaseSummary {
         id: id(name),
+        origin: None,
         name: name.into(),
         version: version.into(),
         author: author("North University"),
@@ -176,6 +177,7 @@ fn release() -> Release {
         described: false,
         trained: None,
         measured_from: 0,
+        origin: None,
     }
 }
 

@@ -37,7 +37,7 @@ fn main() {
         );
         return;
     }
-    compile_freezing(&headers);
+    compile_module(&headers);
     if std::env::var_os("FIELDMARK_PORTABLE").is_some() {
         return;
     }
@@ -48,9 +48,9 @@ fn main() {
     }
 }
 
-/// Compiles `src/freeze.cpp` against the headers and with the settings that `torch-sys` uses.
-fn compile_freezing(headers: &Path) {
-    println!("cargo::rerun-if-changed=src/freeze.cpp");
+/// Compiles `src/module.cpp` against the headers and with the settings that `torch-sys` uses.
+fn compile_module(headers: &Path) {
+    println!("cargo::rerun-if-changed=src/module.cpp");
     cc::Build::new()
         .cpp(true)
         .std("c++17")
@@ -59,9 +59,9 @@ fn compile_freezing(headers: &Path) {
         .flag(headers)
         .flag("-isystem")
         .flag(headers.join("torch/csrc/api/include"))
-        .file("src/freeze.cpp")
+        .file("src/module.cpp")
         .debug(false)
-        .compile("fieldmark_freeze");
+        .compile("fieldmark_module");
 }
 
 fn folders_behind_links(folder: &Path) -> BTreeSet<PathBuf> {

@@ -258,7 +258,9 @@ async fn main() {
         .iter()
         .find(|gpu| device.is_none_or(|device| gpu.device == device));
     let is_named = |runtime: &Runtime| named.iter().any(|name| name == runtime.name());
-    let all = || Runtime::known().iter().map(|facts| &facts.runtime);
+    // Transformers reaches a GPU through the Python runner.
+    let runtimes = || Runtime::known().iter().map(|facts| &facts.runtime);
+    let all = || runtimes().filter(|runtime| **runtime != Runtime::Transformers);
     let head = gpu.map_or("GPU".to_owned(), |gpu| format!("{} ({})", gpu.name, gpu.device));
     println!("| what | {head} | processor |\n| --- | --- | --- |");
     let mut reached = Vec::new();

@@ -97,6 +97,9 @@ pub(crate) fn choose(machine: &Machine, spec: &RunnerSpec, limits: &Limits) -> C
         let lacking = room.filter(|room| *room < needed);
         let reason = match lacking {
             _ if !is_for(&spec.runtime, device) => format!("TorchScript does not run on {device}"),
+            _ if !has_library(spec, device) && spec.adapter.is_some() => {
+                format!("the installed PyTorch does not support {device}")
+            }
             _ if !has_library(spec, device) => format!("none of its requirements supports {device}"),
             _ if gpu.memory == Memory::Shared => {
                 format!("{device} is an integrated GPU, and is used only with --device {device}")
@@ -140,6 +143,12 @@ fn has_library(spec: &RunnerSpec, device: Device) -> bool {
         Device::Intel(_) => &FOR_INTEL,
         _ => &FOR_NVIDIA,
     };
+    if let Some(adapter) = &spec.adapter {
+        let of_torch = || signs.iter().filter(|sign| sign.starts_with("torch/"));
+        let mut paths = adapter.import_paths.iter();
+        let torch = paths.find(|path| path.join("torch").is_dir());
+        return torch.is_some_and(|path| of_torch().any(|sign| path.join(sign).exists()));
+    }
     python
         .environment
         .iter()

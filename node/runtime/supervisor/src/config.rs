@@ -125,6 +125,17 @@ pub struct PythonRelease {
     pub interpreter: PathBuf,
 }
 
+/// How Fieldmark's adapter runs a Transformers release, in place of a `predict.py`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Adapter {
+    /// The model's task, such as `text-classification`.
+    pub task: &'static str,
+    /// The directories from which Python imports torch and transformers, in order; visible read-only.
+    pub import_paths: Vec<PathBuf>,
+    /// Directories with shared libraries that those packages link to; visible read-only.
+    pub library_paths: Vec<PathBuf>,
+}
+
 /// Which release a runner loads.
 #[derive(Clone, Debug)]
 pub struct RunnerSpec {
@@ -136,7 +147,9 @@ pub struct RunnerSpec {
     pub artifact: PathBuf,
     /// What a release in Python has in place of an artifact.
     pub python: Option<PythonRelease>,
-    /// What a release in GGUF has in place of it.
+    /// What runs the files of a Transformers release, which also has [`Self::python`].
+    pub adapter: Option<Adapter>,
+    /// What a release in GGUF has in place of an artifact.
     pub language: Option<Arc<LanguageRelease>>,
     /// Names of the inputs in the order in which `forward` takes them; empty: in the order of each request.
     pub inputs: Vec<String>,
@@ -146,7 +159,7 @@ pub struct RunnerSpec {
     pub limits: Option<Limits>,
     /// Memory shared with its processes, for large tensors; without it they travel in frames.
     pub arena: Option<Arena>,
-    /// What makes tokens of texts, for an ONNX release that takes texts.
+    /// What makes tokens of texts, for an ONNX or TorchScript release that takes texts.
     pub tokenizer: Option<TokenizerFile>,
     /// The public sample of a release that will answer private records. Each request is then answered by a fork of a process
     /// that has seen this sample alone, on the processor and with one thread, within a time that follows from the sample
@@ -190,6 +203,8 @@ pub struct TokenizerFile {
     pub tokens_max: u32,
     /// Stands before every text, or before the first of two.
     pub prefix: String,
+    /// Whether every text is padded to `tokens_max`.
+    pub pads_to_max: bool,
 }
 
 impl RunnerSpec {
@@ -200,6 +215,7 @@ impl RunnerSpec {
             runtime,
             artifact: artifact.into(),
             python: None,
+            adapter: None,
             language: None,
             inputs: Vec::new(),
             outputs: Vec::new(),
@@ -218,6 +234,15 @@ impl RunnerSpec {
         Self {
             python: Some(release),
             ..Self::new(name, Runtime::Python, PathBuf::new())
+        }
+    }
+
+    /// A Transformers release.
+    pub fn transformers(name: impl Into<String>, release: PythonRelease, adapter: Adapter) -> Self {
+        Self {
+            runtime: Runtime::Transformers,
+            adapter: Some(adapter),
+            ..Self::python(name, release)
         }
     }
 

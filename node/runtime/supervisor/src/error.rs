@@ -14,8 +14,7 @@ pub enum ConfigError {
     CurrentExe { source: std::io::Error },
     /// A binary is not where it should be.
     #[error(
-        "{program} not found in {}; install it from the same source as fieldmark, for example with `cargo install --git URL \
-         {program}`",
+        "{program} not found in {}; install it from the same source as fieldmark (see docs/operations.md)",
         list(folders)
     )]
     NotFound {
@@ -40,7 +39,7 @@ pub enum StartError {
     /// The runner that its runtime needs is not installed.
     #[error(
         "release {name}: {runtime} releases need {program}, which is not installed next to fieldmark; install it from the same \
-         source as fieldmark, for example with `cargo install --git URL {program}`"
+         source as fieldmark (see docs/operations.md)"
     )]
     NoRunner {
         name: String,

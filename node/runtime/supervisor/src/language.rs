@@ -103,8 +103,8 @@ pub struct LlamaServer {
 pub enum NoLlamaServer {
     /// Nowhere.
     #[error(
-        "GGUF models need {PROGRAM}, which is not on the PATH; install llama.cpp (`conda install -c conda-forge llama.cpp`, or \
-         your system's package), or set {VARIABLE} to the path of the binary"
+        "GGUF models need {PROGRAM}, which is not on the PATH; install llama.cpp from conda-forge or your system's \
+         packages (see docs/guides/gguf.md), or set {VARIABLE} to the path of the binary"
     )]
     NotInstalled,
     /// Not where the user says.

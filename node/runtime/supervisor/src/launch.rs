@@ -164,20 +164,7 @@ pub(crate) fn launch(
     if let Some(arena) = &spec.arena {
         command.arg(format!("--arena-bytes={}", arena.bytes()));
     }
-    if let Some(python) = &spec.python {
-        let path = |name: &str, path: &Path| {
-            let mut argument = std::ffi::OsString::from(format!("--{name}="));
-            argument.push(absolute(path)?);
-            std::io::Result::Ok(argument)
-        };
-        command
-            .arg(path("package", &python.package)?)
-            .arg(path("interpreter", &python.interpreter)?);
-        command.arg(format!("--entry={}", python.entry));
-        if let Some(folder) = &python.environment {
-            command.arg(path("environment", folder)?);
-        }
-    }
+    tell_python(&mut command, spec)?;
     let child = command
         .args(further)
         .stdin(Stdio::from(OwnedFd::from(theirs)))
@@ -193,6 +180,27 @@ pub(crate) fn launch(
         socket: UnixStream::from_std(ours)?,
         facts,
     })
+}
+
+/// The arguments of the Python runner.
+fn tell_python(command: &mut Command, spec: &RunnerSpec) -> std::io::Result<()> {
+    let Some(python) = &spec.python else {
+        return Ok(());
+    };
+    command.arg(format!("--entry={}", python.entry));
+    let mut paths = vec![("package", &python.package), ("interpreter", &python.interpreter)];
+    paths.extend(python.environment.iter().map(|path| ("environment", path)));
+    if let Some(adapter) = &spec.adapter {
+        command.arg(format!("--transformers={}", adapter.task));
+        paths.extend(adapter.import_paths.iter().map(|path| ("import-path", path)));
+        paths.extend(adapter.library_paths.iter().map(|path| ("library-path", path)));
+    }
+    for (name, path) in paths {
+        let mut argument = std::ffi::OsString::from(format!("--{name}="));
+        argument.push(absolute(path)?);
+        command.arg(argument);
+    }
+    Ok(())
 }
 
 /// What every runner is told.

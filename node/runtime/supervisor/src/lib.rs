@@ -47,7 +47,9 @@ mod wire;
 mod worker;
 
 pub use choice::Fit;
-pub use config::{Isolation, Loss, PythonRelease, RunnerSpec, SupervisorConfig, TokenizerFile, Training};
+pub use config::{
+    Adapter, Isolation, Loss, PythonRelease, RunnerSpec, SupervisorConfig, TokenizerFile, Training,
+};
 pub use error::{ConfigError, InferError, ProbeError, StartError};
 pub use fieldmark_gpus::{Device, Gpu, Machine, Memory, NoDevice, WSL_NODE};
 pub use fieldmark_proto::v1::RunnerFailureCode as FailureCode;

@@ -84,7 +84,7 @@ pub async fn probe_gpu(config: &SupervisorConfig, runtime: Runtime, device: Devi
             RunnerSpec::language(name, release)
         }
         // The launcher stands for the interpreter, and ends at once.
-        Runtime::Python => {
+        Runtime::Python | Runtime::Transformers => {
             let release = PythonRelease {
                 package: nothing.clone(),
                 entry: String::new(),
@@ -95,6 +95,7 @@ pub async fn probe_gpu(config: &SupervisorConfig, runtime: Runtime, device: Devi
         }
         runtime => return probe_runtime(&config, runtime).await,
     };
+    let is_python = spec.python.is_some();
     match Runner::start(&config, spec).await {
         Ok(runner) => {
             runner.shutdown().await;
@@ -106,9 +107,7 @@ pub async fn probe_gpu(config: &SupervisorConfig, runtime: Runtime, device: Devi
             ..
         }) => Err(message),
         // It got as far as the file that is no model.
-        Err(StartError::Crashed { cause, .. }) if runtime == Runtime::Python || cause.contains("model") => {
-            Ok(())
-        }
+        Err(StartError::Crashed { cause, .. }) if is_python || cause.contains("model") => Ok(()),
         Err(other) => Err(other.to_string()),
     }
 }

@@ -222,6 +222,7 @@ impl Process {
             output_names: spec.outputs.clone(),
             tokenizer,
             tokens_max: spec.tokenizer.as_ref().map_or(0, |file| file.tokens_max),
+            pads_to_max: spec.tokenizer.as_ref().is_some_and(|file| file.pads_to_max),
             text_prefix: spec
                 .tokenizer
                 .as_ref()

@@ -7,16 +7,17 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use axum::extract::State;
-use fieldmark_api::releases::{Publish, Published, Pull, Pulled};
+use fieldmark_api::releases::{Publish, Published, Pull, Pulled, ReleasePreview};
 use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
+use fieldmark_node_core::author;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
-use fieldmark_package::{self as package, Packed};
+use fieldmark_package::{self as package, Package, Packed};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
 use fieldmark_store::BlobHash;
 
-use super::{known, recorded, unexpected};
+use super::{artifact_row, known, recorded, unexpected};
 use crate::handle::NodeHandle;
 use crate::home::Role;
 use crate::http::extract::{Json, Path};
@@ -31,9 +32,7 @@ pub(in crate::http) async fn publish(
     State(handle): State<NodeHandle>,
     Json(publish): Json<Publish>,
 ) -> Result<Json<Published>, Failure> {
-    if !publish.package.is_absolute() {
-        return Err(Failure::invalid("'package' must be an absolute path"));
-    }
+    check_request(&publish).await?;
     let imported = match Box::pin(import(&handle, &publish.package)).await {
         Err(Failure { code: room::FULL, .. }) => {
             room::collect(&handle, true).await?;
@@ -52,6 +51,49 @@ pub(in crate::http) async fn publish(
         trial: packed.trial,
         warnings: packed.advice,
     }))
+}
+
+/// Checks and runs a package as publishing does, but stores and signs nothing.
+#[utoipa::path(post, path = "/release-previews", responses((status = OK, body = ReleasePreview), Failure))]
+pub(in crate::http) async fn preview(
+    State(handle): State<NodeHandle>,
+    Json(publish): Json<Publish>,
+) -> Result<Json<ReleasePreview>, Failure> {
+    check_request(&publish).await?;
+    let packed = Box::pin(package::pack(&publish.package, handle.runners.builder())).await?;
+    let identity = handle.home.identity.public();
+    read(&handle, move |store| {
+        let release = packed.release;
+        Ok(Json(ReleasePreview {
+            release: author::published(store, &identity, &release)??,
+            size_bytes: release.size(),
+            artifacts: release.artifacts.iter().map(artifact_row).collect(),
+            name: release.name,
+            version: release.version,
+            license: release.license,
+            summary: release.summary,
+            origin: release.origin,
+            trial: packed.trial,
+            warnings: packed.advice,
+        }))
+    })
+    .await
+}
+
+/// Refuses a relative path, and a model with restricted redistribution unless that is confirmed.
+async fn check_request(publish: &Publish) -> Result<(), Failure> {
+    if !publish.package.is_absolute() {
+        return Err(Failure::invalid("'package' must be an absolute path"));
+    }
+    if publish.confirm_redistribution {
+        return Ok(());
+    }
+    let folder = publish.package.clone();
+    let package = blocking(move || Ok(Package::read(&folder)?)).await?;
+    match package.unconfirmed() {
+        Some(message) => Err(CommandError::new("refused", message).into()),
+        None => Ok(()),
+    }
 }
 
 /// Takes a package in and signs its release. Nobody removes its files in between.
@@ -84,7 +126,7 @@ pub(in crate::http) async fn pull(
     });
     let view = view.await?;
     room::prepare(&handle, &view).await?;
-    match fetch(&handle, view.id).await? {
+    match fetch(&handle, Command::Pull { release: view.id }).await? {
         Reply::Pulled { bytes } => Ok(Json(Pulled {
             release: view.id,
             size_bytes: bytes,
@@ -97,9 +139,9 @@ pub(in crate::http) async fn pull(
 }
 
 /// Asks the machines for a release, and waits until it is here.
-async fn fetch(handle: &NodeHandle, release: RecordId) -> Result<Reply, Failure> {
+pub(in crate::http) async fn fetch(handle: &NodeHandle, command: Command) -> Result<Reply, Failure> {
     let files = handle.runners.taking_in().await;
-    let mut reply = pin!(handle.command(Command::Pull { release }));
+    let mut reply = pin!(handle.command(command));
     // Once the machines were asked, they know what the release needs: whoever removes files asks them later.
     let early = tokio::select! {
         biased;

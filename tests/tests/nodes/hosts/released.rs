@@ -8,7 +8,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Host, Hosts, Participant, Programs, Running, TINY, gguf, or_skip, until, user_cache};
+use fieldmark_tests::{
+    Host, Hosts, Participant, Programs, Running, TINY, gguf, or_skip, transformers_script, until, user_cache,
+    with_transformers,
+};
 use serde_json::Value;
 
 use super::challenge::{challenge, dataset, released};
@@ -155,7 +158,26 @@ fn listed(one: &Participant) -> Result<Vec<String>> {
 
 #[test]
 fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()> {
-    let (Some(wheel), Some(weights)) = (wheel(SECOND)?, gguf(TINY)) else {
+    gguf(TINY).map_or(Ok(()), |weights| passed_on(SECOND, &weights, "gguf"))
+}
+
+#[test]
+fn the_third_release_passes_a_transformers_model_on_without_showing_it() -> Result<()> {
+    let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
+        return Ok(());
+    };
+    let hub = tempfile::tempdir()?;
+    transformers_script(
+        &programs,
+        "python/tiny_hub.py",
+        &[&hub.path().to_string_lossy(), "text"],
+    )?;
+    passed_on(THIRD, &hub.path().join("text"), "transformers")
+}
+
+/// A node of this release forwards the record of a model whose runtime it does not know, and still fetches and serves others.
+fn passed_on(release: &str, weights: &Path, runtime: &str) -> Result<()> {
+    let Some(wheel) = wheel(release)? else {
         return Ok(());
     };
     let Some(mut hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
@@ -164,7 +186,9 @@ fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()>
     let folder = tempfile::tempdir().context("cannot make a folder")?;
     hosts.install(1, &unpacked(&wheel, folder.path())?)?;
     let [a, b, c] = hosts.first()?;
-    let ada = a.init("ada", &["provider"])?;
+    let with_packages = (runtime == "transformers").then(|| with_transformers(a.programs()));
+    let programs = with_packages.flatten().unwrap_or_else(|| a.programs().clone());
+    let ada = Participant::init(&programs, a.folder(), "ada", &["provider"])?;
     let ada_node = Running::start(&ada)?;
     let (old, old_node) = newcomer(b, "old", &["provider"], &invite(&ada, &[])?)?;
     let package = a.folder().join("tiny").to_string_lossy().into_owned();
@@ -184,7 +208,7 @@ fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()>
 
     // It comes from the released node's disk, not from its memory.
     old_node.kill();
-    let _old_node = Running::start(&old)?;
+    let old_node = Running::start(&old)?;
     ensure!(listed(&old)? == ["sides"]);
     for words in [["show", "tiny"], ["show", id], ["pull", id]] {
         let refused = old.run(&words)?;
@@ -192,8 +216,17 @@ fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()>
     }
     let (acme, _acme_node) = newcomer(c, "acme", &["contributor"], &invite(&old, &[])?)?;
     let shown = acme.ask_until_found(&["show", id], FOUND_MAX, || Ok(()))?;
-    ensure!(shown.get("runtime") == Some(&"gguf".into()), "{shown}");
+    ensure!(shown.get("runtime") == Some(&runtime.into()), "{shown}");
     until("both releases", FOUND_MAX, || {
         Ok((listed(&acme)?.len() == 2).then_some(()))
-    })
+    })?;
+    // Its author is offline, so the files come from the released node.
+    pull_and_ask(c, &acme, "sides")?;
+
+    // After an update, the node shows what it had only stored.
+    old_node.kill();
+    let updated = ada.with_data(&old.data);
+    let _updated_node = Running::start(&updated)?;
+    ensure!(listed(&updated)?.len() == 2);
+    Ok(())
 }

@@ -2,7 +2,7 @@
 //! all others know its invite and nothing else.
 
 use anyhow::{Result, bail};
-use fieldmark_tests::{Home, Hosts, Programs, Running, or_skip, together};
+use fieldmark_tests::{Home, Hosts, Programs, Running, or_skip, together, until};
 
 use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
@@ -73,4 +73,35 @@ fn an_invite_from_behind_a_router_leads_others_in() -> Result<()> {
     ada.ask_until_found(&["show", "sides"], FOUND_MAX, || Ok(()))?;
     let (acme, _acme_node) = newcomer(second, "acme", &["contributor"], &invite(&ada, &[])?)?;
     pull_and_ask(second, &acme, "sides")
+}
+
+#[test]
+fn a_public_node_that_moves_behind_a_router_is_reached_through_a_relay() -> Result<()> {
+    let programs = Programs::beside_this_test()?;
+    let Some(mut hosts) = or_skip(Hosts::on_the_internet(&programs, 3)) else {
+        return Ok(());
+    };
+    let [laptop, office, company] = hosts.first()?;
+    let ada = laptop.init("ada", &["provider"])?;
+    let _ada_node = Running::start(&ada)?;
+    // The hub dials the laptop and the company dials the hub, so both know that they are public.
+    let (hub, _hub_node) = newcomer(office, "hub", &["provider"], &invite(&ada, &[])?)?;
+    let (acme, _acme_node) = newcomer(company, "acme", &["contributor"], &invite(&hub, &[])?)?;
+    publish(office, &hub, "before")?;
+    ada.ask_until_found(&["show", "before"], FOUND_MAX, || Ok(()))?;
+    acme.ask_until_found(&["show", "before"], FOUND_MAX, || Ok(()))?;
+
+    hosts.take_home(&programs, 0)?;
+    let status = until("the laptop to notice and announce a relay", 2 * FOUND_MAX, || {
+        let status = ada.ask(&["status"])?;
+        let is_relayed = status["multiaddrs"].to_string().contains("p2p-circuit");
+        Ok((is_relayed && status["reached"] == false).then_some(status))
+    })?;
+    assert!(
+        !status["multiaddrs"].to_string().contains("198.18.1.2"),
+        "{status}"
+    );
+    let [laptop, _, company] = hosts.first()?;
+    publish(laptop, &ada, "after")?;
+    pull_and_ask(company, &acme, "after")
 }

@@ -1,5 +1,6 @@
 //! The tours of the guides, typed word for word into the shells of three hosts.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::os::unix::fs::symlink;
@@ -8,7 +9,9 @@ use std::process::{Child, ChildStdin, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fieldmark_tests::{Host, Hosts, Programs, or_skip, until};
+use fieldmark_tests::{
+    Host, Hosts, MockHub, Programs, or_skip, transformers_script, until, with_transformers,
+};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
@@ -22,6 +25,8 @@ const DONE: &str = "=== done ===";
 const FAILED: &str = "=== failed:";
 /// The folder that is made once, and that every machine then has.
 const TOUR: &str = "tour";
+/// The hub model that the researcher publishes. A mock hub serves a tiny random one under its name.
+const HUB_MODEL: &str = "distilbert/distilbert-base-uncased-finetuned-sst-2-english";
 
 /// Where something is typed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,7 +75,7 @@ struct Shell {
 
 impl Shell {
     /// Opens one in an empty home.
-    fn open(host: &Host, programs: &Programs) -> Result<Self> {
+    fn open(host: &Host, programs: &Programs, variables: &[(&str, OsString)]) -> Result<Self> {
         let home = host.folder().join("home");
         fs::create_dir_all(&home)?;
         let said = home.join("said");
@@ -82,6 +87,7 @@ impl Shell {
             .leashed(Path::new("/bin/bash"))
             .args(["--noprofile", "--norc"])
             .current_dir(&home)
+            .envs(variables.iter().cloned())
             .env("HOME", &home)
             .env("PATH", format!("{}:{path}", folder.display()))
             .stdin(Stdio::piped())
@@ -139,6 +145,24 @@ fn last_invite(said: &str) -> Option<String> {
     Some(word.to_owned())
 }
 
+/// Adds [`HUB_MODEL`] to the hub, and returns the environment in which a shell can import and run it. Without transformers it
+/// returns `None`, and that step of the tour is skipped.
+fn prepare_hub(hub: &MockHub, programs: &Programs) -> Result<Option<Vec<(&'static str, OsString)>>> {
+    let Some(programs) = with_transformers(programs) else {
+        return Ok(None);
+    };
+    let owner = hub.repository("distilbert");
+    transformers_script(
+        &programs,
+        "python/tiny_hub.py",
+        &[&owner.to_string_lossy(), "text"],
+    )?;
+    fs::rename(owner.join("text"), hub.repository(HUB_MODEL))?;
+    let mut variables = hub.variables();
+    variables.extend(std::env::var_os("FIELDMARK_TRANSFORMERS").map(|packages| ("PYTHONPATH", packages)));
+    Ok(Some(variables))
+}
+
 #[test]
 fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     let programs = Programs::beside_this_test()?;
@@ -146,10 +170,16 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
         return Ok(());
     };
     let [researcher, company, operator] = hosts.first()?;
+    let hub = MockHub::start(researcher.programs(), researcher.folder())?;
+    let hub_variables = prepare_hub(&hub, &programs)?;
     let mut shells = [
-        Shell::open(researcher, &programs)?,
-        Shell::open(company, &programs)?,
-        Shell::open(operator, &programs)?,
+        Shell::open(
+            researcher,
+            &programs,
+            hub_variables.as_deref().unwrap_or_default(),
+        )?,
+        Shell::open(company, &programs, &[])?,
+        Shell::open(operator, &programs, &[])?,
     ];
     let [first, others @ ..] = &shells;
     for other in others {
@@ -161,6 +191,9 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     }
     let (mut invite, mut typed) = (None, 0);
     for (at, block) in blocks(&tours) {
+        if block.contains(HUB_MODEL) && hub_variables.is_none() {
+            continue;
+        }
         let [researcher, company, operator] = &mut shells;
         let shell = match at {
             At::Researcher => researcher,
@@ -176,7 +209,14 @@ fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     }
     ensure!(typed > 60, "only {typed} lines were found in the guides");
 
-    let [_, _, operator] = &mut shells;
+    let [_, company, operator] = &mut shells;
+    if hub_variables.is_some() {
+        let shown = company.type_in("fieldmark show sst2\n", None)?;
+        ensure!(
+            shown.contains(&format!("republished from  hf:{HUB_MODEL}")),
+            "{shown}"
+        );
+    }
     operator.type_in(
         "fieldmark leaderboard digits-on-tills --json > board.json\n",
         None,

@@ -34,6 +34,7 @@ impl Node {
         let question = wire::Holds {
             releases,
             wanted: true,
+            ..Default::default()
         };
         let body = Some(rpc_request::Body::Holds(question));
         let data = wire::RpcRequest { body }.encode_to_vec();
@@ -90,6 +91,7 @@ fn a_pull_that_reaches_nobody_waits_while_another_node_fetches_the_release() {
     let fetching = rpc_response::Body::Holds(wire::Holds {
         releases: Vec::new(),
         wanted: true,
+        ..Default::default()
     });
     node.helped_for(HOUR_MS, &fetching);
     assert!(node.replies.is_empty());

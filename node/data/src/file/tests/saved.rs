@@ -168,7 +168,7 @@ fn unclear() -> Vec<(&'static str, Vec<u8>, &'static [&'static str])> {
         (
             "a pointer file",
             row("version https://git-lfs.github.com/spec/v1\noid sha256:1\nsize 5\n"),
-            &["git lfs pull"],
+            &["download it with Git LFS"],
         ),
         ("a workbook", row("PK\u{3}\u{4}xl"), &["workbook", "CSV"]),
         (
@@ -563,7 +563,7 @@ fn other_formats_are_refused_with_the_line_that_converts_them() {
         ("loans.xlsb", "save it as .xlsx"),
         ("loans.xls", "rename it with the extension .csv"),
         ("loans.dta", "pandas.read_stata("),
-        ("loans.jsonl", "lines=True).to_parquet("),
+        ("loans.jsonl", "lines=True).to_csv("),
         ("loans.csv.gz", "extract"),
         ("loans.xyz", "convert it"),
     ] {

@@ -117,7 +117,7 @@ impl Log<'_> {
             return Err(ScoresError::NoScores {
                 path: self.path.to_owned(),
                 reason: format!(
-                    ": no sample has a score, and the log has the status `{status}`. Run it again, or `inspect score` it"
+                    ": no sample has a score, and the log has the status `{status}`. Run it again, or score the log in Inspect"
                 ),
             });
         };

@@ -32,10 +32,11 @@ pub(crate) struct Models {
 
 /// Splits the models into those that get prompts and those that get tensors. The former generate text, or are behind a server, which is
 /// assumed of whatever is neither a path nor a known release.
-pub(crate) fn partition(
-    host: &dyn Host,
-    request: &Request,
-) -> Result<(Vec<String>, Vec<String>), CommandError> {
+pub(crate) fn partition(host: &dyn Host, request: &Request) -> anyhow::Result<(Vec<String>, Vec<String>)> {
+    // What kind of model an `hf:` name is shows only in its package.
+    for named in request.models.iter().chain(&request.prompting.judge) {
+        host.hub_package(named)?;
+    }
     let is_prompted = |named: &String| !is_package(host, named) || own::writes(host, named);
     let (prompted, packaged): (Vec<String>, Vec<String>) =
         request.models.iter().cloned().partition(is_prompted);
@@ -57,13 +58,17 @@ pub(crate) fn partition(
         return Err(CommandError::usage(format!(
             "{option} applies only to language models on a server and text-generation models, and '{package}' is neither; \
              remove the option"
-        )));
+        ))
+        .into());
     }
     Ok((prompted, packaged))
 }
 
 /// A name such as `hf.co/author/model` is a path only if something is there.
 fn is_package(host: &dyn Host, named: &str) -> bool {
+    if let Ok(Some(_)) = host.hub_package(named) {
+        return true;
+    }
     let is_there = Path::new(named).exists();
     let is_written_as_path = is_path(named) && named.starts_with(['.', '/', '~']);
     let is_file = is_model_file(named) && (is_there || !named.to_lowercase().ends_with(".gguf"));
@@ -235,5 +240,6 @@ fn unknown(named: &str, error: &NoModel) -> CommandError {
     } else {
         "release"
     };
-    CommandError::new(code, format!("{what} '{named}' not found, and {error}"))
+    let hint = fieldmark_package::origin::hub_hint(named).unwrap_or_default();
+    CommandError::new(code, format!("{what} '{named}' not found, and {error}{hint}"))
 }

@@ -28,6 +28,9 @@ pub(super) fn writes(host: &dyn host::Host, named: &str) -> bool {
     let of_package =
         |folder: &Path| Package::read(folder).is_ok_and(|package| Signature::of(package.manifest()).writes());
     let is_gguf = |path: &Path| path.extension().is_some_and(|ending| ending == "gguf");
+    if let Ok(Some(folder)) = host.hub_package(named) {
+        return of_package(&folder);
+    }
     if !is_path(named) && !is_model_file(named) {
         return host.generates_text(named);
     }

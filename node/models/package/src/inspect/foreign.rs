@@ -1,4 +1,4 @@
-//! Models that other frameworks save: what a file or folder is, and the command that makes a model of it that is taken.
+//! Models that other frameworks save: what a file or folder is, and how to convert it to a supported format.
 //!
 //! Nothing is loaded. A format is told by its first bytes, by its name where these say nothing, and a pickle by the packages that it
 //! names.
@@ -49,7 +49,7 @@ pub(crate) struct Foreign {
 impl From<Foreign> for InspectError {
     fn from(found: Foreign) -> Self {
         Self::Refused(format!(
-            "this is {}, which no runtime supports: {}",
+            "this is {}, which cannot be imported as it is: {}",
             found.what, found.fix
         ))
     }
@@ -57,13 +57,7 @@ impl From<Foreign> for InspectError {
 
 /// What a file is, if another framework saved it.
 pub(crate) fn file(path: &Path) -> Option<Foreign> {
-    let format = format(path)?;
-    // What lies beside it belongs to it.
-    let model = match format {
-        Format::Network | Format::SavedModel | Format::Training => folder_of(path),
-        _ => path.to_owned(),
-    };
-    Some(format.foreign(&model))
+    Some(format(path)?.foreign(path))
 }
 
 /// The model in a folder, if another framework saved it.
@@ -158,74 +152,63 @@ impl Format {
         }
     }
 
-    /// What to do, and the command for it, about the file or folder `FROM`, out of which `INTO` comes.
+    /// The advice, and the command that converts the file `FROM` to `INTO`. `tests/tests/local/advice.rs` runs each command; a
+    /// format whose tools the tests do not install has none.
     const fn recipe(self) -> (&'static str, &'static str) {
         match self {
             Self::ScikitLearn => (
-                "run `pip install joblib skl2onnx`, then convert it to INTO (if the model takes strings, set x to a row of its \
-                 own data)",
-                "python -c \"import joblib, numpy, skl2onnx; m = joblib.load('FROM'); x = numpy.zeros((1, m.n_features_in_), 'float32'); \
+                "convert it to INTO with the Python packages joblib and skl2onnx (if the model takes strings, set x to a row of \
+                 its own data)",
+                "python3 -c \"import joblib, numpy, skl2onnx; m = joblib.load('FROM'); x = numpy.zeros((1, m.n_features_in_), 'float32'); \
                  open('INTO', 'wb').write(skl2onnx.to_onnx(m, x).SerializeToString())\"",
             ),
             Self::XgBoost => (
-                "run `pip install xgboost onnxmltools`, then convert it to INTO",
-                "python -c \"import xgboost, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
+                "convert it to INTO with the Python packages xgboost and onnxmltools",
+                "python3 -c \"import xgboost, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
                  m = xgboost.Booster(model_file='FROM'); \
                  o.utils.save_model(o.convert_xgboost(m, initial_types=[('features', F([None, m.num_features()]))]), 'INTO')\"",
             ),
             Self::PickledXgBoost => (
-                "run `pip install joblib xgboost onnxmltools`, then convert it to INTO",
-                "python -c \"import joblib, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
+                "convert it to INTO with the Python packages joblib, xgboost and onnxmltools",
+                "python3 -c \"import joblib, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
                  m = joblib.load('FROM'); \
                  o.utils.save_model(o.convert_xgboost(m, initial_types=[('features', F([None, m.n_features_in_]))]), 'INTO')\"",
             ),
             Self::LightGbm => (
-                "run `pip install lightgbm onnxmltools`, then convert it to INTO",
-                "python -c \"import lightgbm, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
+                "convert it to INTO with the Python packages lightgbm and onnxmltools",
+                "python3 -c \"import lightgbm, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
                  m = lightgbm.Booster(model_file='FROM'); \
                  o.utils.save_model(o.convert_lightgbm(m, initial_types=[('features', F([None, m.num_feature()]))]), 'INTO')\"",
             ),
             Self::PickledLightGbm => (
-                "run `pip install joblib lightgbm onnxmltools`, then convert it to INTO",
-                "python -c \"import joblib, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
+                "convert it to INTO with the Python packages joblib, lightgbm and onnxmltools",
+                "python3 -c \"import joblib, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
                  m = joblib.load('FROM'); \
                  o.utils.save_model(o.convert_lightgbm(m, initial_types=[('features', F([None, m.n_features_in_]))]), 'INTO')\"",
             ),
             Self::CatBoost => (
-                "run `pip install catboost`, then convert it to INTO",
-                "python -c \"import catboost; m = catboost.CatBoost(); m.load_model('FROM'); m.save_model('INTO', format='onnx')\"",
+                "save it in ONNX format with CatBoost (see docs/guides/converting.md)",
+                "",
             ),
-            Self::Keras => (
-                "run `pip install tensorflow tf2onnx`, then convert it to INTO",
-                "python -c \"import keras; keras.saving.load_model('FROM').export('INTO', format='onnx')\"",
-            ),
-            Self::SavedModel => (
-                "run `pip install tensorflow tf2onnx`, then convert it to INTO",
-                "python -m tf2onnx.convert --saved-model 'FROM' --output 'INTO'",
-            ),
-            Self::TfLite => (
-                "run `pip install tensorflow tf2onnx`, then convert it to INTO",
-                "python -m tf2onnx.convert --tflite 'FROM' --output 'INTO'",
+            Self::Keras | Self::SavedModel | Self::TfLite => (
+                "convert it to ONNX with tf2onnx (see docs/guides/converting.md)",
+                "",
             ),
             Self::Network | Self::Training => (
-                "convert a text generation model with llama.cpp's convert_hf_to_gguf.py; for other models, run `pip install \
-                 \"optimum-onnx[onnxruntime]\"`, export the model with this command, then pass the exported directory",
-                "optimum-cli export onnx --model 'FROM' 'INTO'",
+                "Hugging Face models are imported from a directory with config.json and safetensors weights; pass that \
+                 directory, after saving weights of another format with save_pretrained (see docs/guides/converting.md)",
+                "",
             ),
             Self::Weights => (
-                "load the weights in the code that defines the model, and save both in one file",
-                "torch.jit.trace(model.eval(), example).save('INTO')",
+                "load the weights in the code that defines the model, and save both in one file with torch.jit.trace (see \
+                 docs/guides/converting.md)",
+                "",
             ),
         }
     }
 
     fn foreign(self, path: &Path) -> Foreign {
-        let into = match self {
-            Self::Network | Self::Training => path.join("onnx"),
-            Self::SavedModel => path.join("model.onnx"),
-            Self::Weights => path.with_extension("pt"),
-            _ => path.with_extension("onnx"),
-        };
+        let into = path.with_extension("onnx");
         let (from, into) = (path.display().to_string(), into.display().to_string());
         // Names with signs that a shell or Python would take for its own are left for the user to write.
         let is_plain = |c: char| c.is_alphanumeric() || "/._-+@ ".contains(c);
@@ -234,9 +217,13 @@ impl Format {
             false => ("MODEL", "MODEL.onnx"),
         };
         let (words, command) = self.recipe();
-        let fix = format!("{words}:\n  {command}")
-            .replace("FROM", from)
-            .replace("INTO", into);
+        let fix = match command {
+            "" => words.to_owned(),
+            _ => format!("{words}:\n  {command}"),
+        };
+        // In one pass, because a path may contain these words.
+        let parts: Vec<String> = fix.split("FROM").map(|part| part.replace("INTO", into)).collect();
+        let fix = parts.join(from);
         Foreign {
             what: self.what(),
             fix,
@@ -252,7 +239,7 @@ mod tests {
     fn files_of_other_frameworks_are_named_with_the_command_that_converts_them() {
         let dir = tempfile::tempdir().unwrap();
         let cases: [(&str, &[u8], &str, &str); 13] = [
-            ("risk.cbm", b"CBM1....", "CatBoost", "format='onnx'"),
+            ("risk.cbm", b"CBM1....", "CatBoost", "converting.md"),
             ("risk.txt", b"tree\nversion=v4\n", "LightGBM", "convert_lightgbm"),
             (
                 "risk.json",
@@ -267,9 +254,9 @@ mod tests {
                 "risk.onnx",
             ),
             ("risk.model", b"binf....", "XGBoost", "model_file="),
-            ("risk.tflite", b"\x1c\0\0\0TFL3", "Lite", "--tflite"),
-            ("risk.keras", b"PK\x03\x04", "Keras", "load_model("),
-            ("risk.h5", b"\x89HDF\r\n\x1a\n", "Keras", "format='onnx'"),
+            ("risk.tflite", b"\x1c\0\0\0TFL3", "Lite", "tf2onnx"),
+            ("risk.keras", b"PK\x03\x04", "Keras", "tf2onnx"),
+            ("risk.h5", b"\x89HDF\r\n\x1a\n", "Keras", "tf2onnx"),
             (
                 "risk.pkl",
                 b"\x80\x04\x95\x8c\x1esklearn.linear_model",
@@ -287,7 +274,7 @@ mod tests {
                 "training_args.bin",
                 b"PK\x03\x04",
                 "training arguments",
-                "optimum-cli",
+                "save_pretrained",
             ),
             ("step.ckpt", b"\x80\x02}q\0X", "weights", "torch.jit.trace"),
         ];

@@ -125,7 +125,7 @@ impl Mend {
             return Ok(());
         };
         Err(InspectError::Refused(format!(
-            "{found}: run `fieldmark import --from` on this file to create a package with a compatible copy"
+            "{found}: run `fieldmark import --from FILE DIR` on this file to create a package with a compatible copy"
         )))
     }
 }

@@ -31,7 +31,7 @@ pub(crate) fn is_one(start: &[u8], bytes: u64) -> bool {
 }
 
 /// One line about the weights in a file of `bytes` bytes.
-pub(super) fn describe(mut source: impl Read, bytes: u64) -> Result<String, InspectError> {
+pub(crate) fn describe(mut source: impl Read, bytes: u64) -> Result<String, InspectError> {
     let format = |detail: String| InspectError::Format {
         format: "safetensors file",
         detail,

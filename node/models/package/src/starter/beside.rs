@@ -107,7 +107,7 @@ impl Beside {
         }
     }
 
-    fn read_config(&mut self, config: &Value) {
+    pub(super) fn read_config(&mut self, config: &Value) {
         let named = config
             .get("id2label")
             .and_then(|named| serde_json::from_value(named.clone()).ok());

@@ -158,14 +158,28 @@ impl Draft {
             return false;
         };
         self.files.push((tokenizer.clone(), TOKENIZER_FILE.to_owned()));
+        // A graph declares its sizes to the runner; those of a module are known only from its test run.
+        let traced = self
+            .inputs
+            .first()
+            .filter(|_| self.runtime == Runtime::TorchScript);
+        let is_single = traced.is_some_and(|input| input.shape.first() == Some(&1));
+        let fixed = traced.and_then(|input| u32::try_from(*input.shape.get(1)?).ok());
+        if let Some(length) = fixed {
+            self.open.push(format!(
+                "{MANIFEST_FILE}: the module runs only on the {length} tokens that it was traced with, so texts are truncated or \
+                 padded to that length; for longer texts, trace it with a longer example"
+            ));
+        }
         self.tokenizer = Some(Tokenizer {
             file: TOKENIZER_FILE.to_owned(),
-            length_max: beside.length_max,
+            length_max: fixed.or(beside.length_max),
             prefix: beside.prefix.clone(),
+            pad_to_max: fixed.is_some(),
         });
         // Without a mask, what fills up the shorter of several texts would count as a part of them.
         let is_masked = self.inputs.iter().any(|input| input.name == "attention_mask");
-        let texts = if is_masked { -1 } else { 1 };
+        let texts = if is_masked && !is_single { -1 } else { 1 };
         let names = [TEXT, TEXT_PAIR]
             .into_iter()
             .take(if beside.compares_two { 2 } else { 1 });

@@ -265,7 +265,8 @@ pub(super) fn name_of_folder(path: &Path) -> String {
 }
 
 /// A name a model may have, out of any text.
-pub(super) fn fit(text: &str) -> String {
+#[must_use]
+pub fn fit(text: &str) -> String {
     let sign = |c: char| {
         if c.is_ascii_lowercase() || c.is_ascii_digit() || c == '.' {
             c

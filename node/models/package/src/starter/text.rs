@@ -12,7 +12,7 @@ use crate::sample::{self, is_picture};
 /// Most values of a sample that is written as zeros.
 const SAMPLE_VALUES_MAX: i64 = 1 << 20;
 /// The sample of a model with a tokenizer, which is given no empty text.
-const SAMPLE_TEXT: &str = "A short text, as people write them.";
+pub(super) const SAMPLE_TEXT: &str = "A short text, as people write them.";
 /// The sample of a model that writes: the answer is short, and soon there.
 const SAMPLE_QUESTION: &str = "What is the capital of France? Answer in one word.";
 
@@ -50,6 +50,9 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
         text.push_str(&format!("\n[tokenizer]\nfile = {}\n", quoted(&tokenizer.file)));
         if let Some(length) = tokenizer.length_max {
             text.push_str(&format!("length_max = {length}\n"));
+        }
+        if tokenizer.pad_to_max {
+            text.push_str("pad_to_max = true\n");
         }
         if !tokenizer.prefix.is_empty() {
             text.push_str(&format!("prefix = {}\n", quoted(&tokenizer.prefix)));

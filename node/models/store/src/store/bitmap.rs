@@ -80,11 +80,24 @@ impl Bitmap {
 
     /// The groups that are not there, as ranges in ascending order.
     pub(crate) fn missing(&self) -> Vec<Range<u32>> {
+        self.runs(false)
+    }
+
+    /// The groups that are there, or those that are not, as ranges in ascending order.
+    pub(crate) fn runs(&self, present: bool) -> Vec<Range<u32>> {
         let mut runs: Vec<Range<u32>> = Vec::new();
-        for group in (0..self.groups).filter(|group| !self.has(*group)) {
-            match runs.last_mut() {
-                Some(run) if run.end == group => run.end += 1,
-                _ => runs.push(group..group + 1),
+        let mut add = |groups: Range<u32>| match runs.last_mut() {
+            Some(run) if run.end == groups.start => run.end = groups.end,
+            _ => runs.push(groups),
+        };
+        for (byte, first) in self.bits.iter().zip((0..).step_by(8)) {
+            let groups = first..self.groups.min(first + 8);
+            match if present { *byte } else { !*byte } {
+                0 => {}
+                u8::MAX => add(groups),
+                bits => groups
+                    .filter(|group| bits & mask(*group) != 0)
+                    .for_each(|group| add(group..group + 1)),
             }
         }
         runs
@@ -187,6 +200,7 @@ mod tests {
             let missing: Vec<u32> = bitmap.missing().into_iter().flatten().collect();
             let expected: Vec<u32> = (0..100).filter(|group| !set.contains(group)).collect();
             prop_assert_eq!(missing, expected);
+            prop_assert!(bitmap.runs(true).into_iter().flatten().eq(set.iter().copied()));
             prop_assert_eq!(bitmap.is_full(), set.len() == 100);
         }
 

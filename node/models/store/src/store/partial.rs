@@ -234,9 +234,12 @@ impl Partial {
                 bad = Some(AcceptError::Bad { group: next });
                 break;
             };
-            self.data
-                .write_all_at(bytes, group_start(next))
-                .map_err(|error| AcceptError::Store(BlobError::io("write", &self.behind.part)(error)))?;
+            // Another provider may have been faster, and the group may be being read.
+            if !state.bitmap.has(next) {
+                let written = self.data.write_all_at(bytes, group_start(next));
+                written
+                    .map_err(|error| AcceptError::Store(BlobError::io("write", &self.behind.part)(error)))?;
+            }
             next += 1;
         }
         self.note(&mut state, first..next, &new)

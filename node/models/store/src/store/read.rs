@@ -19,11 +19,12 @@ pub(super) struct GroupFiles {
     trail: Trail,
 }
 
-/// A complete blob opened for serving; it stays readable when the blob is removed meanwhile.
+/// A blob opened for serving; it stays readable when the blob is completed or removed meanwhile.
 #[derive(Debug)]
 pub struct BlobReader {
     hash: BlobHash,
     path: PathBuf,
+    is_complete: bool,
     files: GroupFiles,
 }
 
@@ -61,7 +62,7 @@ impl BlobStore {
     /// [`BlobError::NotFound`], [`BlobError::Io`].
     pub fn verify(&self, hash: &BlobHash) -> Result<(), BlobError> {
         let size = self.size(hash).ok_or(BlobError::NotFound { hash: *hash })?;
-        let mut reader = self.reader_of(hash, size)?;
+        let mut reader = self.reader_of(hash, size, true)?;
         let mut frame = Vec::new();
         for group in 0..groups(size) {
             frame.clear();
@@ -76,18 +77,47 @@ impl BlobStore {
     /// Opens a complete blob, which counts as a use of it.
     pub fn reader(&self, hash: &BlobHash) -> Result<BlobReader, BlobError> {
         let size = self.used(hash).ok_or(BlobError::NotFound { hash: *hash })?;
-        self.reader_of(hash, size)
+        self.reader_of(hash, size, true)
     }
 
-    fn reader_of(&self, hash: &BlobHash, size: u64) -> Result<BlobReader, BlobError> {
+    /// Opens a blob that may be incomplete.
+    ///
+    /// # Errors
+    /// [`BlobError::NotFound`] when no download of it has begun; [`BlobError::Io`].
+    pub fn partial_reader(&self, hash: &BlobHash) -> Result<BlobReader, BlobError> {
+        // The lock keeps a finishing download from renaming the file before it is open.
+        let index = self.index();
+        let partial = index
+            .partial
+            .get(hash)
+            .filter(|_| !index.complete.contains_key(hash));
+        let Some(held) = partial else {
+            drop(index);
+            return self.reader(hash);
+        };
+        match self.reader_of(hash, held.size, false) {
+            // A download is in the index just before its files exist.
+            Err(BlobError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
+                Err(BlobError::NotFound { hash: *hash })
+            }
+            opened => opened,
+        }
+    }
+
+    fn reader_of(&self, hash: &BlobHash, size: u64, is_complete: bool) -> Result<BlobReader, BlobError> {
         let layout = &self.shared.layout;
-        let path = layout.data(hash);
+        let path = if is_complete {
+            layout.data(hash)
+        } else {
+            layout.part(hash)
+        };
         let nodes = layout.outboard(hash);
         let data = File::open(&path).map_err(BlobError::io("open", &path))?;
         let nodes = File::open(&nodes).map_err(BlobError::io("open", &nodes))?;
         Ok(BlobReader {
             hash: *hash,
             path,
+            is_complete,
             files: GroupFiles::new(hash, size, data, nodes),
         })
     }
@@ -99,12 +129,21 @@ impl BlobReader {
         self.files.size
     }
 
+    /// Whether the blob was complete when it was opened. Otherwise its size is only the announced one.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
     /// Appends a group as it is sent: the length of its frame, its way in the tree, its bytes. Where the files do
     /// not hold what the hash says, nothing is appended.
+    ///
+    /// # Errors
+    /// [`BlobError::NotFound`] for a group that an incomplete blob lacks; [`BlobError::Damaged`]; [`BlobError::Io`].
     pub fn append(&mut self, group: u32, frames: &mut Vec<u8>) -> Result<(), BlobError> {
         match self.files.append(group, frames) {
             Ok(true) => Ok(()),
-            Ok(false) => Err(self.damaged(group)),
+            Ok(false) if self.is_complete => Err(self.damaged(group)),
+            Ok(false) => Err(BlobError::NotFound { hash: self.hash }),
             Err(error) => Err(BlobError::io("read", &self.path)(error)),
         }
     }

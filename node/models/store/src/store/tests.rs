@@ -1,5 +1,7 @@
 //! The store: what a user of it would notice.
 
+mod streaming;
+
 use std::collections::BTreeSet;
 use std::fs;
 

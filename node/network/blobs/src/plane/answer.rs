@@ -4,13 +4,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use fieldmark_libp2p::NodeKey;
-use fieldmark_store::{BlobError, BlobReader, BlobStore};
+use fieldmark_store::{BlobError, BlobHash, BlobReader, BlobStore};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::timeout;
 
 use super::Access;
-use crate::wire::{CARRIED_BYTES_MAX, CARRIED_GROUPS_MAX, FRAME_BYTES_MAX, Request, Status};
+use crate::wire::{
+    CARRIED_BYTES_MAX, CARRIED_GROUPS_MAX, FRAME_BYTES_MAX, Inquiry, Request, Status, encode_offer,
+};
 
 /// Groups that are read in one go; while they are sent, the next ones are read.
 const GROUPS_AHEAD: u32 = 8;
@@ -38,39 +40,32 @@ impl Answers {
     }
 
     /// Opens the blob that a request asks for, or returns the whole answer where it gets no groups.
-    pub(super) async fn open(
-        &self,
-        peer: &NodeKey,
-        request: Option<Request>,
-    ) -> Result<(BlobReader, Request), Vec<u8>> {
-        let refused = |status: Status| vec![status.byte()];
-        let request = request.ok_or_else(|| refused(Status::Malformed))?;
-        if !(self.access)(peer, &request.hash) {
-            return Err(refused(Status::NotOffered));
-        }
+    pub(super) async fn open(&self, peer: &NodeKey, bytes: &[u8]) -> Result<(BlobReader, Request), Vec<u8>> {
         let store = self.store.clone();
-        let opened = spawn_blocking(move || store.reader(&request.hash)).await;
-        let reader = match opened.map_err(|_| refused(Status::Unavailable))? {
-            Ok(reader) => reader,
-            Err(BlobError::NotFound { .. }) => return Err(refused(Status::NotOffered)),
-            Err(error) => {
-                tracing::error!(%error, "cannot serve a blob");
-                return Err(refused(Status::Unavailable));
-            }
-        };
-        if reader.size() != request.size {
-            let size = reader.size().to_be_bytes();
-            return Err([&refused(Status::OtherSize)[..], &size].concat());
+        if let Some(inquiry) = Inquiry::decode(bytes) {
+            self.admit(peer, &inquiry.hash)?;
+            let answer = spawn_blocking(move || offer(&store, &inquiry)).await;
+            return Err(answer.unwrap_or_else(|_| refusal(Status::Unavailable)));
         }
-        Ok((reader, request))
+        let request = Request::decode(bytes).map_err(|_| refusal(Status::Malformed))?;
+        self.admit(peer, &request.hash)?;
+        let opened = spawn_blocking(move || reader(&store, &request)).await;
+        Ok((opened.map_err(|_| refusal(Status::Unavailable))??, request))
+    }
+
+    fn admit(&self, peer: &NodeKey, hash: &BlobHash) -> Result<(), Vec<u8>> {
+        match (self.access)(peer, hash) {
+            true => Ok(()),
+            false => Err(refusal(Status::NotOffered)),
+        }
     }
 
     /// The answer to a request that came as a message.
     pub(super) async fn message(&self, peer: &NodeKey, request: &[u8]) -> Vec<u8> {
-        let unavailable = || vec![Status::Unavailable.byte()];
-        let (reader, request) = match self.open(peer, Request::decode(request).ok()).await {
+        let unavailable = || refusal(Status::Unavailable);
+        let (reader, request) = match self.open(peer, request).await {
             Ok(opened) => opened,
-            Err(refusal) => return refusal,
+            Err(answer) => return answer,
         };
         let Ok(Ok(_turn)) = timeout(TURN_TIMEOUT, self.turns.acquire()).await else {
             return unavailable();
@@ -78,6 +73,54 @@ impl Answers {
         let made = spawn_blocking(move || message(reader, &request)).await;
         made.unwrap_or_else(|_| unavailable())
     }
+}
+
+fn refusal(status: Status) -> Vec<u8> {
+    vec![status.byte()]
+}
+
+/// Logs an error of the store, unless it is only that a blob or a group is not here.
+pub(super) fn log(error: &BlobError) {
+    if !matches!(error, BlobError::NotFound { .. }) {
+        tracing::error!(%error, "cannot serve a blob");
+    }
+}
+
+fn failure(error: BlobError) -> Vec<u8> {
+    log(&error);
+    match error {
+        BlobError::NotFound { .. } => refusal(Status::NotOffered),
+        _ => refusal(Status::Unavailable),
+    }
+}
+
+/// The answer where the sizes differ. That of an incomplete blob may be the wrong one.
+fn other_size(size: u64, is_complete: bool) -> Vec<u8> {
+    match is_complete {
+        true => [&refusal(Status::OtherSize)[..], &size.to_be_bytes()].concat(),
+        false => refusal(Status::NotOffered),
+    }
+}
+
+fn offer(store: &BlobStore, inquiry: &Inquiry) -> Vec<u8> {
+    match store.present(&inquiry.hash) {
+        Ok(Some(present)) if present.size == inquiry.size => encode_offer(present.runs),
+        Ok(Some(present)) => other_size(present.size, present.is_complete),
+        Ok(None) => refusal(Status::NotOffered),
+        Err(error) => failure(error),
+    }
+}
+
+/// Opens a blob; an incomplete one only if it has the first group of the request.
+fn reader(store: &BlobStore, request: &Request) -> Result<BlobReader, Vec<u8>> {
+    let mut reader = store.partial_reader(&request.hash).map_err(failure)?;
+    if reader.size() != request.size {
+        return Err(other_size(reader.size(), reader.is_complete()));
+    }
+    if !reader.is_complete() {
+        reader.append(request.first, &mut Vec::new()).map_err(failure)?;
+    }
+    Ok(reader)
 }
 
 fn message(mut reader: BlobReader, request: &Request) -> Vec<u8> {
@@ -89,7 +132,7 @@ fn message(mut reader: BlobReader, request: &Request) -> Vec<u8> {
             break;
         }
         if let Err(error) = reader.append(group, &mut answer) {
-            tracing::error!(%error, "cannot serve a blob");
+            log(&error);
             answer.extend_from_slice(&[0; 4]);
             break;
         }

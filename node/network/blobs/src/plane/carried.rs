@@ -1,12 +1,13 @@
 //! Groups over a carrier: whole answers in one message each, where the provider cannot be reached directly.
 //!
-//! A message has a time in which it must arrive, so that a slow line needs small ones: they begin small, and grow as
-//! long as they come quickly.
+//! A message has a time in which it must arrive, so that a slow line needs small ones. The schedule sizes requests by
+//! the provider's speed, and after a failure one group is requested at a time.
 
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use fieldmark_swarm::Capacity;
 use tokio::time::{sleep, timeout};
 
 use super::intake::{Closed, Inlet, Row};
@@ -16,13 +17,7 @@ use crate::provider::Carrier;
 use crate::wire::{CARRIED_GROUPS_MAX, Frames, Status};
 
 /// Requests under way at once.
-pub(super) const REQUESTS: u32 = 4;
-/// Groups of the first requests: 256 KiB.
-const FIRST_PORTION: u32 = 4;
-/// Requests grow while answers come faster than this, ...
-const QUICK: Duration = Duration::from_secs(1);
-/// ... and shrink where they take longer than this.
-const SLOW: Duration = Duration::from_secs(4);
+const REQUESTS: u32 = 4;
 /// Longest wait for an answer, whatever the carrier allows.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Failures in a row after which the carrier leads nowhere.
@@ -35,34 +30,28 @@ pub(super) struct Carried<'a> {
     carrier: &'a Carrier,
     order: &'a Order,
     inlet: Inlet,
-    pace: Mutex<Pace>,
+    failures: Mutex<Failures>,
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Pace {
-    portion: u32,
-    /// Failures since the last answer; those of requests that were under way together count once.
-    failures: u32,
-    failed_at: Option<Instant>,
+/// Failures since the last answer; those of requests that were under way together count once.
+#[derive(Debug, Clone, Copy, Default)]
+struct Failures {
+    count: u32,
+    last_at: Option<Instant>,
 }
 
 impl<'a> Carried<'a> {
     pub(super) fn new(carrier: &'a Carrier, order: &'a Order, inlet: Inlet) -> Self {
-        let pace = Pace {
-            portion: FIRST_PORTION,
-            failures: 0,
-            failed_at: None,
-        };
         Self {
             carrier,
             order,
             inlet,
-            pace: Mutex::new(pace),
+            failures: Mutex::default(),
         }
     }
 
-    fn pace(&self) -> MutexGuard<'_, Pace> {
-        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
+    fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Hands in the groups of an answer; returns how many there were.
@@ -94,10 +83,18 @@ impl<'a> Carried<'a> {
         Ok(groups)
     }
 
-    /// Has the groups asked for again later, or gives the carrier up.
-    async fn failed(&self, groups: Range<u32>, started: Instant, cause: String) -> Result<(), FetchError> {
-        self.order.put_back(groups);
-        let failures = self.pace().failed(started);
+    /// The answer to a request; `None`, after a pause, where it is worth asking again.
+    async fn send(&self, request: Vec<u8>) -> Result<Option<Vec<u8>>, FetchError> {
+        let started = Instant::now();
+        let cause = match timeout(ANSWER_TIMEOUT, (self.carrier)(self.order.peer, request)).await {
+            Ok(Ok(answer)) => {
+                self.failures().count = 0;
+                return Ok(Some(answer));
+            }
+            Ok(Err(cause)) => cause,
+            Err(_) => "no response".to_owned(),
+        };
+        let failures = self.failures().add(started);
         if failures >= FAILURES_MAX {
             return Err(FetchError::Unreachable {
                 peer: self.order.peer,
@@ -105,47 +102,46 @@ impl<'a> Carried<'a> {
             });
         }
         sleep(FAILURE_PAUSE * failures).await;
-        Ok(())
+        Ok(None)
     }
 }
 
 impl Way for Carried<'_> {
-    fn portion(&self) -> u32 {
-        self.pace().portion
+    fn capacity(&self) -> Capacity {
+        Capacity {
+            requests: REQUESTS,
+            // With their paths, the most groups of a message exceed its size.
+            request_groups: CARRIED_GROUPS_MAX - 1,
+        }
     }
 
-    async fn ask(&self, groups: Range<u32>) -> Result<(), FetchError> {
-        let started = Instant::now();
-        let asked = (self.carrier)(self.order.peer, self.order.request(&groups));
-        let answer = match timeout(ANSWER_TIMEOUT, asked).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(cause)) => return self.failed(groups, started, cause).await,
-            Err(_) => return self.failed(groups, started, "no response".to_owned()).await,
-        };
-        let taken = self.take(&groups, answer).await?;
-        self.order
-            .put_back(groups.start.saturating_add(taken)..groups.end);
-        self.pace().answered(started.elapsed());
+    async fn inquire(&self) -> Result<Vec<u8>, FetchError> {
+        loop {
+            if let Some(answer) = self.send(self.order.inquiry()).await? {
+                return Ok(answer);
+            }
+        }
+    }
+
+    async fn ask(&self, mut groups: Range<u32>) -> Result<(), FetchError> {
+        let mut most = CARRIED_GROUPS_MAX;
+        while !groups.is_empty() {
+            let asked = groups.start..groups.end.min(groups.start + most);
+            match self.send(self.order.request(&asked)).await? {
+                Some(answer) => groups.start += self.take(&asked, answer).await?,
+                None => most = 1,
+            }
+        }
         Ok(())
     }
 }
 
-impl Pace {
-    fn failed(&mut self, started: Instant) -> u32 {
-        self.portion = 1;
-        if self.failed_at.is_none_or(|before| before < started) {
-            self.failures += 1;
-            self.failed_at = Some(Instant::now());
+impl Failures {
+    fn add(&mut self, started: Instant) -> u32 {
+        if self.last_at.is_none_or(|before| before < started) {
+            self.count += 1;
+            self.last_at = Some(Instant::now());
         }
-        self.failures
-    }
-
-    fn answered(&mut self, elapsed: Duration) {
-        self.failures = 0;
-        if elapsed < QUICK {
-            self.portion = (self.portion * 2).min(CARRIED_GROUPS_MAX);
-        } else if elapsed > SLOW {
-            self.portion = (self.portion / 2).max(1);
-        }
+        self.count
     }
 }

@@ -1,45 +1,35 @@
-//! The fetching side: the ways to a provider, one after the other, until nothing of a blob is missing.
-//!
-//! A way that fails leaves what it brought, and the next one goes on there. Only the line is a reason to take
-//! another way: a provider that lacks the blob, or sends wrong bytes, does so on every one.
+//! The fetching side: connects to the providers that the schedule names, until nothing of a blob is missing or none of them has
+//! more.
 
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fieldmark_store::{AcceptError, BlobError, BlobHash, BlobStore, Opened, Partial, groups};
-use quinn::{Connection, VarInt};
-use tokio::sync::mpsc;
+use fieldmark_libp2p::NodeKey;
+use fieldmark_store::{BlobError, BlobHash, BlobStore, Opened, groups};
+use fieldmark_swarm::Offer;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
+use tokio::time::{MissedTickBehavior, interval};
 
-use super::carried::{self, Carried};
-use super::direct::Direct;
-use super::intake::{Inlet, Intake};
-use super::order::Order;
-use super::progress::{FetchReport, Progress, Tally};
-use super::{BlobEndpoint, Inner, reach};
-use crate::error::FetchError;
-use crate::provider::{Carrier, Provider};
+use super::BlobEndpoint;
+use super::link::Link;
+use super::progress::{FetchReport, Progress};
+use super::transfer::Transfer;
+use crate::error::{FetchError, Unfinished};
+use crate::provider::Provider;
 
-/// Most addresses of a provider that are tried.
-const ADDRS_MAX: usize = 16;
-/// Most streams of a fetch, whatever is configured.
-const FETCH_STREAMS_MAX: u32 = 16;
+/// Time between two looks at the schedule's deadlines, the readers and new providers.
+const TICK: Duration = Duration::from_millis(50);
 /// How often, and how long each time, a fetch waits for one of the same blob that was cancelled a moment ago: the
 /// groups that it had are still being written.
 const CANCELLED_TRIES: u32 = 50;
 const CANCELLED_PAUSE: Duration = Duration::from_millis(20);
 
 impl BlobEndpoint {
-    /// Fetches what is missing of a blob into the store; afterwards the blob is complete.
-    ///
-    /// All addresses of the provider are tried, shortly one after the other, then the carrier. `size` is the size that
-    /// the blob was announced with. `progress` gets a value each time that groups were written, as long as it has
-    /// room; a full channel never slows the fetch. Call it again, with this or another provider, after a failure or a
-    /// kill: it goes on where it was. Dropping the future ends the fetch at once, and what had arrived stays.
-    ///
-    /// It removes nothing where room is lacking: that is for those who know what is needed, by
-    /// [`BlobStore::make_room_for`].
+    /// [`Self::fetch_from`] one provider.
     ///
     /// # Errors
     /// [`FetchError`] names the provider and what it did, or what the store lacks.
@@ -50,33 +40,125 @@ impl BlobEndpoint {
         size: u64,
         progress: Option<mpsc::Sender<Progress>>,
     ) -> Result<FetchReport, FetchError> {
-        // The semaphore is never closed.
-        let _turn = self.inner.fetches.acquire().await.ok();
-        let partial = match open(&self.inner.store, hash, size).await? {
-            Opened::Complete => {
-                return Ok(FetchReport {
-                    groups_before: groups(size),
-                    ..FetchReport::default()
-                });
-            }
-            Opened::Partial(partial) => Arc::new(partial),
-        };
-        let fetch = Fetch {
-            inner: &self.inner,
-            provider,
-            blob: (hash, size),
-            tally: Arc::new(Tally::new(size, partial.present(), progress)),
-            partial: Arc::clone(&partial),
-        };
-        fetch.run().await?;
-        let finished = spawn_blocking(move || partial.finish()).await;
-        if finished.map_err(|_| FetchError::Stopped)?? {
-            return Ok(fetch.tally.report());
-        }
-        Err(FetchError::Protocol {
-            peer: provider.node_key,
-            what: "groups are missing at the end",
+        let (_, providers) = watch::channel(vec![provider.clone()]);
+        let fetched = self.fetch_from(providers, hash, size, progress).await;
+        fetched.map_err(|mut failed| {
+            failed
+                .errors
+                .pop()
+                .map_or(FetchError::NoProvider, |(_, error)| error)
         })
+    }
+
+    /// Fetches what is missing of a blob into the store, from several providers at once; afterwards the blob is complete.
+    ///
+    /// `providers` lists the best first, and may grow at its end while the fetch runs. They may have only parts of the blob. All
+    /// addresses of a provider are tried, shortly one after the other, then the carrier. `size` is the size that
+    /// the blob was announced with. `progress` gets a value each time that groups were written, as long as it has
+    /// room; a full channel never slows the fetch. Call it again, with these or other providers, after a failure or a
+    /// kill: it goes on where it was. Dropping the future ends the fetch at once, and what had arrived stays.
+    ///
+    /// It removes nothing where room is lacking: that is for those who know what is needed, by
+    /// [`BlobStore::make_room_for`].
+    ///
+    /// # Errors
+    /// [`Unfinished`] when the store fails, or no provider that works has a missing group.
+    pub async fn fetch_from(
+        &self,
+        providers: watch::Receiver<Vec<Provider>>,
+        hash: BlobHash,
+        size: u64,
+        progress: Option<mpsc::Sender<Progress>>,
+    ) -> Result<FetchReport, Unfinished> {
+        let store = &self.inner.store;
+        // The semaphore is never closed.
+        let _turn = match store.preferred(&hash).is_empty() {
+            true => self.inner.fetches.acquire().await.ok(),
+            false => None,
+        };
+        let Opened::Partial(partial) = open(store, hash, size).await? else {
+            return Ok(FetchReport {
+                groups_before: groups(size),
+                ..FetchReport::default()
+            });
+        };
+        let transfer = Arc::new(Transfer::new(hash, size, partial, progress));
+        let errors = self.run(&transfer, &providers).await;
+        let (mut changes, last) = (transfer.changes(), Arc::clone(&transfer));
+        let finished = spawn_blocking(move || last.partial.finish()).await;
+        let report = transfer.tally.report();
+        // Threads may still be writing the last rows, and hold the blob until they end.
+        drop(transfer);
+        while changes.changed().await.is_ok() {}
+        let errors = match finished {
+            Ok(Ok(true)) => return Ok(report),
+            Ok(Ok(false)) if errors.is_empty() => vec![(None, FetchError::NoProvider)],
+            Ok(Ok(false)) => errors,
+            Ok(Err(error)) => vec![(None, error.into())],
+            Err(_) => vec![(None, FetchError::Stopped)],
+        };
+        let bytes = report.bytes;
+        Err(Unfinished { bytes, errors })
+    }
+
+    /// Runs a link to each provider until the blob is complete, or returns why it is not.
+    async fn run(
+        &self,
+        transfer: &Arc<Transfer>,
+        listed: &watch::Receiver<Vec<Provider>>,
+    ) -> Vec<(Option<NodeKey>, FetchError)> {
+        let (mut providers, mut errors) = (Vec::<Provider>::new(), BTreeMap::new());
+        let (mut links, mut changes) = (FuturesUnordered::new(), transfer.changes());
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let follow_readers = || {
+            let readers = self.inner.store.preferred(&transfer.hash);
+            transfer.update(|schedule, _| schedule.prefer(readers));
+        };
+        follow_readers();
+        loop {
+            for provider in listed.borrow().iter().skip(providers.len()) {
+                transfer.with(|schedule, _| schedule.add_provider());
+                providers.push(provider.clone());
+            }
+            while let Some(id) = transfer.with(|schedule, now| schedule.next_to_connect(now)) {
+                let Some(provider) = providers.get(id).cloned() else {
+                    break;
+                };
+                let link = Link {
+                    inner: &self.inner,
+                    transfer,
+                    id,
+                    provider,
+                };
+                links.push(async move { (id, link.run().await) }.boxed());
+            }
+            if transfer.with(|schedule, now| schedule.is_complete() || schedule.is_exhausted(now)) {
+                break;
+            }
+            tokio::select! {
+                Some((id, error)) = links.next() => {
+                    if matches!(error, FetchError::Store(_) | FetchError::Stopped) {
+                        return vec![(None, error)];
+                    }
+                    tracing::debug!(%error, "a provider failed");
+                    transfer.update(|schedule, now| schedule.failed(id, error.may_pass(), now));
+                    errors.insert(id, error);
+                }
+                _ = ticks.tick() => follow_readers(),
+                _ = changes.changed() => {}
+            }
+        }
+        let error_of = |(id, provider): (usize, &Provider)| {
+            let (peer, hash) = (provider.node_key, transfer.hash);
+            let error = transfer.with(|schedule, _| match schedule.offer(id) {
+                Some(Offer::Nothing) => Some(FetchError::NotOffered { peer, hash }),
+                Some(_) => Some(FetchError::Incomplete { peer, hash }),
+                None => errors.remove(&id),
+            });
+            Some((Some(peer), error?))
+        };
+        providers.iter().enumerate().filter_map(error_of).collect()
     }
 }
 
@@ -94,143 +176,5 @@ async fn open(store: &BlobStore, hash: BlobHash, size: u64) -> Result<Opened, Fe
             opened => return Ok(opened?),
         }
         tokio::time::sleep(CANCELLED_PAUSE).await;
-    }
-}
-
-/// One fetch from one provider.
-struct Fetch<'a> {
-    inner: &'a Inner,
-    provider: &'a Provider,
-    blob: (BlobHash, u64),
-    partial: Arc<Partial>,
-    tally: Arc<Tally>,
-}
-
-/// Ends a connection when the fetch ends or is dropped, so that the provider stops sending at once.
-struct Open(Connection);
-
-impl Drop for Open {
-    fn drop(&mut self) {
-        self.0.close(VarInt::from_u32(0), b"done");
-    }
-}
-
-impl Fetch<'_> {
-    /// Takes the ways in turn, the carrier first where the addresses were silent a moment ago.
-    async fn run(&self) -> Result<(), FetchError> {
-        let peer = self.provider.node_key;
-        let Some(carrier) = &self.inner.carrier else {
-            return self.direct(self.inner.limits.connect_timeout).await;
-        };
-        let patience = self.inner.limits.reach_timeout;
-        let carried_first = self.provider.addrs.is_empty() || self.inner.deaf.contains(&peer);
-        let first = if carried_first {
-            self.carried(carrier).await
-        } else {
-            self.direct(patience).await
-        };
-        let failure = match first {
-            Err(error) if error.is_of_the_line() => error,
-            done => return done,
-        };
-        let second = if carried_first {
-            self.direct(patience).await
-        } else {
-            self.carried(carrier).await
-        };
-        second.map_err(|error| {
-            if error.is_of_the_line() {
-                failure.and(error, peer)
-            } else {
-                error
-            }
-        })
-    }
-
-    /// Connects to the provider's addresses, again and again as long as that brings groups.
-    async fn direct(&self, patience: Duration) -> Result<(), FetchError> {
-        let peer = self.provider.node_key;
-        let mut addrs = self.addrs();
-        let mut lost: Option<FetchError> = None;
-        loop {
-            let (connection, at) = match reach::connect(self.inner, &peer, &addrs, patience).await {
-                Ok(reached) => reached,
-                Err(tried) => {
-                    self.inner.deaf.insert(peer);
-                    let unreachable = FetchError::Unreachable { peer, tried };
-                    return Err(match lost {
-                        Some(lost) => lost.and(unreachable, peer),
-                        None => unreachable,
-                    });
-                }
-            };
-            self.inner.deaf.remove(&peer);
-            let before = self.partial.present();
-            let error = match self.over(&Open(connection), at).await {
-                Err(error) if error.is_of_the_line() => error,
-                done => return done,
-            };
-            if self.partial.present() == before {
-                addrs.retain(|addr| *addr != at);
-            }
-            if addrs.is_empty() {
-                return Err(error);
-            }
-            lost = Some(error);
-        }
-    }
-
-    /// The provider's addresses, each once.
-    fn addrs(&self) -> Vec<SocketAddr> {
-        let mut addrs = Vec::new();
-        for addr in &self.provider.addrs {
-            if !addrs.contains(addr) && addrs.len() < ADDRS_MAX {
-                addrs.push(*addr);
-            }
-        }
-        addrs
-    }
-
-    async fn over(&self, connection: &Open, at: SocketAddr) -> Result<(), FetchError> {
-        let limits = &self.inner.limits;
-        let streams = limits.fetch_streams.clamp(1, FETCH_STREAMS_MAX);
-        let order = self.order(Some(at));
-        let (intake, inlet) = self.intake();
-        let outcome = {
-            let way = Direct::new(&connection.0, &order, inlet, limits.no_progress_timeout, streams);
-            order.run(&way, streams).await
-        };
-        self.written(intake, outcome).await
-    }
-
-    async fn carried(&self, carrier: &Carrier) -> Result<(), FetchError> {
-        let order = self.order(None);
-        let (intake, inlet) = self.intake();
-        let outcome = {
-            let way = Carried::new(carrier, &order, inlet);
-            order.run(&way, carried::REQUESTS).await
-        };
-        self.written(intake, outcome).await
-    }
-
-    fn order(&self, at: Option<SocketAddr>) -> Order {
-        Order::new(self.provider.node_key, at, self.blob, self.partial.missing())
-    }
-
-    fn intake(&self) -> (Intake, Inlet) {
-        Intake::start(Arc::clone(&self.partial), Arc::clone(&self.tally))
-    }
-
-    /// Waits until what came is written. What was wrong with it says more than how the way ended.
-    async fn written(&self, intake: Intake, outcome: Result<(), FetchError>) -> Result<(), FetchError> {
-        match intake.end().await.ok_or(FetchError::Stopped)? {
-            Ok(()) => outcome,
-            Err(AcceptError::Store(error)) => Err(error.into()),
-            Err(AcceptError::Bad { group }) => Err(FetchError::BadGroup {
-                peer: self.provider.node_key,
-                hash: self.blob.0,
-                group,
-            }),
-        }
     }
 }

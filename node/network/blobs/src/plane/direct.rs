@@ -3,18 +3,15 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use quinn::{Connection, ReadError, RecvStream};
-use tokio::time::{Instant, timeout_at};
+use fieldmark_swarm::Capacity;
+use quinn::{Connection, ReadError, ReadToEndError, RecvStream};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::intake::{Closed, Inlet, Row};
 use super::order::{Order, Way};
 use crate::error::FetchError;
-use crate::wire::{FRAME_BYTES_MAX, REQUEST_GROUPS_MAX, Status};
+use crate::wire::{FRAME_BYTES_MAX, OFFER_BYTES_MAX, REQUEST_GROUPS_MAX, Status};
 
-/// Portions per stream, so that streams of unequal speed end together.
-const PORTIONS_PER_STREAM: u32 = 4;
-/// Fewest groups that a further request is worth.
-const PORTION_MIN: u32 = 8;
 /// Bytes after which a row is handed in: fewer cost a wake-up of the writing thread for each group.
 const ROW_BYTES: usize = 512 << 10;
 /// Bytes of a row's buffer: the last group may go beyond [`ROW_BYTES`].
@@ -30,7 +27,7 @@ pub(super) struct Direct<'a> {
     order: &'a Order,
     inlet: Inlet,
     no_progress_timeout: Duration,
-    portion: u32,
+    streams: u32,
 }
 
 impl<'a> Direct<'a> {
@@ -41,29 +38,60 @@ impl<'a> Direct<'a> {
         no_progress_timeout: Duration,
         streams: u32,
     ) -> Self {
-        let portion = order.groups_waiting() / (streams * PORTIONS_PER_STREAM);
         Self {
             connection,
             order,
             inlet,
             no_progress_timeout,
-            portion: portion.clamp(PORTION_MIN, REQUEST_GROUPS_MAX),
+            streams,
+        }
+    }
+
+    /// Sends a request on a new stream, and returns the stream of its answer.
+    async fn send(&self, request: &[u8]) -> Result<RecvStream, FetchError> {
+        let sending = async {
+            let opened = self.connection.open_bi().await;
+            let (mut send, receive) = opened.map_err(|error| self.order.lost(&error))?;
+            let sent = send.write_all(request).await;
+            sent.map_err(|error| self.order.lost(&error))?;
+            // An error says that the stream is closed, which reading it reports.
+            let _ = send.finish();
+            Ok(receive)
+        };
+        let sent = timeout(self.no_progress_timeout, sending).await;
+        sent.map_err(|_| self.no_progress())?
+    }
+
+    fn no_progress(&self) -> FetchError {
+        FetchError::NoProgress {
+            peer: self.order.peer,
+            at: self.order.at,
+            waited: self.no_progress_timeout,
         }
     }
 }
 
 impl Way for Direct<'_> {
-    fn portion(&self) -> u32 {
-        self.portion
+    fn capacity(&self) -> Capacity {
+        Capacity {
+            requests: self.streams,
+            request_groups: REQUEST_GROUPS_MAX,
+        }
+    }
+
+    async fn inquire(&self) -> Result<Vec<u8>, FetchError> {
+        let mut receive = self.send(&self.order.inquiry()).await?;
+        let answer = timeout(self.no_progress_timeout, receive.read_to_end(OFFER_BYTES_MAX)).await;
+        answer
+            .map_err(|_| self.no_progress())?
+            .map_err(|error| match error {
+                ReadToEndError::TooLong => self.order.protocol("its list of groups exceeds the size limit"),
+                ReadToEndError::Read(error) => self.order.lost(&error),
+            })
     }
 
     async fn ask(&self, groups: Range<u32>) -> Result<(), FetchError> {
-        let opened = self.connection.open_bi().await;
-        let (mut send, receive) = opened.map_err(|error| self.order.lost(&error))?;
-        let sent = send.write_all(&self.order.request(&groups)).await;
-        sent.map_err(|error| self.order.lost(&error))?;
-        // An error says that the stream is closed, which the read below reports.
-        let _ = send.finish();
+        let receive = self.send(&self.order.request(&groups)).await?;
         let mut reader = GroupReader::new(self, receive, groups.start);
         reader.status().await?;
         for _ in groups {
@@ -148,19 +176,14 @@ impl<'a> GroupReader<'a> {
 
     /// Reads so many more bytes into the buffer, at most a group. A byte now and then is no progress.
     async fn fill(&mut self, bytes: usize) -> Result<(), FetchError> {
-        let (mut missing, waited) = (bytes, self.direct.no_progress_timeout);
-        let end = Instant::now() + waited;
+        let (mut missing, end) = (bytes, Instant::now() + self.direct.no_progress_timeout);
         while missing > 0 {
             let read = match timeout_at(end.min(Instant::now() + PAUSE), self.read(missing)).await {
                 Ok(read) => read?,
                 Err(_) => {
                     self.hand_in().await?;
                     let read = timeout_at(end, self.read(missing)).await;
-                    read.map_err(|_| FetchError::NoProgress {
-                        peer: self.direct.order.peer,
-                        at: self.direct.order.at,
-                        waited,
-                    })??
+                    read.map_err(|_| self.direct.no_progress())??
                 }
             };
             self.filled += read;

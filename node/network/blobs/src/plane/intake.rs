@@ -4,11 +4,12 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use fieldmark_store::{AcceptError, Partial};
+use fieldmark_store::AcceptError;
+use fieldmark_swarm::ProviderId;
 use tokio::sync::mpsc::{self, Permit};
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use super::progress::Tally;
+use super::transfer::Transfer;
 use crate::wire::Frames;
 
 /// Rows that may wait to be written; a full queue holds the receiving task up, and by that the provider.
@@ -38,10 +39,10 @@ pub(super) struct Inlet {
 #[derive(Debug)]
 pub(super) struct Closed;
 
-/// The thread that writes into one incomplete blob.
+/// The thread that writes what one connection brings.
 #[derive(Debug)]
 pub(super) struct Intake {
-    writer: JoinHandle<Result<(), AcceptError>>,
+    writer: JoinHandle<Result<u32, AcceptError>>,
 }
 
 impl Inlet {
@@ -55,6 +56,11 @@ impl Inlet {
         let _ = self.rows.try_send(row);
     }
 
+    /// Waits until the store takes nothing in any more.
+    pub(super) async fn closed(&self) {
+        self.rows.closed().await;
+    }
+
     /// A buffer whose content means nothing.
     pub(super) fn buffer(&self) -> Vec<u8> {
         let mut spare = self.spare.lock().unwrap_or_else(PoisonError::into_inner);
@@ -65,7 +71,7 @@ impl Inlet {
 impl Intake {
     /// Starts to write. The thread ends when every inlet is dropped and what was handed in is written, or at the
     /// first row that is wrong or cannot be written.
-    pub(super) fn start(partial: Arc<Partial>, tally: Arc<Tally>) -> (Self, Inlet) {
+    pub(super) fn start(transfer: Arc<Transfer>, provider: ProviderId) -> (Self, Inlet) {
         let (rows, mut queue) = mpsc::channel::<Row>(WAITING_MAX);
         let spare = Spare::default();
         let inlet = Inlet {
@@ -73,10 +79,11 @@ impl Intake {
             spare: Arc::clone(&spare),
         };
         let writer = spawn_blocking(move || {
+            let mut groups = 0;
             while let Some(row) = queue.blocking_recv() {
                 let frames = Frames(row.bytes.get(row.place).unwrap_or_default());
-                tally.add(partial.accept(row.first, frames)?);
-                if let Some(sync) = partial.sync_due() {
+                groups += transfer.accept(provider, row.first, frames)?;
+                if let Some(sync) = transfer.partial.sync_due() {
                     spawn_blocking(sync);
                 }
                 let mut spare = spare.lock().unwrap_or_else(PoisonError::into_inner);
@@ -84,13 +91,13 @@ impl Intake {
                     spare.push(row.bytes);
                 }
             }
-            Ok(())
+            Ok(groups)
         });
         (Self { writer }, inlet)
     }
 
-    /// Waits until everything is written; `None` when the runtime ends meanwhile.
-    pub(super) async fn end(self) -> Option<Result<(), AcceptError>> {
+    /// Waits until everything is written, and returns how many groups were new; `None` when the runtime ends meanwhile.
+    pub(super) async fn end(self) -> Option<Result<u32, AcceptError>> {
         self.writer.await.ok()
     }
 }

@@ -15,10 +15,10 @@ pub struct PlaneLimits {
     pub streams_per_connection_max: u32,
     /// Answers made at once for requests that came over libp2p; further ones wait. Default 8, of 2 MiB each.
     pub answers_max: usize,
-    /// Blobs fetched at once; further fetches wait. Default 4, at least 1; fewer than the
+    /// Blobs fetched at once; further fetches wait, unless a reader is waiting for them. Default 4, at least 1; fewer than the
     /// `connections_per_peer_max` of others, for each fetch opens a connection.
     pub fetches_max: usize,
-    /// Streams that a fetch stripes over. Default 2, so that one delivers while the other asks; at least 1.
+    /// Full-size requests that are open at one provider. Default 2, so that one delivers while the other asks; at least 1.
     pub fetch_streams: u32,
     /// Bytes that a served connection may have under way. Default 16 MiB: 2 Gb/s at 63 ms round trip, and
     /// with `connections_max` 1 GiB of memory at the worst.

@@ -1,21 +1,16 @@
-//! What is asked of a provider: the missing groups, in portions that several requests share.
-//!
-//! The last group goes first, for it is what proves the announced size. Then each request takes the next portion as
-//! it becomes free, so that a slow one takes fewer.
+//! What is asked of one provider over one connection, and what its answers mean.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fieldmark_libp2p::NodeKey;
 use fieldmark_store::{BlobHash, groups};
-use futures::future::try_join_all;
+use fieldmark_swarm::{Capacity, Offer};
 
 use crate::error::FetchError;
-use crate::wire::{Request, Status};
+use crate::wire::{Inquiry, Request, Status, decode_offer};
 
-/// The groups of one blob that one provider is asked for.
+/// One blob at one provider.
 #[derive(Debug)]
 pub(super) struct Order {
     pub(super) peer: NodeKey,
@@ -23,81 +18,41 @@ pub(super) struct Order {
     pub(super) at: Option<SocketAddr>,
     pub(super) hash: BlobHash,
     pub(super) size: u64,
-    waiting: Mutex<VecDeque<Range<u32>>>,
 }
 
-/// How a portion is asked for and taken in.
-pub(super) trait Way {
-    /// Most groups of the next portion.
-    fn portion(&self) -> u32;
+/// A connection to a provider.
+pub(super) trait Way: Sync {
+    /// How much may be requested at once.
+    fn capacity(&self) -> Capacity;
 
-    /// Asks for groups, and hands in what comes.
+    /// Sends the inquiry, and returns the whole answer.
+    fn inquire(&self) -> impl Future<Output = Result<Vec<u8>, FetchError>> + Send;
+
+    /// Asks for groups, and hands in all of them.
     fn ask(&self, groups: Range<u32>) -> impl Future<Output = Result<(), FetchError>> + Send;
 }
 
 impl Order {
-    pub(super) fn new(
-        peer: NodeKey,
-        at: Option<SocketAddr>,
-        (hash, size): (BlobHash, u64),
-        missing: Vec<Range<u32>>,
-    ) -> Self {
-        let mut waiting = VecDeque::from(missing);
-        if let Some(run) = waiting.back_mut().filter(|run| run.end == groups(size)) {
-            run.end -= 1;
-            let last = run.end..run.end + 1;
-            if run.start == run.end {
-                waiting.pop_back();
-            }
-            waiting.push_front(last);
-        }
-        Self {
-            peer,
-            at,
-            hash,
-            size,
-            waiting: Mutex::new(waiting),
-        }
+    pub(super) fn inquiry(&self) -> Vec<u8> {
+        let (hash, size) = (self.hash, self.size);
+        Inquiry { hash, size }.encode()
     }
 
-    /// Asks for everything, with so many requests at once. The first failure ends all of them.
-    pub(super) async fn run(&self, way: &(impl Way + Sync), requests: u32) -> Result<(), FetchError> {
-        let worker = || async {
-            while let Some(groups) = self.next(way.portion()) {
-                way.ask(groups).await?;
-            }
-            Ok::<(), FetchError>(())
+    /// What the answer to the inquiry says.
+    pub(super) fn offer(&self, answer: &[u8]) -> Result<Offer, FetchError> {
+        let Some((status, behind)) = answer.split_first() else {
+            return Err(self.lost(&"the response was truncated"));
         };
-        try_join_all((0..requests).map(|_| worker())).await.map(drop)
-    }
-
-    /// Groups that nobody has been asked for.
-    pub(super) fn groups_waiting(&self) -> u32 {
-        self.waiting()
-            .iter()
-            .map(|run| run.end.saturating_sub(run.start))
-            .sum()
-    }
-
-    fn next(&self, most: u32) -> Option<Range<u32>> {
-        let mut waiting = self.waiting();
-        let run = waiting.pop_front()?;
-        let end = run.end.min(run.start.saturating_add(most.max(1)));
-        if end < run.end {
-            waiting.push_front(end..run.end);
+        match Status::of_byte(*status) {
+            Some(Status::Offer) => match decode_offer(answer, groups(self.size)) {
+                Some(runs) => Ok(Offer::Part(runs.into_iter().collect())),
+                None => Err(self.protocol("its list of groups is invalid")),
+            },
+            Some(Status::NotOffered) => Ok(Offer::Nothing),
+            // A released node has a blob whole or not at all; the first request shows which.
+            Some(Status::Malformed) => Ok(Offer::Everything),
+            status => Err(self.refusal(status, behind.first_chunk().copied())),
         }
-        Some(run.start..end)
-    }
-
-    /// Takes groups back that did not come.
-    pub(super) fn put_back(&self, groups: Range<u32>) {
-        if !groups.is_empty() {
-            self.waiting().push_front(groups);
-        }
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<Range<u32>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn request(&self, groups: &Range<u32>) -> Vec<u8> {
@@ -147,38 +102,5 @@ impl Order {
             peer: self.peer,
             what,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use fieldmark_store::GROUP_BYTES;
-
-    fn order(size_groups: u64, missing: &[(u32, u32)]) -> Order {
-        let blob = (BlobHash::of(b""), size_groups * GROUP_BYTES);
-        let missing = missing.iter().map(|(start, end)| *start..*end).collect();
-        Order::new([0; 32], None, blob, missing)
-    }
-
-    #[test]
-    fn the_last_group_goes_first_and_the_rest_in_portions() {
-        let taken = |order: Order| -> Vec<Range<u32>> { std::iter::from_fn(|| order.next(4)).collect() };
-        assert_eq!(taken(order(10, &[(0, 10)])), [9..10, 0..4, 4..8, 8..9]);
-        assert_eq!(taken(order(10, &[(2, 3), (9, 10)])), [9..10, 2..3]);
-        assert_eq!(taken(order(10, &[(2, 7)])), [2..6, 6..7]);
-    }
-
-    #[test]
-    fn what_did_not_come_is_asked_for_next() {
-        let order = order(10, &[(0, 5)]);
-        assert_eq!(order.next(4), Some(0..4));
-        order.put_back(2..4);
-        order.put_back(7..7);
-        assert_eq!(order.groups_waiting(), 3);
-        assert_eq!(
-            [order.next(9), order.next(9), order.next(9)],
-            [Some(2..4), Some(4..5), None]
-        );
     }
 }

@@ -12,7 +12,7 @@ use quinn::{Connection, Incoming, RecvStream, SendStream, VarInt};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::answer::{Answers, read_ahead};
+use super::answer::{Answers, log, read_ahead};
 use super::tls::proved_key;
 use super::{Access, PlaneLimits};
 use crate::wire::{REQUEST_BYTES, Request, Status};
@@ -128,19 +128,24 @@ impl Server {
         mut receive: RecvStream,
     ) -> Result<(), ServeError> {
         let bytes = timeout(REQUEST_TIMEOUT, receive.read_to_end(REQUEST_BYTES)).await;
-        let request = match bytes {
-            Ok(Ok(bytes)) => Request::decode(&bytes).ok(),
-            _ => None,
-        };
-        match self.answers.open(peer, request).await {
+        let bytes = bytes.ok().and_then(Result::ok).unwrap_or_default();
+        match self.answers.open(peer, &bytes).await {
             Ok((reader, request)) => {
                 self.write(&mut send, vec![Status::Groups.byte()]).await?;
                 self.groups(&mut send, reader, &request).await?;
             }
-            Err(refusal) => self.write(&mut send, refusal).await?,
+            Err(answer) => {
+                // It is short, and goes before the groups of other streams.
+                let _ = send.set_priority(1);
+                self.write(&mut send, answer).await?;
+            }
         }
         // An error says that the stream is closed already.
         let _ = send.finish();
+        // A request that lost a race is cancelled. Without a reset, what is buffered would still be sent.
+        if let Ok(Ok(Some(code))) = timeout(self.limits.no_progress_timeout, send.stopped()).await {
+            let _ = send.reset(code);
+        }
         Ok(())
     }
 
@@ -161,7 +166,7 @@ impl Server {
             }
             self.write(send, frames).await?;
             if let Err(error) = outcome {
-                tracing::error!(%error, "cannot serve a blob");
+                log(&error);
                 self.write(send, vec![0; 4]).await?;
                 return Err(error.into());
             }

@@ -1,5 +1,7 @@
 //! Two endpoints on loopback, one of them at times an adversary.
 
+mod several;
+
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -100,9 +102,11 @@ enum Deed {
     Oversize,
     /// Sends nothing after the status.
     Stall,
+    /// Serves every request.
+    Honest,
 }
 
-/// An honest store behind a dishonest server.
+/// An honest store behind a dishonest server. Like released nodes, it does not know inquiries.
 struct Adversary {
     _dir: TempDir,
     store: BlobStore,
@@ -145,7 +149,9 @@ async fn misbehave(
     store: BlobStore,
     served: Arc<AtomicU32>,
 ) -> Option<()> {
-    let request = Request::decode(&receive.read_to_end(REQUEST_BYTES).await.ok()?).ok()?;
+    let Ok(request) = Request::decode(&receive.read_to_end(REQUEST_BYTES).await.ok()?) else {
+        return send.write_all(&[Status::Malformed.byte()]).await.ok();
+    };
     let mut reader = store.reader(&request.hash).ok()?;
     send.write_all(&[Status::Groups.byte()]).await.ok()?;
     for group in request.first..request.first + request.count {

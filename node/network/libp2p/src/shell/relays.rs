@@ -4,18 +4,19 @@ use std::time::{Duration, Instant};
 
 use libp2p::core::transport::ListenerId;
 use libp2p::multiaddr::Protocol;
+use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId, relay};
 
 use super::Shell;
+use crate::config::NetConfig;
 use crate::message::Event;
 use crate::places::Places;
 use crate::reach::{Scope, scope_of};
 use crate::traffic::Traffic;
+use crate::whereabouts::PATIENCE;
 
 /// Addresses of a relay that those with a place are told; each makes their own descriptions longer.
 const ADDRESSES_MAX: usize = 4;
-/// How long a node has peers before it asks for places, where the internet may reach it: somebody may connect to it.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What the shell knows of relays.
 #[derive(Debug)]
@@ -26,8 +27,8 @@ pub(super) struct Relays {
     may_offer: bool,
     /// Whether it may relay more today.
     has_room: bool,
-    /// Whether the internet reaches this node directly.
-    is_reached: bool,
+    /// External addresses from the configuration, which are never withdrawn.
+    announced: Vec<Multiaddr>,
     /// Addresses on the internet that the router passes on.
     forwarded: Vec<Multiaddr>,
     /// Circuits that this node carries.
@@ -37,13 +38,13 @@ pub(super) struct Relays {
 }
 
 impl Relays {
-    pub(super) const fn new(local: PeerId, traffic: Traffic, may_offer: bool) -> Self {
+    pub(super) fn new(local: PeerId, traffic: Traffic, config: &NetConfig) -> Self {
         Self {
             places: Places::new(local),
             traffic,
-            may_offer,
+            may_offer: config.relay_bytes_per_day > 0,
             has_room: true,
-            is_reached: false,
+            announced: config.announce.clone(),
             forwarded: Vec::new(),
             circuits: 0,
             told: (Vec::new(), Vec::new()),
@@ -64,8 +65,8 @@ impl Relays {
 impl Shell {
     /// Somebody on the internet who was not connected has dialled this node: it needs no places, and can offer some. Peers
     /// that this node dialled or met through a relay come through holes that are not there for others.
-    pub(super) fn reached_from_the_internet(&mut self) {
-        self.relays.is_reached = true;
+    pub(super) fn reached_from_the_internet(&mut self, connection: ConnectionId) {
+        self.whereabouts.dialled(connection);
         let is_of_world = |addr: &&Multiaddr| scope_of(addr) == Some(Scope::World);
         let listening: Vec<_> = self.swarm.listeners().filter(is_of_world).cloned().collect();
         let known = self.swarm.external_addresses().filter(is_of_world).count();
@@ -92,6 +93,23 @@ impl Shell {
 
     pub(super) fn expired(&mut self, addr: &Multiaddr) {
         self.relays.forwarded.retain(|held| held != addr);
+        self.offer_places();
+        self.tell_elsewhere();
+    }
+
+    /// Stops advertising an address at which others reached this node.
+    pub(super) fn withdraw(&mut self, addr: &Multiaddr) {
+        if !self.relays.announced.contains(addr) {
+            self.swarm.remove_external_address(addr);
+        }
+        self.offer_places();
+    }
+
+    /// Stops advertising the addresses that a router forwarded.
+    pub(super) fn withdraw_forwarded(&mut self) {
+        for addr in std::mem::take(&mut self.relays.forwarded) {
+            self.withdraw(&addr);
+        }
         self.tell_elsewhere();
     }
 
@@ -132,12 +150,14 @@ impl Shell {
             }
             self.offer_places();
         }
+        // Where the internet may reach this node, somebody may still connect to it.
         let patience = match self.swarm.listeners().filter_map(scope_of).max() {
             Some(Scope::World) => PATIENCE,
             _ => Duration::ZERO,
         };
         let has_waited = |since: Instant| now.saturating_duration_since(since) >= patience;
-        if self.relays.is_reached || !self.peers_since.is_some_and(has_waited) {
+        self.tell_elsewhere();
+        if self.whereabouts.is_reached(now) || !self.peers_since.is_some_and(has_waited) {
             return;
         }
         while let Some((relay, addr)) = self.relays.places.due(now) {
@@ -161,7 +181,7 @@ impl Shell {
 
     /// Tells where else others reach this node, if that changed.
     pub(super) fn tell_elsewhere(&mut self) {
-        let relayed = if self.relays.is_reached {
+        let relayed = if self.whereabouts.is_reached(Instant::now()) {
             Vec::new()
         } else {
             self.relays.places.addresses()

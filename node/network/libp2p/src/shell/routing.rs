@@ -40,6 +40,7 @@ impl Shell {
             self.turn_away(peer);
             return;
         }
+        self.observed(peer, &info.observed_addr);
         let admission = &mut self.swarm.behaviour_mut().admission;
         admission.seen(&peer, info.observed_addr);
         if info.protocols.contains(&relay::HOP_PROTOCOL_NAME) {

@@ -159,12 +159,12 @@ fn name_inside(device: Device, chosen: &Listed<'_>, is_isolated: bool) -> String
 
 fn unlisted(device: Device, program: &Path) -> String {
     let builds = match device {
-        Device::Cuda(_) => "for CUDA (`conda install -c conda-forge 'llama.cpp=*=cuda*'`) or Vulkan",
+        Device::Cuda(_) => "for CUDA, such as conda-forge's, or for Vulkan",
         Device::Amd(_) => "for ROCm, or for Vulkan with Mesa's drivers (mesa-vulkan-drivers)",
         _ => "for Vulkan with Mesa's drivers (mesa-vulkan-drivers)",
     };
     format!(
-        "`{} --list-devices` does not list it; install a llama.cpp build {builds}",
+        "{} does not list it among its devices; install a llama.cpp build {builds} (see docs/guides/gpus.md)",
         program.display()
     )
 }

@@ -167,7 +167,7 @@ fn readable_by_all(file: &Grant) -> Result<(), Failure> {
     if found.is_ok_and(|found| found.permissions().mode() & 0o004 == 0) {
         let path = file.outside.display();
         let message = format!(
-            "{path} is readable only by its owner, and models do not run as root; run `chmod a+r {path}`"
+            "{path} is readable only by its owner, and models do not run as root; make it readable by all users"
         );
         return Err(Failure::new(FailureCode::Artifact, message));
     }

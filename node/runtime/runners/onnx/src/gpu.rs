@@ -72,11 +72,15 @@ pub(crate) fn open(options: &Options, library: &Path) -> Result<Reach, Failure> 
 /// Why `device` does not work, and what it takes.
 pub(crate) fn failed(device: Device, cause: &str) -> Failure {
     let fix = match device {
-        Device::Amd(_) => "ROCm with MIGraphX in /opt/rocm, and `pip install onnxruntime-migraphx`",
-        Device::Intel(_) => {
-            "the Intel OpenCL driver (intel-opencl-icd), and `pip install onnxruntime-openvino`"
+        Device::Amd(_) => {
+            "ROCm with MIGraphX in /opt/rocm, and the Python package onnxruntime-migraphx (see docs/guides/gpus.md)"
         }
-        _ => "NVIDIA driver 580 or later, and `pip install --upgrade 'onnxruntime-gpu[cuda,cudnn]'`",
+        Device::Intel(_) => {
+            "the Intel OpenCL driver (intel-opencl-icd), and the Python package onnxruntime-openvino (see docs/guides/gpus.md)"
+        }
+        _ => {
+            "NVIDIA driver 580 or later, and the Python package onnxruntime-gpu[cuda,cudnn] (see docs/guides/gpus.md)"
+        }
     };
     let cause = cause.split_whitespace().collect::<Vec<_>>().join(" ");
     let message = format!(

@@ -1,8 +1,7 @@
 //! From streamed bytes to a session, or why they are none.
 
 use crate::model::OnnxModel;
-use crate::thrown;
-use crate::tokens::Tokens;
+use crate::{thrown, tokens};
 use fieldmark_proto::onnx;
 use fieldmark_sandbox::{Device, Failure, FailureCode, RunnerLoad};
 use ort::environment::Environment;
@@ -68,10 +67,7 @@ pub(crate) fn load(
             _ => failure,
         }
     })?;
-    let tokenizer = match request.tokenizer.as_slice() {
-        [] => None,
-        bytes => Some(Tokens::new(bytes, request.tokens_max, &request.text_prefix)?),
-    };
+    let tokenizer = tokens::load(request, &session)?;
     let mut model = OnnxModel::new(session, tokenizer, &request.input_names, &request.output_names)?;
     // Splitting can change the outputs of a dynamically quantised model, and all contributors to a task must compute the same.
     model.is_batchable &= !settings.forks;

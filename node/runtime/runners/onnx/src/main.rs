@@ -5,7 +5,6 @@
 //! model whose weights lie in other files is refused with the reason: there are no files. Where a release comes with a
 //! tokenizer, texts become tokens here: the file is a stranger's, as the model is.
 
-mod batches;
 mod gpu;
 mod library;
 mod load;

@@ -1,10 +1,9 @@
 //! A loaded model: inputs in by name, outputs out by name. Texts are run in batches of a limited number of tokens.
 
-use crate::batches;
 use crate::tensor::{concatenated_shape, from_onnx, to_onnx};
-use crate::thrown;
-use crate::tokens::Tokens;
+use crate::{thrown, tokens};
 use fieldmark_sandbox::{Failure, FailureCode, Input, Model, OUTPUTS_MAX, Outputs, in_order};
+use fieldmark_tokens::Tokens;
 use ort::session::{Session, SessionInputValue};
 use ort::value::{DynValue, Outlet, ValueType};
 use std::time::{Duration, Instant};
@@ -25,14 +24,11 @@ impl OnnxModel {
     /// The names are those of the manifest; empty ones mean all of the graph, in its order.
     pub(crate) fn new(
         session: Session,
-        mut tokens: Option<Tokens>,
+        tokens: Option<Tokens>,
         inputs: &[String],
         outputs: &[String],
     ) -> Result<Self, Failure> {
         let found: Vec<(String, ValueType)> = session.inputs().iter().map(named).collect();
-        if let Some(tokens) = &mut tokens {
-            tokens.fit(inputs, &found)?;
-        }
         // With a tokenizer the manifest names the texts, and the graph's own inputs are made of them.
         let inputs = if tokens.is_some() { &[] } else { inputs };
         check("input", inputs, &mut found.iter().map(|(name, _)| name.as_str()))?;
@@ -67,7 +63,7 @@ impl OnnxModel {
         let returned = returned.filter(|output| outputs.iter().any(|name| name == output.name()));
         let mut tensors = session.inputs().iter().chain(returned);
         Ok(Self {
-            is_batchable: tensors.all(|tensor| batches::has_batch_axis(tensor.dtype())),
+            is_batchable: tensors.all(|tensor| tokens::has_batch_axis(tensor.dtype())),
             session,
             inputs: found,
             outputs,
@@ -149,17 +145,15 @@ impl OnnxModel {
         let Some(tokens) = &self.tokens else {
             return Passes::run(session, outputs, [given(&self.inputs, inputs)]);
         };
-        let encoded = tokens.encode(inputs, &self.inputs)?;
-        // Every batch is padded to the same length, so that outputs with a token axis can be concatenated.
-        let batch = |rows| tokens.inputs(rows, encoded.length, &self.inputs);
-        let rows_max = batches::rows_max(encoded.length);
-        if self.is_batchable && encoded.rows.len() > rows_max {
-            let passes = Passes::run(session, outputs, encoded.rows.chunks(rows_max).map(batch))?;
-            if passes.has_rows(encoded.rows.len()) {
+        let encoded = tokens.encode(inputs)?;
+        let inputs = |batch| tokens::inputs(batch, &self.inputs);
+        if let Some(batches) = encoded.split().filter(|_| self.is_batchable) {
+            let passes = Passes::run(session, outputs, batches.map(inputs))?;
+            if passes.has_rows(encoded.rows()) {
                 return Ok(passes);
             }
         }
-        Passes::run(session, outputs, [batch(&encoded.rows)])
+        Passes::run(session, outputs, [inputs(encoded.whole())])
     }
 }
 
@@ -242,8 +236,8 @@ mod tests {
         ];
         let bytes = [number(1, 8), field(7, &graph.concat()), field(8, &number(2, 16))].concat();
         let session = session(environment(), &Settings::default(), &bytes).unwrap();
-        let tokens = Tokens::new(crate::tokens::tests::FILE.as_bytes(), 0, "").unwrap();
-        OnnxModel::new(session, Some(tokens), &["text".to_owned()], &[]).unwrap()
+        let tokens = tokens::load(&fieldmark_tokens::testing::request(), &session).unwrap();
+        OnnxModel::new(session, tokens, &["text".to_owned()], &[]).unwrap()
     }
 
     /// Texts of so many tokens; the first word is "soup" in every third one, and "good" in the others.

@@ -57,7 +57,9 @@ pub(crate) fn open(library: &Path) -> Result<Environment, String> {
 fn unopened(library: &Path, error: &str) -> String {
     match Library::open(&library.display().to_string()) {
         Err(cause) if cause.contains("libstdc++") => {
-            format!("{cause}; install it with `apt install libstdc++6`")
+            format!(
+                "{cause}; install the C++ standard library (on Debian and Ubuntu, the package libstdc++6)"
+            )
         }
         Err(cause) => cause,
         Ok(_) => error.to_owned(),

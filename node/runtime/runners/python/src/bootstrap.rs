@@ -1,13 +1,17 @@
-//! The Python source that the interpreter starts with, in the order in which its parts use each other. It needs the
-//! standard library alone; `src/tests.rs` runs it.
+//! The Python source that the interpreter starts with, in the order in which its parts use each other. Except for
+//! the Transformers adapter, it needs the standard library alone; `src/tests.rs` runs it.
 
 const WIRE: &str = include_str!("bootstrap/wire.py");
 const TENSORS: &str = include_str!("bootstrap/tensors.py");
 const CONFINE: &str = include_str!("bootstrap/confine.py");
 const FORKS: &str = include_str!("bootstrap/forks.py");
+const ADAPTER: &str = include_str!("bootstrap/transformers.py");
+const SERVER: &str = include_str!("bootstrap/serve.py");
 
 /// Serves a release.
-pub(crate) const SERVE: &[&str] = &[WIRE, TENSORS, CONFINE, FORKS, include_str!("bootstrap/serve.py")];
+pub(crate) const SERVE: &[&str] = &[WIRE, TENSORS, CONFINE, FORKS, SERVER];
+/// Serves a Transformers release.
+pub(crate) const TRANSFORMERS: &[&str] = &[WIRE, TENSORS, CONFINE, FORKS, ADAPTER, SERVER];
 /// Installs an environment.
 pub(crate) const INSTALL: &[&str] = &[CONFINE, include_str!("bootstrap/install.py")];
 /// Runs a script that converts a model.

@@ -52,7 +52,7 @@ pub(crate) fn network(readable: &[PathBuf]) -> Vec<Grant> {
 }
 
 /// Those that are there, each once, without what lies in another one.
-fn existing(mut paths: Vec<PathBuf>) -> Vec<Grant> {
+pub(crate) fn existing(mut paths: Vec<PathBuf>) -> Vec<Grant> {
     paths.retain(|path| path.exists());
     paths.sort();
     let mut kept: Vec<PathBuf> = Vec::new();

@@ -7,6 +7,9 @@
 //!
 //! The interpreter is executed, not linked: a program with Python in it would fit one version alone.
 //!
+//! With `--transformers TASK` the package holds no code: `bootstrap/transformers.py` runs its files with the user's installed
+//! packages ([`adapter`]).
+//!
 //! With `--build FOLDER` it executes pip instead, on the locked requirements in that folder, with the network and that
 //! folder granted in addition. No code of a package runs then: pip unpacks wheels.
 //!
@@ -15,6 +18,7 @@
 //! It fails closed, as every runner does: a layer that is not in force is named over the socket and on standard
 //! error, and the exit status is 3.
 
+mod adapter;
 mod bootstrap;
 mod calls;
 mod grants;
@@ -63,6 +67,8 @@ struct Arguments {
     /// Folder of the environment.
     #[arg(long)]
     environment: Option<PathBuf>,
+    #[command(flatten)]
+    adapter: adapter::Adapter,
     /// Build an environment in this folder instead.
     #[arg(long, conflicts_with = "package")]
     build: Option<PathBuf>,
@@ -112,6 +118,7 @@ fn run(arguments: &Arguments, mut reach: Reach) -> LayerError {
             inside: ENVIRONMENT.into(),
         }));
         let executable = grants::interpreter(&arguments.interpreter);
+        read_only.extend(arguments.adapter.grants(&executable));
         let places = (
             PathBuf::from(PACKAGE),
             arguments.environment.as_ref().map(|_| PathBuf::from(ENVIRONMENT)),
@@ -129,6 +136,7 @@ fn run(arguments: &Arguments, mut reach: Reach) -> LayerError {
     };
     let mut variables = grants::variables(&options.threads.to_string());
     variables.extend(grants::device(options.device, isolated));
+    variables.extend(arguments.adapter.variables(&places.0));
     variables.extend(std::mem::take(&mut reach.variables));
     let plan = Plan {
         descriptors_max: DESCRIPTORS_MAX,
@@ -144,21 +152,18 @@ fn run(arguments: &Arguments, mut reach: Reach) -> LayerError {
         "device": options.device.to_string(),
         "arena_bytes": options.arena_bytes,
         "private": options.private,
+        "gpu_memory_bytes_max": options.gpu_memory_bytes_max,
         "package": places.0,
         "entry": places.0.join(&arguments.entry),
         "environment": places.1,
+        "task": arguments.adapter.transformers,
+        "import_paths": arguments.adapter.import_path,
         "executable": arguments.interpreter,
         "granted": granted,
         "variables": variables.keys().collect::<Vec<_>>(),
     });
-    become_interpreter(
-        &arguments.interpreter,
-        &plan,
-        isolated,
-        settings,
-        bootstrap::SERVE,
-        &variables,
-    )
+    let (interpreter, code) = (&arguments.interpreter, arguments.adapter.code());
+    become_interpreter(interpreter, &plan, isolated, settings, code, &variables)
 }
 
 /// Turns this process into pip. Returns only on failure.

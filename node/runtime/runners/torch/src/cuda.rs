@@ -42,7 +42,7 @@ pub(crate) fn settle(number: usize, memory_bytes_max: Option<u64>) -> Result<(),
     let found = tch::Cuda::device_count();
     if !usize::try_from(found).is_ok_and(|found| number < found) {
         return Err(broken(format!(
-            "libtorch found {found} devices; CUDA 13 needs NVIDIA driver 580 or later (check with `nvidia-smi`), and devices \
+            "libtorch found {found} devices; CUDA 13 needs NVIDIA driver 580 or later, and devices \
              excluded by CUDA_VISIBLE_DEVICES are hidden"
         )));
     }

@@ -5,10 +5,11 @@
 //! `fieldmark-sandbox`'s; here is libtorch: how it is opened before the layers, and how a module is loaded
 //! from streamed bytes and run.
 
+mod arguments;
 mod artifact;
 mod cuda;
-mod freeze;
 mod model;
+mod module;
 mod tensor;
 mod texts;
 mod training;
@@ -75,20 +76,19 @@ impl Runtime for Torch {
             warm_up::optimiser().map_err(|error| thrown(FailureCode::Device, &error))?;
         }
         let mut module = artifact::load(artifact, self.device)?;
+        let arguments = arguments::Arguments::new(&module, request, self.device)?;
         if self.forks {
             if request.training.is_none() {
-                freeze::freeze(&mut module);
+                module::freeze(&mut module);
             }
             warm_up::plain_executor();
         }
         if let Some(training) = &request.training {
-            let (inputs, device) = (request.input_names.clone(), self.device);
-            return Ok(Box::new(training::Trainer::new(
-                module, training, inputs, device,
-            )?));
+            return Ok(Box::new(training::Trainer::new(module, training, arguments)?));
         }
-        let (inputs, outputs) = (request.input_names.clone(), request.output_names.clone());
-        let model = model::TorchModel::new(module, inputs, outputs, self.device);
+        let mut model = model::TorchModel::new(module, arguments, request.output_names.clone());
+        // Splitting can change the outputs of a dynamically quantised model, and all contributors to a task must compute the same.
+        model.is_batchable = !self.forks;
         Ok(Box::new(model))
     }
 }

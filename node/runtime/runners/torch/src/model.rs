@@ -1,8 +1,10 @@
-//! A loaded release: inputs in by name, `forward`, outputs out by name.
+//! A loaded release: inputs in by name, `forward`, outputs out by name. Texts are run in batches of a limited number of tokens.
 
-use crate::tensor::{from_torch, to_torch};
+use crate::arguments::Arguments;
+use crate::tensor::from_torch;
 use crate::{cuda, texts, thrown};
-use fieldmark_sandbox::{Content, Failure, FailureCode, Input, Model, OUTPUTS_MAX, Outputs, in_order};
+use fieldmark_sandbox::{Failure, FailureCode, Input, Model, OUTPUTS_MAX, Outputs};
+use fieldmark_tokens::Batch;
 use std::time::{Duration, Instant};
 use tch::{CModule, Device, IValue};
 
@@ -13,29 +15,20 @@ const NAME_BYTES_MAX: usize = 256;
 #[derive(Debug)]
 pub(crate) struct TorchModel {
     module: CModule,
-    input_names: Vec<String>,
+    arguments: Arguments,
     output_names: Vec<String>,
-    device: Device,
+    /// Whether the texts of a request may be run in several batches.
+    pub(crate) is_batchable: bool,
 }
+
+/// The named outputs of a request, and the time inside the model.
+type Pass = (Vec<(String, Output)>, Duration);
 
 impl Model for TorchModel {
     fn run(&mut self, inputs: &[Input<'_>], outputs: &mut Outputs<'_>) -> Result<Duration, Failure> {
         let _guard = tch::no_grad_guard();
-        let arguments = in_order(&self.input_names, inputs)?
-            .into_iter()
-            .map(|input| argument(input, self.device))
-            .collect::<Result<Vec<_>, Failure>>()?;
-        let started = Instant::now();
-        let result = self
-            .module
-            .forward_is(&arguments)
-            .map_err(|error| thrown(FailureCode::Model, &error))?;
-        if self.device != Device::Cpu {
-            // The call only queues the work; what failed is told here.
-            cuda::wait(self.device)?;
-        }
-        let forward = started.elapsed();
-        for (name, value) in self.name(result)? {
+        let (named, forward) = self.passes(inputs)?;
+        for (name, value) in named {
             match value {
                 Output::Tensor(tensor) => from_torch(name, &tensor, outputs)?,
                 Output::Texts(given) => texts::from_list(name, given, outputs)?,
@@ -47,19 +40,74 @@ impl Model for TorchModel {
 }
 
 impl TorchModel {
-    /// Empty names mean: inputs as they come, outputs numbered.
-    pub(crate) fn new(
-        module: CModule,
-        input_names: Vec<String>,
-        output_names: Vec<String>,
-        device: Device,
-    ) -> Self {
+    /// Without names, outputs are numbered.
+    pub(crate) fn new(module: CModule, arguments: Arguments, output_names: Vec<String>) -> Self {
         Self {
             module,
-            input_names,
+            arguments,
             output_names,
-            device,
+            is_batchable: true,
         }
+    }
+
+    fn passes(&self, inputs: &[Input<'_>]) -> Result<Pass, Failure> {
+        let Some(encoded) = self.arguments.encode(inputs)? else {
+            return self.forward(&self.arguments.of_request(inputs)?);
+        };
+        if let Some(batches) = encoded.split().filter(|_| self.is_batchable)
+            && let Some(pass) = self.in_batches(batches)?
+        {
+            return Ok(pass);
+        }
+        self.forward(&self.arguments.of_batch(&encoded.whole())?)
+    }
+
+    /// Runs the batches and concatenates their outputs; `None` unless each output is a tensor with one row for each text.
+    fn in_batches(&self, batches: impl Iterator<Item = Batch>) -> Result<Option<Pass>, Failure> {
+        let mut parts: Vec<(String, Vec<tch::Tensor>)> = Vec::new();
+        let mut elapsed = Duration::ZERO;
+        for batch in batches {
+            let (named, forward) = self.forward(&self.arguments.of_batch(&batch)?)?;
+            elapsed += forward;
+            if parts.is_empty() {
+                parts.extend(named.iter().map(|(name, _)| (name.clone(), Vec::new())));
+            }
+            if !parts
+                .iter()
+                .map(|part| &part.0)
+                .eq(named.iter().map(|one| &one.0))
+            {
+                return Ok(None);
+            }
+            let rows = i64::try_from(batch.rows).unwrap_or(i64::MAX);
+            for ((_, value), (_, tensors)) in named.into_iter().zip(&mut parts) {
+                match value {
+                    Output::Tensor(tensor) if tensor.defined() && tensor.size().first() == Some(&rows) => {
+                        tensors.push(tensor);
+                    }
+                    _ => return Ok(None),
+                }
+            }
+        }
+        let joined = |(name, tensors): (String, Vec<tch::Tensor>)| {
+            Some((name, Output::Tensor(tch::Tensor::f_cat(&tensors, 0).ok()?)))
+        };
+        let named: Option<Vec<_>> = parts.into_iter().map(joined).collect();
+        Ok(named.map(|named| (named, elapsed)))
+    }
+
+    fn forward(&self, arguments: &[IValue]) -> Result<Pass, Failure> {
+        let started = Instant::now();
+        let result = self
+            .module
+            .forward_is(arguments)
+            .map_err(|error| thrown(FailureCode::Model, &error))?;
+        if self.arguments.device != Device::Cpu {
+            // The call only queues the work; errors are reported here.
+            cuda::wait(self.arguments.device)?;
+        }
+        let forward = started.elapsed();
+        Ok((self.name(result)?, forward))
     }
 
     /// Outputs with their names. What is `None` is left out of the answer; where the model returns more values than the
@@ -133,14 +181,6 @@ fn several(values: Vec<IValue>) -> Result<Vec<Output>, Failure> {
     values.into_iter().map(output).collect()
 }
 
-/// What `forward` is given: a tensor, or a list of texts.
-pub(crate) fn argument(input: &Input<'_>, device: Device) -> Result<IValue, Failure> {
-    match &input.content {
-        Content::Texts(texts) => Ok(IValue::StringList(texts::to_list(input, texts)?)),
-        Content::Dense(dense) => Ok(IValue::Tensor(to_torch(input, dense, device)?)),
-    }
-}
-
 /// One output of `forward`.
 #[derive(Debug)]
 enum Output {
@@ -185,7 +225,7 @@ fn output(value: IValue) -> Result<Output, Failure> {
 mod tests {
     use super::*;
     use fieldmark_proto::v1::Tensor;
-    use fieldmark_sandbox::testing;
+    use fieldmark_sandbox::{RunnerLoad, testing};
     use tch::Kind;
 
     fn doubling(input_names: &[&str], output_names: &[&str]) -> TorchModel {
@@ -193,7 +233,12 @@ mod tests {
         let mut double = |inputs: &[tch::Tensor]| vec![&inputs[0] * 2.0];
         let module = CModule::create_by_tracing("Double", "forward", &[example], &mut double).unwrap();
         let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-        TorchModel::new(module, own(input_names), own(output_names), Device::Cpu)
+        let request = RunnerLoad {
+            input_names: own(input_names),
+            ..RunnerLoad::default()
+        };
+        let arguments = Arguments::new(&module, &request, Device::Cpu).unwrap();
+        TorchModel::new(module, arguments, own(output_names))
     }
 
     fn ones(name: &str) -> Tensor {

@@ -2,12 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use fieldmark_sandbox::{
-    Content, Failure, FailureCode, Input, Model, Outputs, RunnerLoss, RunnerTraining, in_order,
-};
+use fieldmark_sandbox::{Content, Failure, FailureCode, Input, Model, Outputs, RunnerLoss, RunnerTraining};
 use tch::{CModule, Device, IValue, Kind, Reduction, TchError, Tensor};
 
-use crate::model::argument;
+use crate::arguments::Arguments;
 use crate::tensor::{from_torch, to_torch};
 use crate::{cuda, thrown};
 
@@ -18,10 +16,9 @@ const FURTHER: usize = 2;
 #[derive(Debug)]
 pub(crate) struct Trainer {
     module: CModule,
-    input_names: Vec<String>,
+    arguments: Arguments,
     parameters: Vec<Tensor>,
     loss: RunnerLoss,
-    device: Device,
 }
 
 impl Trainer {
@@ -32,8 +29,7 @@ impl Trainer {
     pub(crate) fn new(
         module: CModule,
         training: &RunnerTraining,
-        input_names: Vec<String>,
-        device: Device,
+        arguments: Arguments,
     ) -> Result<Self, Failure> {
         let refused = |message: String| Failure::new(FailureCode::Artifact, message);
         let parameters = find(&module, &training.parameters)?;
@@ -49,10 +45,9 @@ impl Trainer {
             RunnerLoss::Unspecified => Err(refused("unknown loss function".to_owned())),
             loss => Ok(Self {
                 module,
-                input_names,
+                arguments,
                 parameters,
                 loss,
-                device,
             }),
         }
     }
@@ -182,16 +177,14 @@ impl Model for Trainer {
             return Err(Failure::input("weights and labels are missing"));
         };
         self.set(&dense(weights)?)?;
-        let truths = dense(truths)?.to_device(self.device);
-        let arguments = in_order(&self.input_names, own)?;
-        let arguments = arguments.into_iter().map(|input| argument(input, self.device));
-        let arguments = arguments.collect::<Result<Vec<IValue>, Failure>>()?;
+        let truths = dense(truths)?.to_device(self.arguments.device);
+        let arguments = self.arguments.of_request(own)?;
         let started = Instant::now();
         let output = first(self.module.forward_is(&arguments).map_err(failed)?)?;
         let loss = self.loss(&output, &truths).map_err(failed)?;
         let gradient = self.gradient(&loss).map_err(failed)?;
-        if self.device != Device::Cpu {
-            cuda::wait(self.device)?;
+        if self.arguments.device != Device::Cpu {
+            cuda::wait(self.arguments.device)?;
         }
         let forward = started.elapsed();
         from_torch("gradient".to_owned(), &gradient, outputs)?;

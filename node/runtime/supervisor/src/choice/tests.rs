@@ -96,3 +96,28 @@ fn python_gets_a_gpu_unasked_only_with_a_library_for_it() {
     std::fs::create_dir(folder.path().join("cupy")).unwrap();
     assert_eq!(choice().gpus[0].0, Device::Cuda(0));
 }
+
+#[test]
+fn transformers_gets_a_gpu_that_the_installed_torch_supports() {
+    let site = tempfile::tempdir().unwrap();
+    let release = PythonRelease {
+        package: site.path().to_owned(),
+        entry: "config.json".to_owned(),
+        environment: None,
+        interpreter: "python3".into(),
+    };
+    let adapter = crate::Adapter {
+        task: "text-classification",
+        import_paths: vec![site.path().to_owned()],
+        library_paths: Vec::new(),
+    };
+    let spec = RunnerSpec::transformers("m", release, adapter);
+    let choice = || choose(&machine(&[(Device::Cuda(0), 8, 8)]), &spec, &Limits::default());
+    for folder in ["torch/lib", "nvidia/cudnn"] {
+        std::fs::create_dir_all(site.path().join(folder)).unwrap();
+    }
+    let reasons = choice().reasons;
+    assert_eq!(reasons, ["the installed PyTorch does not support cuda:0"]);
+    std::fs::write(site.path().join("torch/lib/libtorch_cuda.so"), "").unwrap();
+    assert_eq!(choice().gpus[0].0, Device::Cuda(0));
+}

@@ -111,8 +111,8 @@ fn no_model(header: &Header) -> Option<&'static str> {
              model file"
         }
         Kind::Reranker => {
-            "this is a reranker or classifier, but GGUF releases support only text generation and embeddings; export the \
-             original model instead: `optimum-cli export onnx --model ORIGINAL DIR`"
+            "this is a reranker or classifier, but GGUF releases support only text generation and embeddings; import the \
+             original model instead, with `fieldmark import --from hf:OWNER/NAME DIR`"
         }
         Kind::Other => {
             "this file contains a vocabulary, an importance matrix or a control vector, not a model; pass the main model file"

@@ -1,7 +1,8 @@
 # A process for each private record: a fork of the one that has loaded the release and seen its public sample alone.
 #
 # As the other runners do it (`fork.rs` of the sandbox), but that the package's code runs in the process that forks, and that
-# clocks go on: a release in Python answers private records only where its author is trusted.
+# clocks go on: a release in Python answers private records only where its author is trusted. A Transformers release has no
+# code that could read a clock.
 
 import ctypes
 import os

@@ -33,11 +33,17 @@ class Failure(Exception):
 
 
 class Model:
-    """The package's predict.py, loaded."""
+    """The package's predict.py, or the Transformers adapter, loaded."""
 
     def __init__(self, settings, input_names, output_names):
         self.input_names, self.output_names = input_names, output_names
         self.folder, self.entry = settings["package"], settings["entry"]
+        if settings.get("task"):
+            self.what = "Transformers"
+            self.model = self._guarded(ARTIFACT, self.what, lambda: load_transformers(settings))
+            self.predict, self.numpy = type(self.model).predict, sys.modules["numpy"]
+            return
+        self.what = "predict(model, inputs)"
         folders = [os.path.dirname(self.entry), settings.get("environment")]
         sys.path.extend(folder for folder in folders if folder)
         self.numpy = self._numpy(settings)
@@ -68,7 +74,7 @@ class Model:
         if missing:
             raise Failure(INPUT, f"input {missing[0]!r} is missing")
         started = time.monotonic()
-        answer = self._guarded(MODEL, "predict(model, inputs)", lambda: self.predict(self.model, given))
+        answer = self._guarded(MODEL, self.what, lambda: self.predict(self.model, given))
         seconds = time.monotonic() - started
         return self._guarded(OUTPUT, "reading what predict returned", lambda: self._outputs(answer)), seconds
 

@@ -79,7 +79,10 @@ fn cuda(root: &Path) -> Result<Needs, String> {
     }
     // CUDA does not start without it, and the kernel does not make it by itself.
     if !nodes.contains(&root.join("dev/nvidia-uvm")) {
-        return Err("/dev/nvidia-uvm is missing; run `nvidia-modprobe -u -c=0` once as root".to_owned());
+        return Err(
+            "/dev/nvidia-uvm is missing; load the nvidia-uvm kernel module (see docs/guides/gpus.md)"
+                .to_owned(),
+        );
     }
     let files = NVIDIA.map(|path| root.join(path)).into();
     Ok(Needs { nodes, files })
@@ -150,7 +153,7 @@ mod tests {
         assert!(
             cuda(&["dev/nvidia0"])
                 .unwrap_err()
-                .contains("nvidia-modprobe -u -c=0")
+                .contains("nvidia-uvm kernel module")
         );
         let linux = [
             "dev/nvidia0",

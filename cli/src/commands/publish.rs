@@ -1,0 +1,145 @@
+//! `publish`, and its dry run.
+
+use std::time::Duration;
+
+use fieldmark_api::releases::{Holder, Holders, Publish, Published, ReleasePreview};
+use fieldmark_package::Package;
+use serde::Serialize;
+use serde_json::json;
+
+use super::models;
+use crate::args::{self, Global};
+use crate::client::Client;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::text;
+
+/// How long a user at a terminal has to cancel after a warning.
+const GRACE_SECONDS: u8 = 5;
+
+/// A release that was published, and who has it already.
+#[derive(Debug, Serialize)]
+struct Spread {
+    #[serde(flatten)]
+    published: Published,
+    holders: Vec<Holder>,
+}
+
+/// `publish`
+pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<()> {
+    let source = args
+        .dir
+        .to_str()
+        .filter(|name| fieldmark_sources::is_source(name));
+    if let Some(name) = source.filter(|_| !args.dir.exists()) {
+        let message = format!(
+            "{name} is not a package directory; import it first with `fieldmark import --from {name} DIR`, then publish DIR"
+        );
+        return Err(Failure::new(Exit::NotFound, "not-found", message).into());
+    }
+    let client = Client::connect(global)?;
+    let folder = super::absolute(&args.dir)?;
+    super::compress::parent::fill_in(global, &folder, args.dry_run, out)?;
+    // The node reports why a directory is not a valid package.
+    let package = Package::read(&folder).ok();
+    if let Some(message) = package
+        .as_ref()
+        .and_then(Package::unconfirmed)
+        .filter(|_| !args.confirm_redistribution)
+    {
+        return Err(Failure::new(Exit::Failed, "refused", message).into());
+    }
+    let warnings = package.map(|package| [package.advice(), package.placeholders()].concat());
+    let warnings = warnings.unwrap_or_default();
+    warnings.iter().for_each(|line| out.warning(line));
+    let request = Publish {
+        package: folder,
+        confirm_redistribution: args.confirm_redistribution,
+    };
+    if args.dry_run {
+        return dry_run(&client, &request, &warnings, out);
+    }
+    if !warnings.is_empty() && out.is_watched() {
+        wait_for_cancellation(out);
+    }
+    let spinner = out.spinner("checking, running and publishing the package");
+    let mut published = client.post::<Published>("releases", &request)?.into_read();
+    spinner.set_message("checking which nodes have it");
+    // The release stands, whoever answers.
+    let holders = client.get::<Holders>(&format!("releases/{}/holders", published.release));
+    spinner.finish_and_clear();
+    published.warnings = merged(&warnings, &published.warnings, out);
+    let spread = Spread {
+        published,
+        holders: holders.map(|found| found.into_read().holders).unwrap_or_default(),
+    };
+    out.result(&json!(spread), || {
+        let published = &spread.published;
+        format!(
+            "published {}@{} as release {}",
+            published.name, published.version, published.release
+        )
+    })?;
+    out.note(&spread.describe());
+    Ok(())
+}
+
+fn wait_for_cancellation(out: &Output) {
+    let spinner = out.spinner("");
+    for left in (1..=GRACE_SECONDS).rev() {
+        spinner.set_message(format!(
+            "a release cannot be changed; press Ctrl-C within {left} s to cancel"
+        ));
+        std::thread::sleep(Duration::from_secs(1));
+    }
+    spinner.finish_and_clear();
+}
+
+/// All warnings. A node of another version may report some that have not been printed yet.
+fn merged(printed: &[String], reported: &[String], out: &Output) -> Vec<String> {
+    let further = reported.iter().filter(|line| !printed.contains(line));
+    let further = further.inspect(|line| out.warning(line));
+    printed.iter().chain(further).cloned().collect()
+}
+
+/// Uses a route of its own: a node of an earlier version would ignore a flag in the request, and sign.
+fn dry_run(client: &Client, request: &Publish, warnings: &[String], out: &Output) -> anyhow::Result<()> {
+    let spinner = out.spinner("checking and running the package");
+    let mut preview = client
+        .post::<ReleasePreview>("release-previews", request)?
+        .into_read();
+    spinner.finish_and_clear();
+    preview.warnings = merged(warnings, &preview.warnings, out);
+    out.result(&preview, || {
+        let title = format!("{}@{}", preview.name, preview.version);
+        let outcome = match preview.release {
+            Some(id) => format!("{title} is already published as release {id}"),
+            None => format!("would publish {title}; nothing was signed"),
+        };
+        let facts = text::fields(&[
+            models::hub_origin(preview.origin.as_ref()),
+            ("licence", preview.license.clone()),
+            ("summary", preview.summary.clone()),
+            ("size", text::bytes(preview.size_bytes)),
+            ("outputs", preview.trial.outputs.join("; ")),
+        ]);
+        format!("{}\n\n{facts}\n\n{outcome}", models::files(&preview.artifacts))
+    })
+}
+
+impl Spread {
+    /// Where a release that was just published can be fetched from.
+    fn describe(&self) -> String {
+        match super::pull::holders(&self.holders) {
+            Some(others) => format!("It is also available from {others}."),
+            None if self.published.served => {
+                "No other node has it yet, so it can be downloaded only while this node is running.".to_owned()
+            }
+            None => {
+                "This node is not a provider, so the release cannot be downloaded from it; publish from a node created \
+                 with `fieldmark init --role provider`."
+                    .to_owned()
+            }
+        }
+    }
+}

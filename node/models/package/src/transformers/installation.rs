@@ -1,0 +1,130 @@
+//! The user's installation of torch and transformers, which all Transformers releases share.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use serde::Deserialize;
+
+use crate::python::Interpreter;
+use crate::{PackageError, files};
+
+/// The version of transformers whose loading code the checks were written for. Another may act on further keys.
+const VERSION: (u32, u32) = (5, 27);
+
+/// An interpreter that has the packages.
+#[derive(Debug, Clone)]
+pub struct Installation {
+    pub(crate) interpreter: Interpreter,
+    pub(crate) layout: Layout,
+}
+
+/// What `installation.py` prints.
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Layout {
+    pub(crate) import_paths: Vec<PathBuf>,
+    pub(crate) library_paths: Vec<PathBuf>,
+    packages: BTreeMap<String, PathBuf>,
+    version: String,
+}
+
+impl Installation {
+    /// Finds the packages of the interpreter `python`. For the default, `python3`, the environment in which Fieldmark itself
+    /// is installed comes first: pipx and `uv tool` do not put it on the `PATH`.
+    ///
+    /// # Errors
+    /// [`PackageError::Transformers`] if a package is missing or has an unsupported version.
+    pub fn find(python: &Path) -> Result<Self, PackageError> {
+        let own = std::env::current_exe()
+            .ok()
+            .and_then(|program| own_python(&program));
+        let own = own.filter(|own| python == Path::new("python3") && own.is_file());
+        own.and_then(|own| Self::of(&own).ok())
+            .map_or_else(|| Self::of(python), Ok)
+    }
+
+    fn of(python: &Path) -> Result<Self, PackageError> {
+        let interpreter = Interpreter::find(python)?;
+        let failed = |problem: String| PackageError::Transformers {
+            python: python.to_owned(),
+            problem,
+        };
+        let mut command = Command::new(python);
+        // `-c` puts the current directory on the path, and that may be a downloaded model.
+        let script = concat!(
+            "import sys; sys.path[:] = [entry for entry in sys.path if entry]\n",
+            include_str!("installation.py")
+        );
+        command.args(["-c", script]).stdin(Stdio::null());
+        command
+            .env_remove("PYTHONDONTWRITEBYTECODE")
+            .env_remove("PYTHONPYCACHEPREFIX");
+        let output = command.output().map_err(|error| failed(error.to_string()))?;
+        let mut lines = output.stdout.split(|byte| *byte == b'\n');
+        let layout: Option<Layout> = lines.find_map(|line| serde_json::from_slice(line).ok());
+        let layout = layout.ok_or_else(|| {
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            failed(format!(
+                "cannot list its packages ({})",
+                stderr.lines().last().unwrap_or_default()
+            ))
+        })?;
+        layout.check().map_err(failed)?;
+        Ok(Self { interpreter, layout })
+    }
+
+    /// The installed version of transformers.
+    #[must_use]
+    pub fn version(&self) -> &str {
+        &self.layout.version
+    }
+
+    /// The class names that transformers gives a timm model with 1000 classes and no names of its own.
+    pub(crate) fn imagenet_labels(&self) -> Option<Vec<String>> {
+        let info = self.layout.packages.get("timm")?.join("data/_info");
+        let read = |file: &str| files::read_text(&info.join(file)).ok();
+        let (synsets, lemmas) = (
+            read("imagenet_synsets.txt")?,
+            read("imagenet_synset_to_lemma.txt")?,
+        );
+        let lemmas: BTreeMap<&str, &str> = lemmas.lines().filter_map(|line| line.split_once('\t')).collect();
+        let names = synsets
+            .lines()
+            .map(|synset| lemmas.get(synset).map(|name| (*name).to_owned()));
+        names.collect()
+    }
+}
+
+impl Layout {
+    fn check(&self) -> Result<(), String> {
+        let mut required = ["transformers", "torch"].into_iter();
+        if let Some(missing) = required.find(|name| !self.packages.contains_key(*name)) {
+            return Err(format!(
+                "Transformers models need the package {missing}, which is not installed"
+            ));
+        }
+        let ((major, minor), mut numbers) = (VERSION, self.version.split('.').map(str::parse::<u32>));
+        if numbers.next() == Some(Ok(major)) && numbers.next() == Some(Ok(minor)) {
+            return Ok(());
+        }
+        Err(format!(
+            "transformers {} is installed, but Fieldmark needs {major}.{minor}.x",
+            self.version
+        ))
+    }
+}
+
+/// `PREFIX/bin/python3.N`, for a binary in `PREFIX/lib/python3.N/site-packages/fieldmark/bin`.
+pub(super) fn own_python(program: &Path) -> Option<PathBuf> {
+    let wheel = program
+        .parent()
+        .filter(|bin| bin.ends_with("site-packages/fieldmark/bin"))?;
+    let versioned = wheel.ancestors().nth(3)?;
+    Some(
+        versioned
+            .ancestors()
+            .nth(2)?
+            .join("bin")
+            .join(versioned.file_name()?),
+    )
+}

@@ -1,0 +1,100 @@
+//! Hugging Face models with safetensors, from a directory to private tasks. The models are tiny and random.
+//!
+//! What this guards: outputs that differ from transformers' own pipelines; a private task that needs trust in the author, or
+//! fails in a fork.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use fieldmark_tests::{COMPANIES, Consortium, Programs, transformers_script, until, with_transformers};
+use serde_json::{Value, json};
+
+use crate::modes::at;
+
+const IMAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/web/pictures");
+const RECORDS: usize = 6;
+const SCORED_MAX: Duration = Duration::from_secs(600);
+
+#[test]
+fn every_task_gives_the_outputs_of_its_pipeline() -> Result<()> {
+    let programs = with_transformers(&Programs::beside_this_test()?);
+    programs.map_or(Ok(()), |programs| {
+        transformers_script(&programs, "compare/hub.py", &["--tiny"])
+    })
+}
+
+#[test]
+fn a_pulled_text_classifier_is_scored_in_both_modes_without_trust_in_its_author() -> Result<()> {
+    scored_privately("text", "text_bytes_max = 256", |path| {
+        let mut table = String::from("id,text,label\n");
+        for number in 0..RECORDS {
+            let (word, label) = if number % 3 == 0 {
+                ("bad", "negative")
+            } else {
+                ("good", "positive")
+            };
+            writeln!(
+                table,
+                "r{number},the film {number} was {word} and not a bore,{label}"
+            )?;
+        }
+        fs::write(path.join("reviews.csv"), table)?;
+        Ok("reviews.csv")
+    })
+}
+
+#[test]
+fn a_pulled_image_classifier_gets_private_images_of_any_size() -> Result<()> {
+    scored_privately("image", "", |path| {
+        let images = [
+            "grey.jpg",
+            "lossy.webp",
+            "palette.png",
+            "pixel.png",
+            "plain.bmp",
+            "strip.png",
+        ];
+        for (image, label) in images.iter().zip(["cat", "dog"].iter().cycle()) {
+            let class = path.join("photos").join(label);
+            fs::create_dir_all(&class)?;
+            fs::copy(Path::new(IMAGES).join(image), class.join(image))?;
+        }
+        Ok("photos")
+    })
+}
+
+/// Publishes a model of `tiny_hub.py`, and has one company score it in each mode on the dataset that `write` creates.
+fn scored_privately(model: &str, keys: &str, write: fn(&Path) -> Result<&'static str>) -> Result<()> {
+    let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
+        return Ok(());
+    };
+    let (network, [isolated, trusted]) = (Consortium::with_programs(&programs, &COMPANIES)?, COMPANIES);
+    let hub = network.path("hub");
+    transformers_script(&programs, "python/tiny_hub.py", &[&hub.to_string_lossy(), model])?;
+    network.publish("tiny", &hub.join(model))?;
+    let keys = format!("models = ['tiny']\nrecords_max = {RECORDS}\nwindow_seconds = 900\n{keys}");
+    network.create("reviews", &keys)?;
+
+    let join = format!("challenge join reviews --dataset {}", write(&network.path(""))?);
+    network.ask(trusted, &format!("{join} --trust-models"))?;
+    network.ask(isolated, &join)?;
+    let counts =
+        json!({ "records": RECORDS, "truncated": 0, "models": [{ "model": "tiny@1.0.0", "failed": 0 }] });
+    for (company, mode) in [(isolated, "isolated"), (trusted, "trusted")] {
+        let own = until("the records to be scored", SCORED_MAX, || {
+            let own = at(&network.ask(company, "challenge show reviews")?, "/contribution")?.clone();
+            let is_scored = own.get("counts").is_some_and(Value::is_object);
+            Ok((is_scored || at(&own, "/state")? == "failed").then_some(own))
+        })?;
+        ensure!(
+            at(&own, "/mode")? == mode && at(&own, "/counts")? == &counts,
+            "{own}"
+        );
+    }
+    let board = network.board("reviews").context("no leaderboard")?;
+    ensure!(at(&board, "/contributors")? == 2, "{board}");
+    Ok(())
+}
