@@ -318,9 +318,15 @@ fn llama_server_resumes_after_it_and_the_hub_are_killed() -> Result<()> {
     drop(server);
     network.restart_hub_with_token()?;
 
-    network.fails(llama(&network, "ada/other", ""), "token is missing")?;
-    network.fails(llama(&network, AMBIGUOUS, TOKEN), "several authors")?;
-    network.fails(llama(&network, "ada/tinny", TOKEN), "did you mean")?;
+    for (name, token, reason) in [
+        ("ada/other", "", "token is missing"),
+        (AMBIGUOUS, TOKEN, "several authors"),
+        ("ada/tinny", TOKEN, "did you mean"),
+    ] {
+        // llama-server logs from a thread, and on a busy machine may exit before that has written anything.
+        let attempt = || network.fails(llama(&network, name, token), reason);
+        (1..20).fold(attempt(), |done, _| done.or_else(|_| attempt()))?;
+    }
     let mut server = network.spawn("llama", llama(&network, "ada/tiny", TOKEN))?;
     let request = json!({"prompt": "Hello", "n_predict": 8, "temperature": 0});
     let response = server.until("a response", || {
