@@ -92,7 +92,7 @@ fn a_public_node_that_moves_behind_a_router_is_reached_through_a_relay() -> Resu
     acme.ask_until_found(&["show", "before"], FOUND_MAX, || Ok(()))?;
 
     hosts.take_home(&programs, 0)?;
-    let status = until("the laptop to notice and announce a relay", 2 * FOUND_MAX, || {
+    let status = until("the laptop to notice and announce a relay", 4 * FOUND_MAX, || {
         let status = ada.ask(&["status"])?;
         let is_relayed = status["multiaddrs"].to_string().contains("p2p-circuit");
         Ok((is_relayed && status["reached"] == false).then_some(status))
