@@ -2,6 +2,7 @@
 //!
 //! What this guards: a report that differs from what `evaluate` finds; a refusal or a kill that costs budget; a second charge.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
@@ -13,7 +14,7 @@ use serde_json::Value;
 mod choice;
 mod kills;
 mod language;
-mod relay;
+pub(crate) mod relay;
 mod scores;
 
 const ACME: &str = COMPANIES[0];
@@ -80,4 +81,26 @@ pub(crate) fn row<'v>(board: &'v Value, name: &str) -> Result<&'v Value> {
     let mut rows = at(board, "/models")?.as_array().into_iter().flatten();
     rows.find(|row| row["name"] == name)
         .with_context(|| format!("no row '{name}' in {board}"))
+}
+
+/// Whether `evaluate` finds each record correct, by id.
+pub(crate) fn evaluated(
+    network: &Consortium,
+    company: &str,
+    model: &str,
+    dataset: &str,
+) -> Result<BTreeMap<String, bool>> {
+    let line = format!("evaluate {model} --dataset {dataset} --no-cache --predictions predictions.jsonl");
+    network.ask(company, &line)?;
+    let path = network.path("predictions.jsonl");
+    let text = fs::read_to_string(&path)?;
+    fs::remove_file(path)?;
+    let result = |line: &str| {
+        let record: Value = serde_json::from_str(line)?;
+        Ok((
+            at(&record, "/id")?.to_string(),
+            at(&record, "/score")?.as_f64() == Some(1.0),
+        ))
+    };
+    text.lines().map(result).collect()
 }

@@ -1,7 +1,7 @@
 //! Hugging Face models with safetensors, from a directory to private tasks. The models are tiny and random.
 //!
-//! What this guards: outputs that differ from transformers' own pipelines; a private task that needs trust in the author, or
-//! fails in a fork.
+//! What this guards: outputs that differ from transformers' own pipelines; a private task that needs trust in the author,
+//! fails in a fork, or differs from `evaluate`.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -12,7 +12,8 @@ use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{COMPANIES, Consortium, Programs, transformers_script, until, with_transformers};
 use serde_json::{Value, json};
 
-use crate::modes::at;
+use crate::modes::relay::joined;
+use crate::modes::{at, evaluated};
 
 const IMAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/web/pictures");
 const RECORDS: usize = 6;
@@ -78,8 +79,15 @@ fn scored_privately(model: &str, keys: &str, write: fn(&Path) -> Result<&'static
     let keys = format!("models = ['tiny']\nrecords_max = {RECORDS}\nwindow_seconds = 900\n{keys}");
     network.create("reviews", &keys)?;
 
-    let join = format!("challenge join reviews --dataset {}", write(&network.path(""))?);
-    network.ask(trusted, &format!("{join} --trust-models"))?;
+    let dataset = write(&network.path(""))?;
+    let join = format!("challenge join reviews --dataset {dataset}");
+    let (sums, _) = joined(&network, trusted, &format!("{join} --trust-models"))?;
+    let results = evaluated(&network, trusted, "tiny", dataset)?;
+    let correct = results.values().filter(|is_correct| **is_correct).count();
+    ensure!(
+        correct > 0 && sums.values.starts_with(&[RECORDS as u64, correct as u64]),
+        "evaluate has {results:?}, the report {sums:?}"
+    );
     network.ask(isolated, &join)?;
     let counts =
         json!({ "records": RECORDS, "truncated": 0, "models": [{ "model": "tiny@1.0.0", "failed": 0 }] });

@@ -9,7 +9,7 @@ use fieldmark_tests::{COMPANIES, Consortium, LanguageServer, SMOL_Q4, TINY, TINY
 use serde_json::Value;
 
 use super::relay::{Sums, joined};
-use super::{ACME, EXAMPLE, FIXTURES, TICKETS, at, join, refused, row, write_tickets};
+use super::{ACME, EXAMPLE, FIXTURES, TICKETS, at, evaluated, join, refused, row, write_tickets};
 
 /// With the value 1, SmolLM2 replaces the tiny models.
 const REAL_MODELS: &str = "FIELDMARK_REAL_MODELS";
@@ -47,27 +47,13 @@ fn digest(ollama: &LanguageServer, name: &str) -> Result<String> {
     Ok(digest.as_str().context("the digest is not a string")?.to_owned())
 }
 
-/// Whether `evaluate` finds each record correct, by id.
-fn evaluated(network: &Consortium, company: &str, model: &str) -> Result<BTreeMap<String, bool>> {
-    let line = format!("evaluate {model} --dataset {company}.csv --no-cache --predictions predictions.jsonl");
-    network.ask(company, &line)?;
-    let path = network.path("predictions.jsonl");
-    let text = fs::read_to_string(&path)?;
-    fs::remove_file(path)?;
-    let result = |line: &str| {
-        let record: Value = serde_json::from_str(line)?;
-        Ok((
-            at(&record, "/id")?.to_string(),
-            at(&record, "/score")?.as_f64() == Some(1.0),
-        ))
-    };
-    text.lines().map(result).collect()
-}
-
 /// Compares a report with `evaluate` on these models: the records, the correct ones, and those on which two models differ.
 #[expect(clippy::print_stdout, reason = "a run with real models shows its numbers")]
 fn compare(network: &Consortium, company: &str, sums: &Sums, models: &[String]) -> Result<()> {
-    let results = models.iter().map(|model| evaluated(network, company, model));
+    let dataset = format!("{company}.csv");
+    let results = models
+        .iter()
+        .map(|model| evaluated(network, company, model, &dataset));
     let results = results.collect::<Result<Vec<_>>>()?;
     ensure!(results.iter().all(|own| own.len() == TICKETS), "{results:?}");
     let mut expected = vec![TICKETS];

@@ -12,15 +12,15 @@ use serde_json::Value;
 
 /// What a command has scored.
 #[derive(Debug, PartialEq, Deserialize)]
-pub(super) struct Sums {
+pub(crate) struct Sums {
     /// With one slice: the number of records, each model's score, and then further statistics.
-    pub(super) values: Vec<u64>,
+    pub(crate) values: Vec<u64>,
     /// The models in that order, with their failures.
-    pub(super) counts: Value,
+    pub(crate) counts: Value,
 }
 
 /// Runs a company's `challenge join`, which must succeed.
-pub(super) fn joined(network: &Consortium, company: &str, line: &str) -> Result<(Sums, CommandOutput)> {
+pub(crate) fn joined(network: &Consortium, company: &str, line: &str) -> Result<(Sums, CommandOutput)> {
     let file = network.people.named(company)?.data.join("api-address");
     let (node, listener) = (fs::read_to_string(&file)?, TcpListener::bind("127.0.0.1:0")?);
     fs::write(&file, listener.local_addr()?.to_string())?;
