@@ -1,5 +1,7 @@
 //! The command line: every command, option and example. Nothing here does anything.
 
+pub(crate) mod access;
+pub(crate) mod audit;
 pub(crate) mod campaigns;
 pub(crate) mod challenges;
 pub(crate) mod compress;
@@ -24,10 +26,11 @@ use crate::text;
 pub(crate) mod feedback;
 mod node;
 mod overview;
+pub(crate) mod policy;
 pub(crate) mod privacy;
 
 pub(crate) use feedback::{Feedback, FeedbackAction, Label};
-pub(crate) use models::{Infer, Model, ModelAction, Publish, Reference, Search};
+pub(crate) use models::{Infer, Model, ModelAction, Publish, Search, Show};
 pub(crate) use node::{IsolationArg, Node, NodeAction, NodeView, Run};
 
 /// Evaluate, serve and share models, and compare them on private real-world data
@@ -116,12 +119,18 @@ pub(crate) enum Command {
     Invite(network::Invite),
     /// Manage trusted aggregators and trusted authors of models
     Trust(Trust),
+    /// Show which licences, publishers, runtimes and modes your company allows
+    Policy(policy::Policy),
+    /// Show, export or verify the log of what left this node
+    Audit(audit::Audit),
     /// Back up or restore your identity, or revoke a lost node's key
     Identity(network::Identity),
     /// Run and monitor a node
     Node(Node),
     /// All model commands, including run, bench, compress, export and list
     Model(Model),
+    /// Request, grant and revoke access to restricted models
+    Access(access::Access),
     /// Register, validate and list private datasets
     #[command(name = "data", alias = "dataset")]
     Dataset(datasets::Dataset),
@@ -262,7 +271,7 @@ pub(crate) enum TrustAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct TrustAdd {
-    /// Identities in hex, as printed by `fieldmark challenge show`, or aggregator names with --challenge
+    /// Identities in hex or their fingerprints, or aggregator names with --challenge
     #[arg(required = true, value_name = "IDENTITY")]
     pub(crate) identities: Vec<String>,
     /// Resolve names against this challenge's committee
@@ -383,12 +392,13 @@ pub(crate) struct BudgetRefund {
 
 #[derive(Debug, Args)]
 pub(crate) struct Endorse {
-    /// Identity to endorse, in hex
+    /// Identity to endorse, in hex, or its fingerprint
     #[arg(value_name = "IDENTITY")]
     pub(crate) identity: String,
     /// Role to endorse the identity for
     ///
     /// A challenge that lists endorsers accepts reports from identities they endorsed as contributors.
+    /// operator.MODEL lets the identity create challenges on your restricted model MODEL.
     #[arg(long = "as", value_name = "ROLE", default_value = "contributor")]
     pub(crate) role: String,
     /// Days until the endorsement expires [default: never]

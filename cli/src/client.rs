@@ -2,17 +2,20 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use fieldmark_api::audit::USER_HEADER;
 use fieldmark_api::failure::FailureAnswer;
 use fieldmark_api::node::Status;
 use fieldmark_node::home::{self, Endpoint, HomeError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use ureq::http::{Response, StatusCode};
-use ureq::{Agent, Body};
+use ureq::http::{HeaderValue, Request, Response, StatusCode};
+use ureq::middleware::MiddlewareNext;
+use ureq::{Agent, Body, SendBody};
 
 use crate::answer::Answer;
 use crate::args::Global;
@@ -56,6 +59,28 @@ pub(crate) fn data_dir(global: &Global) -> anyhow::Result<PathBuf> {
     Ok(base.join("fieldmark"))
 }
 
+/// Who runs this command, for the audit log: `ada`, or `ada as fieldmark` under sudo.
+pub(crate) fn local_user() -> &'static str {
+    static USER: LazyLock<String> = LazyLock::new(|| {
+        let user = fieldmark_ledger_rocks::user_name(rustix::process::geteuid().as_raw());
+        match std::env::var("SUDO_USER") {
+            Ok(caller) if !caller.is_empty() && caller != user => format!("{caller} as {user}"),
+            _ => user,
+        }
+    });
+    &USER
+}
+
+fn name_user(
+    mut request: Request<SendBody<'_>>,
+    next: MiddlewareNext<'_>,
+) -> Result<Response<Body>, ureq::Error> {
+    if let Ok(user) = HeaderValue::from_str(&encoded(local_user())) {
+        request.headers_mut().insert(USER_HEADER, user);
+    }
+    next.handle(request)
+}
+
 impl Client {
     /// The node of the call's data folder; one that is starting is waited for.
     pub(crate) fn connect(global: &Global) -> anyhow::Result<Self> {
@@ -77,6 +102,7 @@ impl Client {
     pub(crate) fn new(endpoint: Endpoint, data: &Path) -> Self {
         let config = fieldmark_http::client::config()
             .timeout_connect(Some(CONNECT_MAX))
+            .middleware(name_user)
             .build();
         Self {
             agent: Agent::new_with_config(config),
@@ -87,7 +113,9 @@ impl Client {
 
     /// A client whose requests fail after `limit`, for a caller that has an alternative to the node.
     pub(crate) fn with_timeout(endpoint: Endpoint, data: &Path, limit: Duration) -> Self {
-        let config = fieldmark_http::client::config().timeout_global(Some(limit));
+        let config = fieldmark_http::client::config()
+            .timeout_global(Some(limit))
+            .middleware(name_user);
         Self {
             agent: Agent::new_with_config(config.build()),
             endpoint,

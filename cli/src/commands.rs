@@ -1,5 +1,7 @@
 //! What each command does.
 
+pub(crate) mod access;
+pub(crate) mod audit;
 pub(crate) mod bench;
 pub(crate) mod budgets;
 pub(crate) mod campaigns;
@@ -28,13 +30,16 @@ pub(crate) mod models;
 pub(crate) mod node;
 pub(crate) mod packages;
 mod passphrase;
+pub(crate) mod policy;
 pub(crate) mod privacy;
 pub(crate) mod ps;
 pub(crate) mod publish;
+mod publishers;
 pub(crate) mod pull;
 mod reach;
 pub(crate) mod reference;
 mod releases;
+pub(crate) mod search;
 mod servables;
 pub(crate) mod serve;
 pub(crate) mod simulate;

@@ -1,7 +1,7 @@
 //! The `fieldmark` command.
 //!
 //! Commands that concern a running node talk to its private API over loopback HTTP; `init`, `trust`, `join`,
-//! `identity`, `import`, `check`, `run`, `dataset views`, `challenge plan`, `campaign plan`, `doctor`, `simulate`, `privacy`,
+//! `identity`, `audit`, `import`, `check`, `run`, `dataset views`, `challenge plan`, `campaign plan`, `doctor`, `simulate`, `privacy`,
 //! `webhook verify` and `completions` work without one.
 //! No command asks a question, but `join` for a line and `identity` for a passphrase. Everything is written through
 //! [`output::Output`]; every error says what, where, why and what to do, and has a documented exit code
@@ -75,6 +75,8 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Join(args) => commands::invite::join(global, args, out),
         Command::Invite(args) => commands::invite::invite(global, args, out),
         Command::Trust(args) => commands::home::trust(global, args, out),
+        Command::Policy(args) => commands::policy::policy(global, args, out),
+        Command::Audit(args) => commands::audit::audit(global, args, out),
         Command::Identity(args) => commands::identity::identity(global, args, out),
         Command::Node(node) => match &node.action {
             NodeAction::Run(args) => commands::node::run(global, args, out),
@@ -82,6 +84,7 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         },
         Command::OfNode(view) => look(global, view, out),
         Command::Model(Model { action }) | Command::OfModel(action) => model(global, action, out),
+        Command::Access(args) => commands::access::access(global, args, out),
         Command::Dataset(args) => commands::datasets::dataset(global, args, out),
         Command::Evaluate(args) => commands::evaluate::evaluate(global, args, out),
         Command::Explain(args) => commands::explain::explain(global, args, out),
@@ -110,7 +113,7 @@ fn model(global: &Global, action: &ModelAction, out: &Output) -> anyhow::Result<
         ModelAction::Import(args) => commands::packages::import(global, args, out),
         ModelAction::Check(args) => commands::packages::check(global, args, out),
         ModelAction::Publish(args) => commands::publish::publish(global, args, out),
-        ModelAction::Search(args) => commands::models::search(global, args, out),
+        ModelAction::Search(args) => commands::search::search(global, args, out),
         ModelAction::Show(args) => commands::models::show(global, args, out),
         ModelAction::Pull(args) => commands::pull::pull(global, args, out),
         ModelAction::List => commands::held::list(global, out),

@@ -84,10 +84,9 @@ pub(crate) fn short(id: &str) -> String {
     id.chars().take(10).collect()
 }
 
-/// Somebody's name, or the first digits of their key.
+/// An identity's name with its fingerprint, because anyone can choose any name.
 pub(crate) fn named(name: Option<&str>, identity: &PublicKey) -> String {
-    let name = name.filter(|name| !name.is_empty());
-    name.map_or_else(|| identity.short(), plain)
+    plain(&fieldmark_api::marketplace::fingerprinted(name, identity))
 }
 
 /// Texts, joined by commas.

@@ -183,6 +183,12 @@ pub const TARGETS: &[Target] = &[
         shares::state,
         shares::states,
     ),
+    named(
+        "audit",
+        "an exported audit log",
+        files::audit_log,
+        files::audit_logs,
+    ),
     named("budget", "a stored privacy filter", files::budget, files::budgets),
     named(
         "sketch",

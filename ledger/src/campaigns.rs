@@ -95,7 +95,8 @@ pub fn resolve(store: &dyn Read, text: &str) -> Result<RecordId, ResolveError> {
     }
     let candidate = |view: &CampaignView| Candidate {
         id: view.id,
-        label: format!("{}/{}", view.author.short(), view.campaign.name()),
+        author: view.author,
+        label: format!("{}/{}", view.author.fingerprint(), view.campaign.name()),
     };
     only("campaign", text, found.iter().map(candidate).collect())
 }

@@ -1,4 +1,4 @@
-//! The catalogue: releases that count, by author, text and tag, and what a person's words for one
+//! The catalogue: releases that count, by id, author and model, and what a person's words for one
 //! resolve to ([`resolve()`]).
 
 mod nearest;
@@ -15,35 +15,6 @@ use crate::payload::Body;
 
 pub use nearest::unlikeness;
 pub use resolve::{Candidate, ResolveError, newest, resolve, shortest};
-
-/// Most releases that a page is made of.
-pub const QUERY_LIMIT_MAX: usize = 1000;
-/// Index entries read at a time.
-const PAGE: usize = 128;
-
-/// Which releases are asked for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Query {
-    /// Words that name, summary, tags, card task or author's name must all hold; empty: any.
-    pub text: String,
-    /// A tag the release must have.
-    pub tag: Option<String>,
-    /// Whose releases.
-    pub author: Option<PublicKey>,
-    /// Most answers. Default 100.
-    pub limit: usize,
-}
-
-impl Default for Query {
-    fn default() -> Self {
-        Self {
-            text: String::new(),
-            tag: None,
-            author: None,
-            limit: 100,
-        }
-    }
-}
 
 /// A model: a name owned by an identity. Its releases are all those that bear both.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -155,59 +126,45 @@ fn without_variants(releases: &[ReleaseView]) -> Vec<ReleaseView> {
     originals.cloned().collect()
 }
 
-/// Releases that answer a query, newest first by their authors' clocks.
+/// The ids of all held releases, whether they count or not, newest first by their authors' clocks.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
-pub fn releases(store: &dyn Read, query: &Query) -> Result<Vec<ReleaseView>, StoreError> {
-    let limit = query.limit;
-    if let Some(author) = &query.author {
-        let mut found = by_author(store, author)?;
-        found.retain(|view| matches(view, query));
-        found.truncate(limit);
-        return Ok(found);
-    }
-    let effects = Effects::new(store);
-    let prefix = Index::ReleasesByTime.key(&[]);
-    let (mut from, mut found) = (prefix.clone(), Vec::new());
-    while found.len() < limit {
-        let page = index::hits_from(store, &prefix, &from, PAGE)?;
-        let Some(last) = page.last() else { break };
-        from = last.after();
-        found.extend(
-            views(&effects, &page)?
-                .into_iter()
-                .filter(|view| matches(view, query)),
-        );
-    }
-    found.truncate(limit);
-    Ok(found)
+pub fn ids(store: &dyn Read) -> Result<Vec<RecordId>, StoreError> {
+    let hits = index::all(store, Index::ReleasesByTime, &[])?;
+    hits.iter().map(Hit::id).collect()
+}
+
+/// The ids of an author's held releases, whether they count or not.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn ids_by_author(store: &dyn Read, author: &PublicKey) -> Result<Vec<RecordId>, StoreError> {
+    let hits = index::all(store, Index::ReleasesByAuthor, &[author.as_bytes()])?;
+    hits.iter().map(Hit::id).collect()
+}
+
+/// The number of held releases, whether they count or not.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn count(store: &dyn Read) -> Result<usize, StoreError> {
+    Ok(index::all(store, Index::ReleasesByTime, &[])?.len())
+}
+
+/// Every release, withdrawn ones too, newest first by their authors' clocks. It decodes them all, so it is slow on a large ledger.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn all(store: &dyn Read) -> Result<Vec<ReleaseView>, StoreError> {
+    views(
+        &Effects::new(store),
+        &index::all(store, Index::ReleasesByTime, &[])?,
+    )
 }
 
 fn newest_first(found: &mut [ReleaseView]) {
     found.sort_by(|a, b| b.created_at_ms.cmp(&a.created_at_ms).then(a.id.cmp(&b.id)));
-}
-
-fn matches(view: &ReleaseView, query: &Query) -> bool {
-    let release = &view.release;
-    if query.tag.as_ref().is_some_and(|tag| !release.tags.contains(tag)) {
-        return false;
-    }
-    let mut text = format!(
-        "{}@{} {} {}",
-        release.name, release.version, release.summary, release.task
-    );
-    let source = release.origin.as_ref().map(|origin| &origin.source);
-    for more in release.tags.iter().chain(&view.author_name).chain(source) {
-        text.push(' ');
-        text.push_str(more);
-    }
-    let text = text.to_lowercase();
-    query
-        .text
-        .to_lowercase()
-        .split_whitespace()
-        .all(|word| text.contains(word))
 }
 
 /// Views of the releases among `hits` that count.

@@ -280,7 +280,10 @@ impl<'a> Effects<'a> {
             let Some(record) = log::record(self.store, &hit.id()?)? else {
                 continue;
             };
-            let cited = matches!(record.header().kind, Kind::Task | Kind::Release | Kind::Challenge);
+            let cited = matches!(
+                record.header().kind,
+                Kind::Task | Kind::Release | Kind::RestrictedRelease | Kind::Challenge
+            );
             if cited && record.header().author == *author && self.stands(&record)? {
                 return Ok(true);
             }

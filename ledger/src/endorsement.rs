@@ -48,6 +48,26 @@ pub fn endorsements(store: &dyn Read, subject: &PublicKey) -> Result<Vec<Endorse
     found(&effects, &[subject.as_bytes()])
 }
 
+/// The authors of endorsements of `subject`, current or not, by key; at most `limit`.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn authors(store: &dyn Read, subject: &PublicKey, limit: usize) -> Result<Vec<PublicKey>, StoreError> {
+    index::groups(store, Index::Endorsements, &[subject.as_bytes()], &[], limit)
+}
+
+/// One author's latest endorsement of `subject` in each role.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn by(
+    store: &dyn Read,
+    subject: &PublicKey,
+    author: &PublicKey,
+) -> Result<Vec<EndorsementView>, StoreError> {
+    found(&Effects::new(store), &[subject.as_bytes(), author.as_bytes()])
+}
+
 /// How `subject` stands with `endorsers` in `role`, up to a time in milliseconds since 1970.
 ///
 /// # Errors

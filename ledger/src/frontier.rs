@@ -161,6 +161,7 @@ pub const fn decides_what_stands(kind: Kind) -> bool {
         Kind::Task
             | Kind::Transcript
             | Kind::Release
+            | Kind::RestrictedRelease
             | Kind::Challenge
             | Kind::NodeCertificate
             | Kind::NodeRevocation

@@ -9,6 +9,11 @@ use crate::index::{self, Index};
 use crate::log;
 use crate::payload::Body;
 
+mod lookup;
+
+pub(crate) use lookup::skeleton;
+pub use lookup::{namesakes, resolve};
+
 /// An identity as it presents itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProfileView {

@@ -13,6 +13,7 @@
 //! | `K` log, seq, id | | records that may stand beyond the end of their log |
 //! | `F` log | seq | the lowest proven fork |
 //! | `P` author, id | | profiles |
+//! | `n` skeleton of the name, 0, author | | identities by name |
 //! | `C` node, author, id | seq in the author's log | certificates of a node |
 //! | `N` author, node, id | | nodes of an identity |
 //! | `X` node, author, id | records that stand | revocations of a node |
@@ -41,6 +42,7 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
+use crate::identity::skeleton;
 use crate::payload::Body;
 
 /// Which index; the first byte of its keys.
@@ -52,6 +54,7 @@ pub(crate) enum Index {
     MayStand = b'K',
     Fork = b'F',
     Profiles = b'P',
+    ProfilesByName = b'n',
     Certificates = b'C',
     Nodes = b'N',
     Revocations = b'X',
@@ -76,7 +79,7 @@ pub(crate) enum Index {
 }
 
 /// Raised with every index that earlier programs did not write, and with every runtime, whose releases they could not read.
-const LAYOUT: u32 = 2;
+const LAYOUT: u32 = 3;
 const LAYOUT_KEY: &[u8] = &[0];
 /// Records whose entries are written at a time.
 const PAGE: usize = 512;
@@ -216,6 +219,26 @@ pub(crate) fn all(store: &dyn Read, index: Index, parts: &[&[u8]]) -> Result<Vec
     hits(store, index, parts, usize::MAX)
 }
 
+/// The distinct keys that follow `parts` in an index and begin with `start`; at most `limit`.
+pub(crate) fn groups(
+    store: &dyn Read,
+    index: Index,
+    parts: &[&[u8]],
+    start: &[u8],
+    limit: usize,
+) -> Result<Vec<PublicKey>, StoreError> {
+    let before = index.key(parts);
+    let prefix = [&before, start].concat();
+    let (mut from, mut keys) = (Some(prefix.clone()), Vec::new());
+    while let Some(next) = from.take().filter(|_| keys.len() < limit) {
+        if let Some(hit) = hits_from(store, &prefix, &next, 1)?.first() {
+            keys.push(hit.part(before.len())?);
+            from = hit.after_group(before.len() + 32);
+        }
+    }
+    Ok(keys)
+}
+
 /// Prefix parts of one seat's records of `kind` in a batch.
 pub(crate) fn batch_prefix(batch: BatchId, kind: Kind, log: &PublicKey) -> Vec<u8> {
     [
@@ -238,13 +261,20 @@ fn named(body: &Body) -> Option<(Index, Index, &str)> {
     }
 }
 
+/// Releases of both kinds are found by the start of their id in one lookup.
+fn indexed_kind(kind: Kind) -> [u8; 4] {
+    let is_restricted = kind == Kind::RestrictedRelease;
+    let kind = if is_restricted { Kind::Release } else { kind };
+    kind.number().to_be_bytes()
+}
+
 /// Writes every index entry of a record that is being stored.
 pub(crate) fn put(batch: &mut Batch, record: &Record) {
     let (header, id) = (record.header(), record.id());
     let (author, log, id) = (header.author.as_bytes(), header.log.as_bytes(), id.as_bytes());
     let seq = header.seq.to_be_bytes();
     let newest_first = (u64::MAX - header.created_at_ms).to_be_bytes();
-    let kind = header.kind.number().to_be_bytes();
+    let kind = indexed_kind(header.kind);
     let mut put = |index: Index, parts: &[&[u8]], value: &[u8]| {
         batch.put(Column::Views, index.key(parts), value);
     };
@@ -262,7 +292,11 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
         put(Index::Ids, &[&kind, id], &[]);
     }
     match &body {
-        Body::Profile(_) => put(Index::Profiles, &[author, id], &[]),
+        Body::Profile(profile) => {
+            put(Index::Profiles, &[author, id], &[]);
+            let name = skeleton(&profile.name);
+            put(Index::ProfilesByName, &[name.as_bytes(), &[0], author], &[]);
+        }
         Body::Certificate(certificate) => {
             let node = certificate.node_key.as_bytes();
             put(Index::Certificates, &[node, author, id], &seq);
@@ -313,6 +347,7 @@ pub(crate) const fn may_stand(kind: Kind) -> bool {
         Kind::NodeCertificate
             | Kind::NodeRevocation
             | Kind::Release
+            | Kind::RestrictedRelease
             | Kind::Task
             | Kind::Challenge
             | Kind::Abort

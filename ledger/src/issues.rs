@@ -188,6 +188,7 @@ pub fn resolve(store: &dyn Read, text: &str) -> Result<RecordId, ResolveError> {
         };
         candidates.push(Candidate {
             id,
+            author: release.author,
             label: format!("{}: {}", release.release.name, issue.title),
         });
     }

@@ -207,7 +207,10 @@ impl Body {
                 .ok()
                 .map(Self::Certificate),
             Kind::NodeRevocation if own_log => NodeRevocation::decode(payload).ok().map(Self::Revocation),
-            Kind::Release => Release::decode(payload).ok().map(|r| Self::Release(Box::new(r))),
+            Kind::Release | Kind::RestrictedRelease => Release::decode(payload)
+                .ok()
+                .filter(|release| release.kind() == header.kind)
+                .map(|release| Self::Release(Box::new(release))),
             Kind::Withdrawal => Withdrawal::decode(payload).ok().map(Self::Withdrawal),
             Kind::Task => Task::decode(payload).ok().map(|t| Self::Task(Box::new(t))),
             Kind::Challenge => Challenge::decode(payload)

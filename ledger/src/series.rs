@@ -21,16 +21,6 @@ pub struct Window {
     pub task: TaskView,
 }
 
-impl Window {
-    /// Whether two windows of one author are of one series by themselves.
-    fn touches(&self, other: &Self) -> bool {
-        let (one, two) = (&self.challenge, &other.challenge);
-        let linked = one.challenge.previous == Some(two.id) || two.challenge.previous == Some(one.id);
-        let recurs = self.task.task.recurrence.is_some() && other.task.task.recurrence.is_some();
-        linked || (recurs && self.task.task.name == other.task.task.name)
-    }
-}
-
 /// The windows of the series that a challenge stands in, itself included, in the order of their openings;
 /// empty when it is not held or does not count.
 ///
@@ -40,37 +30,67 @@ pub fn windows(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Window>, St
     let Some(own) = tasks::challenge(store, challenge)? else {
         return Ok(Vec::new());
     };
-    let mut others = BTreeMap::new();
-    for challenge in tasks::challenges(store)? {
-        if challenge.author != own.author {
-            continue;
+    let mut challenges = tasks::challenges(store)?;
+    challenges.retain(|other| other.author == own.author);
+    let has_own = |windows: &Vec<Window>| windows.iter().any(|window| window.challenge.id == own.id);
+    let found = group(store, challenges)?.into_iter().find(has_own);
+    Ok(found.map(newest).unwrap_or_default())
+}
+
+/// Every series, each as [`windows`] returns it.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn all(store: &dyn Read) -> Result<Vec<Vec<Window>>, StoreError> {
+    let series = group(store, tasks::challenges(store)?)?;
+    Ok(series.into_iter().map(newest).collect())
+}
+
+/// Groups challenges into series. Two windows of one author are linked if one names the other as previous, or if both tasks
+/// recur under one name.
+fn group(store: &dyn Read, challenges: Vec<ChallengeView>) -> Result<Vec<Vec<Window>>, StoreError> {
+    let mut windows = BTreeMap::new();
+    for challenge in challenges {
+        let task = tasks::task(store, &challenge.challenge.task)?;
+        if let Some(task) = task.filter(|task| task.author == challenge.author) {
+            windows.insert(challenge.id, Window { challenge, task });
         }
-        if let Some(task) = tasks::task(store, &challenge.challenge.task)?.filter(|t| t.author == own.author)
+    }
+    let (mut links, mut recurring) = (BTreeMap::<RecordId, Vec<RecordId>>::new(), BTreeMap::new());
+    for (id, Window { challenge, task }) in &windows {
+        let previous = challenge.challenge.previous.and_then(|id| windows.get(&id));
+        let previous = previous.filter(|other| other.challenge.author == challenge.author);
+        let name = task
+            .task
+            .recurrence
+            .as_ref()
+            .map(|_| (task.author, &task.task.name));
+        let sibling = name.and_then(|name| recurring.insert(name, *id));
+        for other in previous
+            .map(|other| other.challenge.id)
+            .into_iter()
+            .chain(sibling)
         {
-            others.insert(challenge.id, Window { challenge, task });
+            links.entry(*id).or_default().push(other);
+            links.entry(other).or_default().push(*id);
         }
     }
-    let mut found: Vec<Window> = others.remove(&own.id).into_iter().collect();
-    // Everything that touches what was found, until nothing is left that does.
-    let mut looked = 0;
-    while let Some(window) = found.get(looked).cloned() {
-        let near: Vec<RecordId> = others
-            .iter()
-            .filter(|(_, other)| window.touches(other))
-            .map(|(id, _)| *id)
-            .collect();
-        found.extend(near.iter().filter_map(|id| others.remove(id)));
-        looked += 1;
+    let mut series = Vec::new();
+    while let Some(first) = windows.keys().next().copied() {
+        let (mut found, mut next) = (Vec::new(), vec![first]);
+        while let Some(id) = next.pop() {
+            found.extend(windows.remove(&id));
+            next.extend(links.remove(&id).unwrap_or_default());
+        }
+        series.push(found);
     }
-    found.sort_by_key(|window| {
-        (
-            window.task.task.opens_at_ms,
-            window.task.task.window,
-            window.challenge.id,
-        )
-    });
-    let surplus = found.len().saturating_sub(WINDOWS_READ_MAX);
-    Ok(found.split_off(surplus))
+    Ok(series)
+}
+
+/// The newest [`WINDOWS_READ_MAX`] windows, in the order of their openings.
+fn newest(mut windows: Vec<Window>) -> Vec<Window> {
+    windows.sort_by_key(|Window { challenge, task }| (task.task.opens_at_ms, task.task.window, challenge.id));
+    windows.split_off(windows.len().saturating_sub(WINDOWS_READ_MAX))
 }
 
 #[cfg(test)]

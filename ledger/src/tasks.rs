@@ -178,7 +178,8 @@ pub fn resolve_challenge(store: &dyn Read, text: &str) -> Result<RecordId, Resol
     }
     let candidate = |view: &ChallengeView| Candidate {
         id: view.id,
-        label: format!("{}/{}", view.author.short(), view.challenge.name),
+        author: view.author,
+        label: format!("{}/{}", view.author.fingerprint(), view.challenge.name),
     };
     only("challenge", text, found.iter().map(candidate).collect())
 }

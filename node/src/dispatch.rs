@@ -120,6 +120,9 @@ fn report(output: Output, handle: &NodeHandle) {
                 .unwrap_or_else(PoisonError::into_inner) = ahead_ms;
         }
         Output::Event(event) => {
+            handle.evidence.event(&event);
+            handle.cards.inbox.event(&event);
+            handle.searcher.event(&event);
             // Nobody has to watch.
             let _ = handle.events.send(event);
         }
@@ -169,14 +172,19 @@ async fn work_on(
             size,
             providers,
             later,
+            route,
         } => {
             let fetch = downloads::Fetch {
                 endpoint,
                 counters: &handle.counters,
                 providers,
                 added,
+                release: route.release,
             };
-            JobResult::Fetched(Box::pin(fetch.run((blob, size), &later)).await)
+            JobResult::Fetched(match route.from_scratch {
+                true => Box::pin(fetch.run_from_scratch((blob, size), &handle.home)).await,
+                false => Box::pin(fetch.run((blob, size), &later)).await,
+            })
         }
         pure => tokio::task::spawn_blocking(move || compute::run(&pure))
             .await

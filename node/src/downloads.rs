@@ -10,12 +10,12 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use fieldmark_blobs::{BlobEndpoint, FetchError, Unfinished};
+use fieldmark_blobs::{BlobEndpoint, FetchError, Unfinished, Wanted};
 use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, is_reachable, scope_of};
 use fieldmark_node_core::blobs::{FetchFailure, Provider};
-use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::id::ContentHash;
-use fieldmark_store::BlobHash;
+use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_store::{BlobHash, BlobStore};
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -23,6 +23,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, interval, sleep, timeout};
 
 use crate::handle::Counters;
+use crate::home::Home;
+use crate::sharing;
 
 /// Most texts of a provider that are looked at.
 const ADDRESSES_MAX: usize = 16;
@@ -55,6 +57,8 @@ pub(crate) struct Fetch<'a> {
     /// The providers that it began with, best first, and those that were added since.
     pub(crate) providers: Vec<Provider>,
     pub(crate) added: watch::Receiver<Vec<Provider>>,
+    /// The restricted release that the requests name.
+    pub(crate) release: Option<RecordId>,
 }
 
 /// Turns the providers of a job into addresses that may be dialled, for one blob.
@@ -82,7 +86,7 @@ impl Fetch<'_> {
     /// What a user is told of each provider: who, what, why, and what helps.
     pub(crate) async fn run(&self, blob: Blob, later: &[Blob]) -> Result<(), FetchFailure> {
         let store = self.endpoint.store();
-        let (mut main, mut is_done) = (pin!(self.blob(blob)), false);
+        let (mut main, mut is_done) = (pin!(self.blob(store, blob)), false);
         let mut others = FuturesUnordered::<BoxFuture<'_, (ContentHash, bool)>>::new();
         let mut running = BTreeSet::new();
         let mut looks = interval(LOOK);
@@ -111,19 +115,50 @@ impl Fetch<'_> {
         Ok(())
     }
 
+    /// Fetches every byte of a blob from the providers, whatever the store holds, and then keeps it. This does not resume.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub(crate) async fn run_from_scratch(&self, blob: Blob, home: &Home) -> Result<(), FetchFailure> {
+        let failure = |causes| FetchFailure {
+            has_moved: false,
+            causes,
+        };
+        let own = |cause: String| failure(self.providers.iter().map(|it| (it.node, cause.clone())).collect());
+        let (folder, scratch) = sharing::scratch_store(home).map_err(own)?;
+        let fetched = self.blob(&scratch, blob).await;
+        fetched.map_err(|failed| failure(failed.causes))?;
+        let (store, hash) = (self.endpoint.store().clone(), BlobHash(*blob.0.as_bytes()));
+        let kept = tokio::task::spawn_blocking(move || {
+            let _folder = folder;
+            let path = scratch.path_of(&hash).filter(|_| !store.contains(&hash));
+            path.map(|path| store.import_path(&path)).transpose()
+        });
+        let kept = kept.await.map_err(|error| own(error.to_string()))?;
+        kept.map(drop).map_err(|error| own(error.to_string()))
+    }
+
+    /// Fetches a blob into another store than the node's own.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub(crate) async fn run_into(&self, store: &BlobStore, blob: Blob) -> Result<(), FetchFailure> {
+        self.blob(store, blob).await
+    }
+
     /// Returns whether the blob is here; after a pause where it is not.
     async fn for_reader(&self, blob: Blob) -> (ContentHash, bool) {
-        let is_here = self.blob(blob).await.is_ok();
+        let is_here = self.blob(self.endpoint.store(), blob).await.is_ok();
         if !is_here {
             sleep(AGAIN).await;
         }
         (blob.0, is_here)
     }
 
-    async fn blob(&self, (blob, size): Blob) -> Result<(), FetchFailure> {
+    async fn blob(&self, store: &BlobStore, (blob, size): Blob) -> Result<(), FetchFailure> {
         let hash = BlobHash(*blob.as_bytes());
         // A file that another version shares needs no provider.
-        if self.endpoint.store().size(&hash) == Some(size) {
+        if store.size(&hash) == Some(size) {
             return Ok(());
         }
         let mut locator = Locator::new(self, size);
@@ -136,7 +171,12 @@ impl Fetch<'_> {
                 None => return Err(locator.failure(0, &[])),
             }
         }
-        let mut fetching = self.endpoint.fetch_from(located, hash, size, None).boxed();
+        let release = self.release.map(|id| *id.as_bytes());
+        let wanted = Wanted { hash, release };
+        let mut fetching = self
+            .endpoint
+            .fetch_into(store, located, wanted, size, None)
+            .boxed();
         let mut looks = interval(LOOK);
         let fetched = loop {
             tokio::select! {
@@ -333,6 +373,7 @@ mod tests {
             counters,
             providers: vec![Provider { node, addresses }],
             added: watch::channel(Vec::new()).1,
+            release: None,
         }
     }
 

@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use fieldmark_api::audit::AuditEvent;
 pub use fieldmark_api::node::{Ready, RunnerView, Status, Unreached};
 use fieldmark_ledger_rocks::RocksReader;
 use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, Scope, peer_id_of, scope_of};
+use fieldmark_node_core::audit::{External, Settings};
 use fieldmark_node_core::board::TrendCache;
 use fieldmark_node_core::io::{Command, CommandError, CommandId, Event, Holdings, Input, Reply};
 use fieldmark_node_core::mend;
@@ -33,6 +35,11 @@ pub const EVENTS_MAX: usize = 1024;
 
 /// Addresses without an answer that are remembered.
 const UNREACHED_MAX: usize = 64;
+
+tokio::task_local! {
+    /// The local user that the current API request names.
+    pub(crate) static USER: String;
+}
 
 type Waiting = BTreeMap<CommandId, oneshot::Sender<Result<Reply, CommandError>>>;
 
@@ -152,6 +159,9 @@ pub struct NodeHandle {
     pub(crate) checked: Arc<Checked>,
     /// Trends as far as they were folded in for readers before.
     pub(crate) trends: Arc<Mutex<TrendCache>>,
+    pub(crate) searcher: Arc<crate::search::Searcher>,
+    pub(crate) evidence: Arc<crate::marketplace::EvidenceCache>,
+    pub(crate) cards: Arc<crate::cards::Cards>,
     /// Held by whoever reads the spool of servers.
     pub(crate) spooling: Arc<tokio::sync::Mutex<()>>,
     waiting: Arc<Mutex<Waiting>>,
@@ -189,6 +199,9 @@ impl NodeHandle {
             learners: Learners::default(),
             checked: Arc::default(),
             trends: Arc::default(),
+            searcher: Arc::default(),
+            evidence: Arc::default(),
+            cards: Arc::default(),
             spooling: Arc::default(),
             waiting: Arc::default(),
             next: Arc::default(),
@@ -227,6 +240,10 @@ impl NodeHandle {
             .unwrap_or_else(PoisonError::into_inner)
             .insert(id, reply);
         let stopping = || CommandError::new("stopping", "the node is stopping");
+        let command = match USER.try_with(String::clone) {
+            Ok(user) => Command::AsUser(user, Box::new(command)),
+            Err(_) => command,
+        };
         let input = Input::Command {
             id,
             command: Box::new(command),
@@ -235,7 +252,7 @@ impl NodeHandle {
         answer.await.map_err(|_| stopping())?
     }
 
-    /// Tells the machines whom the owner trusts now.
+    /// Passes the current trust policy and company policy to the state machines.
     ///
     /// # Errors
     /// `invalid` when the trust policy's file cannot be read, `stopping` when the node ends first.
@@ -244,7 +261,18 @@ impl NodeHandle {
             .home
             .trust_now()
             .map_err(|e| CommandError::new("invalid", e.to_string()))?;
+        let policy = crate::home::read_policy(self.home.path());
+        self.log_policy(self.home.policy_text()).await?;
+        self.command(Command::CompanyPolicy(policy)).await?;
         self.command(Command::Trust(trust)).await.map(|_| ())
+    }
+
+    /// Adds the content of the policy file to the audit log, if it has changed.
+    pub(crate) async fn log_policy(&self, policy: Option<Vec<u8>>) -> Result<(), CommandError> {
+        let (event, settings) = (AuditEvent::Settings, Settings { trust: None, policy });
+        self.command(Command::Audit(External { event, settings }))
+            .await
+            .map(drop)
     }
 
     pub(crate) fn reply(&self, id: CommandId, result: Result<Reply, CommandError>) {

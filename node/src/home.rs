@@ -7,6 +7,7 @@
 //! hpke.key      seed of the HPKE key pair           │
 //! secret.key    keys a dataset's corruptions        ┘
 //! trust.toml    aggregators = ["…"]
+//! policy.toml   allowed licences, publishers, runtimes and modes; optional
 //! api-token     bearer token of the private API, mode 0600
 //! api-address   where the running node's API listens; removed when it ends
 //! users.lock    locked by programs that a node runs for (`node run --exit-when-unused`)
@@ -18,11 +19,13 @@
 //! read is refused, because it may have been read already.
 
 mod address;
+mod audit;
 mod config;
 mod error;
 mod files;
 mod identity;
 mod network;
+mod policy;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -37,8 +40,9 @@ use zeroize::Zeroizing;
 pub use address::{Endpoint, is_occupied};
 pub use config::{Config, FORMAT, MachinePolicy, Role};
 pub use error::HomeError;
-pub use identity::{BACKUP_BYTES_MAX, Backup, BackupError, PASSPHRASE_CHARS_MIN, RestoreError};
+pub use identity::{Backup, BackupError, PASSPHRASE_CHARS_MIN, RestoreError, StateKey};
 pub use network::{Network, Ports};
+pub use policy::{PolicyGate, read_policy};
 
 const CONFIG: &str = "config.toml";
 const TRUST: &str = "trust.toml";

@@ -21,6 +21,8 @@ pub mod issues;
 pub mod models;
 pub mod subscriptions;
 
+mod access;
+mod audit;
 mod boards;
 mod budgets;
 mod committee;
@@ -32,6 +34,7 @@ mod extract;
 mod health;
 mod joining;
 mod live;
+mod marketplace;
 mod next;
 mod node;
 mod pages;
@@ -39,6 +42,7 @@ mod preview;
 mod receipts;
 mod report;
 mod runs;
+mod search;
 mod served;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -81,12 +85,16 @@ fn routes() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(node::events))
         .routes(routes!(node::shutdown))
         .merge(about_models())
+        .merge(access::routes())
+        .merge(about_marketplace())
         .merge(about_data())
         .merge(about_challenges())
         .routes(infer)
         .routes(routes!(runs::stream).layer(DefaultBodyLimit::max(INFER_BYTES_MAX)))
         .routes(routes!(runs::evaluate))
         .routes(routes!(runs::progress))
+        .routes(routes!(audit::page))
+        .routes(routes!(audit::event))
         .routes(routes!(identities::show))
         .routes(routes!(identities::revoke))
         .routes(routes!(endorsements::endorse))
@@ -98,8 +106,9 @@ fn routes() -> OpenApiRouter<NodeHandle> {
 /// Releases, issues and subscriptions.
 fn about_models() -> OpenApiRouter<NodeHandle> {
     OpenApiRouter::default()
-        .routes(routes!(models::list, models::exchange::publish))
+        .routes(routes!(search::list, models::exchange::publish))
         .routes(routes!(models::show, held::remove))
+        .routes(routes!(models::exchange::publish_restricted))
         .routes(routes!(models::exchange::preview))
         .routes(routes!(models::exchange::sample))
         .routes(routes!(held::withdraw))
@@ -115,6 +124,17 @@ fn about_models() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(subscriptions::end))
         .routes(routes!(subscriptions::news_of))
         .routes(routes!(subscriptions::confirm))
+}
+
+/// Overviews of models, tasks and publishers.
+fn about_marketplace() -> OpenApiRouter<NodeHandle> {
+    OpenApiRouter::default()
+        .routes(routes!(marketplace::overview))
+        .routes(routes!(marketplace::license))
+        .routes(routes!(marketplace::tasks))
+        .routes(routes!(marketplace::task))
+        .routes(routes!(marketplace::publisher))
+        .routes(routes!(marketplace::lookup))
 }
 
 /// Datasets, budgets, and feedback from real use.
@@ -178,6 +198,7 @@ pub fn api(handle: NodeHandle) -> Router {
     let guarded = Router::new()
         .nest("/api/v1", routes)
         .fallback(|| async { Failure::not_found("the API is under /api/v1") })
+        .layer(middleware::from_fn(audit::attribute))
         .layer(middleware::from_fn_with_state(guard.clone(), guard::check));
     // The page holds no data: it asks the API with the token that only its owner gives it.
     let page = Router::new()
@@ -197,9 +218,13 @@ pub fn pages(handle: NodeHandle) -> Router {
     Router::new()
         .route("/", get(pages::catalogue))
         .route("/models/{id}", get(pages::model))
+        .route("/models/{id}/{name}", get(pages::model_of_author))
         .route("/models/{id}/issues.json", get(issues::public_list))
         .route("/models/{id}/feed.atom", get(subscriptions::feed))
         .route("/models/{id}/live", get(live::model))
+        .route("/tasks", get(pages::tasks))
+        .route("/tasks/{task}", get(pages::task))
+        .route("/publishers/{id}", get(pages::publisher))
         .route("/issues/{id}", get(pages::issue))
         .route("/issues/{id}/issue.json", get(issues::public_show))
         .route("/challenges", get(pages::challenges))
@@ -254,10 +279,12 @@ async fn read<T: Send + 'static>(
     handle: &NodeHandle,
     view: impl FnOnce(&dyn Read) -> Result<T, Failure> + Send + 'static,
 ) -> Result<T, Failure> {
-    let store = handle.store.clone();
-    let read = blocking(move || view(&store)).await;
+    let node = handle.clone();
+    let explained =
+        move || view(&node.store).map_err(|failure| marketplace::explain_choice(&node, &node.store, failure));
+    let read = blocking(explained).await;
     if let Err(failure) = &read
-        && let Some(damage) = &failure.damage
+        && let Some(damage) = failure.damage.as_deref()
         && handle.command(Command::SetAside(damage.clone())).await.is_ok()
     {
         let message = format!(

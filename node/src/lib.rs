@@ -3,6 +3,7 @@
 //! [`run()`] opens a data folder ([`home`]), starts the network, the blob plane, the runners and HTTP, and
 //! gives one dedicated thread the machines and the store. The shells translate and decide nothing.
 
+mod cards;
 mod checked;
 pub mod core_thread;
 mod dispatch;
@@ -16,11 +17,14 @@ pub mod home;
 pub mod http;
 mod improve;
 pub mod learner;
+mod marketplace;
 mod network;
 mod reach;
 pub mod rehearsal;
 mod run;
 pub mod runners;
+pub mod search;
+mod sharing;
 mod sketch;
 pub mod speed;
 pub mod traffic;

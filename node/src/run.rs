@@ -142,12 +142,13 @@ fn system(step: &'static str) -> impl Fn(std::io::Error) -> NodeError {
 pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready)) -> Result<(), NodeError> {
     let home = Arc::new(home);
     let _occupied = home.occupy()?;
-    let store = home.open_ledger()?;
+    let mut store = home.open_ledger()?;
     // A node that was killed left its own.
     home.remove_api_address()?;
     let (inputs, input_queue) = mpsc::channel(core_thread::INPUTS_MAX);
     let (outputs, output_queue) = mpsc::channel(core_thread::OUTPUTS_MAX);
     let handle = handle(&home, &options, &store, inputs.clone())?;
+    crate::sharing::prepare(&home, &mut store, &handle.blobs)?;
     let places = Places::find(&home, &options)?;
     let config = net_config(&home, &options, &places)?;
     if !config.bootstrap.is_empty() {
@@ -192,9 +193,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
         endpoint,
         inputs.clone(),
     ));
-    tasks.spawn(trust::follow(handle.clone()));
-    tasks.spawn(crate::traffic::follow(handle.clone()));
-    tasks.spawn(http::held::room::follow(handle.clone()));
+    spawn_background_tasks(&mut tasks, &handle, &bound.endpoint);
     let endpoint = bound.serve(&mut tasks, &handle);
     end_with_users(&handle, options.while_used)?;
     on_ready(&ready);
@@ -212,6 +211,15 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     let joined = tokio::task::spawn_blocking(move || join.join()).await;
     drop(joined);
     result
+}
+
+/// Starts the tasks that keep the node's settings, index and caches up to date.
+fn spawn_background_tasks(tasks: &mut JoinSet<()>, handle: &NodeHandle, endpoint: &BlobEndpoint) {
+    tasks.spawn(trust::follow(handle.clone()));
+    tasks.spawn(crate::search::follow(handle.clone()));
+    tasks.spawn(crate::traffic::follow(handle.clone()));
+    tasks.spawn(http::held::room::follow(handle.clone()));
+    tasks.spawn(crate::cards::background::run(handle.clone(), endpoint.clone()));
 }
 
 /// Ends the node once nobody uses it, if that is asked for. The kernel takes the lock of a program that is killed, so no
@@ -268,7 +276,8 @@ pub(crate) fn handle(
         None => Authorities::default(),
     };
     let blobs = BlobStore::open_with(config)?;
-    let runners = Runners::new(builder(home, supervisor), store.reader(), blobs.clone());
+    let runners =
+        Runners::new(builder(home, supervisor), store.reader(), blobs.clone()).under(home.policy_gate());
     Ok(NodeHandle::new(Parts {
         authorities: Arc::new(authorities),
         store: store.reader(),
@@ -307,8 +316,7 @@ impl Bound {
         carrier: Carrier,
     ) -> Result<Self, NodeError> {
         let config = &handle.home.config;
-        // Published artifacts are public: whoever proves a peer id may fetch them.
-        let access: fieldmark_blobs::Access = Arc::new(|_, _| true);
+        let access = crate::sharing::access(handle.store.clone(), handle.home.identity.public());
         let key = handle.home.node_key.seed();
         let (endpoint, blobs) =
             BlobServer::start(handle.blobs.clone(), &key, address, access, Some(carrier))?;
@@ -495,6 +503,7 @@ pub(crate) fn core(home: &Home) -> Result<NodeCore, NodeError> {
         roles: Roles(home.config.roles.iter().map(bit).fold(0, |a, b| a | b)),
         policy: Policy {
             trust: home.trust.clone(),
+            company: crate::home::read_policy(home.path()),
             epsilon_max: home.config.epsilon_max,
             delta_max: home.config.delta_max,
             records_max: home.config.records_max,

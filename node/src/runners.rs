@@ -50,6 +50,8 @@ pub struct Runners {
     signatures: Mutex<BTreeMap<RecordId, Arc<Signature>>>,
     /// Shared by those who take files in that nothing in the ledger names yet, and held alone by who removes files.
     files: RwLock<()>,
+    /// Checks each release before it is loaded.
+    policy: Option<crate::home::PolicyGate>,
 }
 
 /// What a release is asked and answers, against the reference that it came with.
@@ -77,7 +79,15 @@ impl Runners {
             asked: Mutex::default(),
             signatures: Mutex::default(),
             files: RwLock::default(),
+            policy: None,
         }
+    }
+
+    /// The same, loading only the releases that a company policy allows.
+    #[must_use]
+    pub fn under(mut self, policy: crate::home::PolicyGate) -> Self {
+        self.policy = Some(policy);
+        self
     }
 
     /// To be held while files are taken in that nothing in the ledger names yet: nobody removes them meanwhile.
@@ -377,6 +387,12 @@ impl Runners {
 
     async fn spec_of(&self, builder: &RunnerBuilder, id: RecordId) -> Result<RunnerSpec, CommandError> {
         let release = self.release(id)?;
+        if let (Some(policy), Some(view)) = (
+            &self.policy,
+            catalogue::release(&self.store, &id).map_err(storage)?,
+        ) {
+            policy.check(&view)?;
+        }
         if !blobs::is_complete(&self.store, &id).map_err(storage)? {
             let name = format!("{}@{}", release.name, release.version);
             let message = format!(

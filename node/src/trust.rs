@@ -11,9 +11,20 @@ const LOOK: Duration = Duration::from_secs(2);
 /// trusts. A file that cannot be read changes nothing, and is said once.
 pub(crate) async fn follow(handle: NodeHandle) {
     let (mut known, mut readable) = (handle.home.trust.clone(), true);
+    let mut policy = None;
+    let mut logged = None;
     let mut looks = tokio::time::interval(LOOK);
     loop {
         looks.tick().await;
+        let text = handle.home.policy_text();
+        if logged.as_ref() != Some(&text) {
+            logged = handle.log_policy(text.clone()).await.ok().map(|()| text);
+        }
+        let current = crate::home::read_policy(handle.home.path());
+        if policy.as_ref() != Some(&current) {
+            let command = fieldmark_node_core::io::Command::CompanyPolicy(current.clone());
+            policy = handle.command(command).await.ok().map(|_| current);
+        }
         match handle.home.trust_now() {
             Ok(now) if now == known => readable = true,
             Ok(now) => {

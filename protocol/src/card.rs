@@ -9,6 +9,12 @@ use serde::{Deserialize, Serialize};
 /// Most bytes of a card.
 pub const CARD_BYTES_MAX: usize = 1024 * 1024;
 
+/// Licences that allow anyone to redistribute a model for any purpose, by their identifiers on the Hugging Face Hub.
+const OPEN_LICENSES: &str = "afl-3.0 agpl-3.0 apache-2.0 artistic-2.0 bsd bsd-2-clause bsd-3-clause bsd-3-clause-clear bsl-1.0 \
+    cc-by-2.0 cc-by-2.5 cc-by-3.0 cc-by-4.0 cc-by-sa-3.0 cc-by-sa-4.0 cc0-1.0 cdla-permissive-1.0 cdla-permissive-2.0 \
+    cdla-sharing-1.0 ecl-2.0 epl-1.0 epl-2.0 eupl-1.1 eupl-1.2 gpl gpl-2.0 gpl-3.0 isc lgpl lgpl-2.1 lgpl-3.0 mit mpl-2.0 ms-pl \
+    ncsa odbl odc-by openmdw-1.0 osl-3.0 pddl postgresql unlicense wtfpl zlib";
+
 /// The licence in a generated card, until the author chooses one.
 pub const UNSTATED: &str = "unstated";
 /// What it says in place of the first paragraph.
@@ -227,6 +233,17 @@ fn anchor(header: &str) -> Option<&str> {
     })
 }
 
+/// Whether a card's licence, or each of several, is a standard open one.
+#[must_use]
+pub fn is_open_license(license: &str) -> bool {
+    let is_open = |name: &str| {
+        OPEN_LICENSES
+            .split(' ')
+            .any(|open| open.eq_ignore_ascii_case(name))
+    };
+    license.split(" AND ").all(is_open)
+}
+
 fn license(licenses: Vec<String>, name: &str) -> Result<String, CardError> {
     match licenses.as_slice() {
         [] => Err(CardError::NoLicense),
@@ -253,6 +270,27 @@ pub fn placeholders(text: &str) -> Vec<String> {
         }
     }
     found
+}
+
+/// Whether the header has `gated:` with any value but `false`. Hugging Face also writes `auto` and `manual`.
+#[must_use]
+pub fn is_gated(text: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Gate {
+        #[serde(default)]
+        gated: serde_norway::Value,
+    }
+    let header = split(text).filter(|(header, _)| anchor(header).is_none());
+    let Some((header, _)) = header else {
+        return false;
+    };
+    match serde_norway::from_str(header).map(|gate: Gate| gate.gated) {
+        Ok(serde_norway::Value::Null | serde_norway::Value::Bool(false)) => false,
+        Ok(serde_norway::Value::String(word)) => {
+            !["false", "no", "off"].contains(&word.to_lowercase().as_str())
+        }
+        _ => true,
+    }
 }
 
 /// The text below the YAML header, for showing the card.
@@ -287,6 +325,26 @@ fn summary(body: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_spelling_of_gated_is_recognised() {
+        let gated = |line: &str| is_gated(&format!("---\nlicense: mit\n{line}\n---\ngated: true\n"));
+        for value in [
+            "true",
+            "True",
+            "yes",
+            "auto",
+            "manual",
+            "'true'",
+            "1",
+            "true\ngated: false",
+        ] {
+            assert!(gated(&format!("gated: {value}")), "{value}");
+        }
+        for line in ["", "gated:", "gated: false", "gated: No", "# gated: true"] {
+            assert!(!gated(line), "{line}");
+        }
+    }
 
     #[test]
     fn a_card_without_a_header_or_licence_says_what_to_add() {

@@ -125,6 +125,27 @@ id!(
     PublicKey,
     32
 );
+
+/// Hex digits of a fingerprint. Finding a key with a given one takes about 2^80 attempts.
+pub const FINGERPRINT_DIGITS: usize = 20;
+
+impl PublicKey {
+    /// The start of the key by which people distinguish identities of the same name.
+    #[must_use]
+    pub fn fingerprint(&self) -> String {
+        let mut text = self.to_string();
+        text.truncate(FINGERPRINT_DIGITS);
+        text
+    }
+
+    /// Whether a text is a fingerprint or a longer part of a key. Such a text never means a name, because anyone can choose
+    /// another identity's fingerprint as their name.
+    #[must_use]
+    pub fn is_fingerprint(text: &str) -> bool {
+        (FINGERPRINT_DIGITS..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
+}
+
 id!(
     /// BLAKE3 of a record's signed header bytes.
     RecordId,

@@ -26,6 +26,8 @@ pub enum Domain {
     /// A message of a node to a webhook.
     Webhook,
     Invite,
+    /// A licence acceptance, an access request or a decision on it.
+    Access,
 }
 
 impl Domain {
@@ -38,6 +40,7 @@ impl Domain {
             Self::Possession => b"fieldmark/v1/possession\0",
             Self::Webhook => b"fieldmark/v1/webhook\0",
             Self::Invite => b"fieldmark/v1/invite\0",
+            Self::Access => b"fieldmark/v1/access\0",
         }
     }
 

@@ -4,6 +4,7 @@
 //! Bytes from peers, files and users enter through constructors that check every bound and return an
 //! error; a value of a type in this package is valid. Nothing here reads a clock, a file or a socket.
 
+pub mod access;
 pub mod address;
 pub mod aggregation;
 pub mod campaign;

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use crate::card::{Card, CardError};
-use crate::release::{Artifact, Release, ReleaseError};
+use crate::release::{Artifact, LANGUAGE_BYTES_MAX, LANGUAGES_MAX, Release, ReleaseError};
 use crate::task::SCORER_VERSION;
 use crate::{RecordId, Runtime};
 
@@ -153,7 +153,9 @@ impl Manifest {
     ) -> Result<Release, ManifestError> {
         let card = Card::parse(card)?;
         artifacts.sort_by(|a, b| a.path.cmp(&b.path));
-        let release = Release {
+        let languages = card.languages.into_iter();
+        let languages = languages.filter(|code| code.len() <= LANGUAGE_BYTES_MAX);
+        let mut release = Release {
             name: self.model.name.clone(),
             version: self.model.version.clone(),
             runtime: self.model.runtime.clone(),
@@ -176,7 +178,13 @@ impl Manifest {
             trained: None,
             measured_from: self.measured_from(),
             origin: None,
+            restriction: None,
+            languages: languages.take(LANGUAGES_MAX).collect(),
         };
+        // Languages only help searches, and the card has them too.
+        if matches!(release.check(), Err(ReleaseError::TooLong { .. })) {
+            release.languages.clear();
+        }
         release.check()?;
         self.check_adapters(&release)?;
         Ok(release)

@@ -40,11 +40,13 @@ pub enum Kind {
     Endorsement,
     Checkpoint,
     Participation,
+    /// A release whose weights need a grant. It is a kind of its own so that earlier versions never fetch or serve it.
+    RestrictedRelease,
     Unknown(u32),
 }
 
 /// The kinds with their numbers on the wire, which never change.
-const KINDS: [(u32, Kind, &str); 18] = [
+const KINDS: [(u32, Kind, &str); 19] = [
     (1, Kind::Profile, "profile"),
     (2, Kind::NodeCertificate, "node-certificate"),
     (3, Kind::NodeRevocation, "node-revocation"),
@@ -63,6 +65,7 @@ const KINDS: [(u32, Kind, &str); 18] = [
     (16, Kind::Endorsement, "endorsement"),
     (17, Kind::Checkpoint, "checkpoint"),
     (18, Kind::Participation, "participation"),
+    (19, Kind::RestrictedRelease, "restricted-release"),
 ];
 
 impl Kind {

@@ -13,8 +13,10 @@ use crate::{RecordId, Runtime, wire};
 mod example;
 mod labels;
 mod origin;
+mod restriction;
 
 pub use origin::HubOrigin;
+pub use restriction::{Access, LICENSE_BYTES_MAX, MIRRORS_MAX, Restriction};
 
 /// Most files of a package.
 pub const ARTIFACTS_MAX: usize = 64;
@@ -30,6 +32,10 @@ const BINS_MAX: usize = 50;
 pub const INPUT_BINS_MAX: usize = 10;
 /// Most labels of a model.
 pub const LABELS_MAX: usize = 1024;
+/// Most languages of a release.
+pub const LANGUAGES_MAX: usize = 256;
+/// Longest language code, in bytes.
+pub const LANGUAGE_BYTES_MAX: usize = 35;
 /// Longest label or tag, in bytes.
 const LABEL_BYTES_MAX: usize = 128;
 
@@ -101,6 +107,9 @@ pub enum ReleaseError {
     /// The packed labels are none.
     #[error("the packed labels cannot be unpacked")]
     Labels,
+    /// The terms of a restricted release contradict themselves or its files.
+    #[error("invalid access terms: {0}")]
+    Restriction(&'static str),
     /// The entry is not among the artifacts.
     #[error("entry '{0}' is not among the artifacts")]
     Entry(String),
@@ -160,6 +169,10 @@ pub struct Release {
     pub measured_from: u32,
     /// Where the model was imported from, if it is republished.
     pub origin: Option<HubOrigin>,
+    /// Who may download its weights; `None` if anyone may.
+    pub restriction: Option<Restriction>,
+    /// Language codes from the card.
+    pub languages: Vec<String>,
 }
 
 impl Release {
@@ -208,6 +221,11 @@ impl Release {
         text::free("the card's task", &self.task, 128)?;
         text::free("the summary", &self.summary, 1024)?;
         self.origin.iter().try_for_each(HubOrigin::check)?;
+        count("languages", 0, LANGUAGES_MAX, self.languages.len())?;
+        for language in &self.languages {
+            text::free("a language", language, LANGUAGE_BYTES_MAX)?;
+        }
+        self.check_restriction()?;
         self.check_length()
     }
 
@@ -426,6 +444,8 @@ fn from_wire(wire: wire::Release) -> Result<Release, ReleaseError> {
         trained,
         measured_from: wire.measured_from,
         origin: wire.origin.map(Into::into),
+        restriction: wire.restriction.map(TryInto::try_into).transpose()?,
+        languages: wire.languages,
     })
 }
 
@@ -470,6 +490,8 @@ fn to_wire(release: &Release) -> wire::Release {
         trained: release.trained.map(RecordId::to_vec).unwrap_or_default(),
         measured_from: release.measured_from,
         origin: release.origin.clone().map(Into::into),
+        restriction: release.restriction.as_ref().map(Into::into),
+        languages: release.languages.clone(),
     };
     if wire.encoded_len() > PAYLOAD_BYTES_MAX {
         wire.packed_labels = labels::pack(&wire.labels);

@@ -33,7 +33,9 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// Newest version of tasks. Those of version 2 are of models that programs of version 1 would measure differently; see
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
-pub const TASK_VERSION_MAX: u32 = 6;
+pub const TASK_VERSION_MAX: u32 = 7;
+/// Version of tasks that name a restricted release. Earlier nodes know neither such a release nor its publisher's terms.
+pub const RESTRICTED_VERSION: u32 = 7;
 /// Version from which a task scores every prediction as local evaluation does: free text by normalised exact match, and a tie
 /// between classes in favour of the model's first. It also brings external models, prompts, supplied scores, limits on a record's
 /// size, the failure rate, and feedback series with several models or slices. Only tasks for which any of this can make a difference carry it.

@@ -19,32 +19,54 @@ __all__ = [
     "Node",
     "Study",
     "Table",
+    "audit",
+    "deny_access",
     "evaluate",
     "feedback",
+    "grant_access",
     "invite",
     "join",
     "leaderboard",
+    "license_text",
+    "list_access",
     "predict",
     "publish",
+    "publisher",
     "pull",
+    "request_access",
+    "revoke_access",
     "search",
     "show",
     "simulate",
     "subscribe",
+    "task",
+    "tasks",
+    "verify_audit",
     "withdraw",
 ]
 __version__ = "0.2.0"
 
 _here = Node()
+audit = _here.audit
+deny_access = _here.deny_access
 evaluate = _here.evaluate
 feedback = _here.feedback
+grant_access = _here.grant_access
 invite = _here.invite
 join = _here.join
 leaderboard = _here.leaderboard
+license_text = _here.license_text
+list_access = _here.list_access
 predict = _here.predict
 publish = _here.publish
 pull = _here.pull
+request_access = _here.request_access
+revoke_access = _here.revoke_access
 search = _here.search
 show = _here.show
+publisher = _here.publisher
+tasks = _here.tasks
+task = _here.task
 subscribe = _here.subscribe
+verify_audit = _here.verify_audit
 withdraw = _here.withdraw

@@ -1,13 +1,14 @@
 """Python interface to a local node, built on the command line."""
 
+import datetime
 import os
 import re
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from fieldmark import exporting, lifetime, packages, recording
+from fieldmark import exporting, lifetime, packages, recording, searching
 from fieldmark.evaluation import Evaluation
 from fieldmark.program import FieldmarkError, ask, several
 from fieldmark.table import Row, Table
@@ -35,23 +36,39 @@ class Node:
         """Uses the data directory `home`, or by default the same one as the command line."""
         self._home = [] if home is None else ["--home", os.path.abspath(home)]
 
-    def search(self, text: str = "", *, tag: str | None = None) -> Table:
-        """Searches the names and summaries of the releases known to the node, and returns the matches, newest first.
+    def search(
+        self,
+        text: str = "",
+        *,
+        tag: str | None = None,
+        task: str | Iterable[str] = (),
+        language: str | Iterable[str] = (),
+        license: str | Iterable[str] = (),
+        runtime: str | Iterable[str] = (),
+        size_max: int | str | None = None,
+        access: str | Iterable[str] = (),
+        author: str | Iterable[str] = (),
+        fits: bool = False,
+        sort: Literal["relevance", "field", "newest", "size"] = "relevance",
+        limit: int = 100,
+        offset: int = 0,
+    ) -> Table:
+        """Searches the releases known to the node and their model cards. A filter with several values matches any of them.
+
+        `size_max` is in bytes, or a text such as "500MB". `fits` keeps the releases that fit this machine. A release with
+        results on a trusted leaderboard has the columns `leaderboard`, `rank`, `score` and others, which are None for the rest.
+        With `sort="field"` it has a row for each of its leaderboards. Scores of different leaderboards are not comparable.
 
         >>> fieldmark.search("handwritten network", tag="cnn")[0]["license"]
         'apache-2.0'
+        >>> fieldmark.search(task="image-classification", license=["apache-2.0", "mit"])[0]["rank"]
+        1
         """
-        found = self._ask("search", text, *_option("tag", tag))
-        return Table(
-            {
-                "model": f"{release['name']}@{release['version']}",
-                "author": release["author_name"] or release["author"][:10],
-                "license": release["license"],
-                "summary": release["summary"],
-                "release": release["id"],
-            }
-            for release in found["releases"]
-        )
+        lists = {"task": task, "language": language, "license": license, "runtime": runtime, "access": access, "author": author}
+        options = [f"--{name}={value}" for name, values in lists.items() for value in several(values)]
+        options += [*_option("tag", tag), *_option("size-max", size_max), *["--fits"] * fits]
+        found = self._ask("search", *options, f"--sort={sort}", f"--limit={limit}", f"--offset={offset}", "--", text)
+        return searching.table(found)
 
     def pull(self, model: str, *, out: StrPath | None = None) -> str:
         """Downloads a release and returns its `name@version`. If `out` is given, also copies its files to that directory.
@@ -62,12 +79,39 @@ class Node:
         return str(self._ask("pull", model, *_option("out", out))["name"])
 
     def show(self, model: str) -> Row:
-        """Returns a release's details: inputs, outputs, licence, files and model card.
+        """Returns a release's details: inputs, outputs, licence, files and model card, and also its `publisher`, field
+        `results`, `versions`, `open_issues`, access `terms` and the commands that `fetch` it.
 
         >>> fieldmark.show("digits-mlp")["license"]
         'apache-2.0'
         """
         return dict(self._ask("show", model))
+
+    def publisher(self, publisher: str) -> Row:
+        """Returns a publisher, by name, fingerprint or identity, with its `models` and its `namesakes`.
+
+        >>> len(fieldmark.publisher(fieldmark.show("digits-mlp")["author"])["publisher"]["fingerprint"])
+        20
+        """
+        return dict(self._ask("show", f"--publisher={publisher}"))
+
+    def tasks(self) -> Table:
+        """Returns the tasks that releases are published for, with their numbers of releases, leaderboards and open challenges.
+
+        >>> "image-classification" in [row["task"] for row in fieldmark.tasks()]
+        True
+        """
+        return Table(self._ask("show", "--task")["tasks"])
+
+    def task(self, task: str) -> Row:
+        """Returns a task's trusted `leaderboards` and `open_challenges`. Scores of different leaderboards are not comparable.
+
+        >>> fieldmark.task("image-classification")["releases"] > 0
+        True
+        """
+        if not task:
+            raise ValueError("the task is empty; tasks() lists the tasks")
+        return dict(self._ask("show", f"--task={task}"))
 
     def predict(
         self, data: Any, model: StrPath, *, range: tuple[float, float] | None = None, id: Any = None, slice: Any = None
@@ -257,6 +301,8 @@ class Node:
         license: str = "unstated",
         dry_run: bool = False,
         confirm_redistribution: bool = False,
+        access: str | None = None,
+        mirrors: Sequence[str] | None = None,
     ) -> str:
         """Publishes a model as a signed release and returns its `name@version`.
 
@@ -268,6 +314,9 @@ class Node:
         A package directory already contains all of this, so pass only its path. A name such as "hf:OWNER/NAME" or
         "ollama:NAME" is imported with its own card. If that model is gated, private or not openly licensed,
         `confirm_redistribution` must confirm that you may redistribute it.
+
+        `access` is "public", "request" or "feedback", and `mirrors` lists the identities that may also serve a restricted
+        release. Both default to those of the model's previous version; a new model is public.
 
         Warnings are printed before the release is signed. `dry_run` runs all checks and signs nothing.
 
@@ -293,6 +342,8 @@ class Node:
                 folder = packages.package(model, sample, name, scratch)
                 packages.describe(folder, card, version=version, license=license)
             flags = ["--dry-run"] * dry_run + ["--confirm-redistribution"] * confirm_redistribution
+            flags += [] if access is None else [f"--access={access}"]
+            flags += [] if mirrors is None else [f"--mirror={mirror}" for mirror in mirrors] or ["--no-mirrors"]
             published = self._ask("publish", *flags, folder)
         release = f"{published['name']}@{published['version']}"
         print(f"{release} passed all checks; nothing was signed." if dry_run else _spread(release, published), file=sys.stderr)
@@ -304,6 +355,46 @@ class Node:
         >>> fieldmark.withdraw("irises@1.0.0", "misclassifies a third of the flowers")
         """
         self._ask("withdraw", f"--reason={reason}", "--", model)
+
+    def license_text(self, model: str) -> str | None:
+        """Returns the licence text of a release, which `request_access` accepts, or None if it has no licence file."""
+        text: str | None = self._ask("access", "license", "--", model)["text"]
+        return text
+
+    def request_access(
+        self, model: str, *, accept_license: bool, message: str = "", challenge: str | None = None, wait: int | None = None
+    ) -> Row:
+        """Signs the hash of a restricted model's licence text and requests access. Returns a row of `list_access`.
+
+        The node sends the request until the publisher has it, but a node started by Python stops when Python exits.
+        `challenge` requests the automatic grant for a challenge's contributors. With `wait`, the call raises an error unless
+        access is granted within that many seconds.
+        """
+        options = [f"--message={message}", *_option("challenge", challenge), *_option("wait", wait)]
+        return _access(self._ask("access", "request", *["--accept-license"] * accept_license, *options, "--", model))
+
+    def grant_access(self, model: str, customer: str, *, days: float = 365, reason: str = "") -> Row:
+        """Grants a customer, given by name or fingerprint, access to all versions of your model. Replaces earlier grants."""
+        return _access(self._ask("access", "grant", f"--days={days}", f"--reason={reason}", "--", model, customer))
+
+    def deny_access(self, model: str, customer: str, *, reason: str = "") -> Row:
+        """Denies a customer's pending request."""
+        return _access(self._ask("access", "deny", f"--reason={reason}", "--", model, customer))
+
+    def revoke_access(self, model: str, customer: str, *, reason: str = "") -> Row:
+        """Ends a customer's access. The customer keeps the files that it has already downloaded."""
+        return _access(self._ask("access", "revoke", f"--reason={reason}", "--", model, customer))
+
+    def list_access(self, model: str | None = None) -> Table:
+        """Returns requests, grants and accepted licences, one row for each model and customer.
+
+        `state` is "requested", "granted", "license-not-accepted", "denied" or "ended". `delivered` is whether the other party
+        has confirmed everything in the row.
+
+        >>> len(fieldmark.list_access())
+        0
+        """
+        return Table(map(_access, self._ask("access", "list", *([] if model is None else ["--", model]))["access"]))
 
     def subscribe(self, model: str, *, history: bool = False) -> Table:
         """Subscribes to a model and returns the events since the last call: results, drift, issues and new releases.
@@ -382,6 +473,29 @@ class Node:
             for model in board["models"]
         )
 
+    def audit(self, *, since: str | datetime.date | None = None) -> Table:
+        """Returns the audit log, oldest entry first: what left this node, and changes to trust, policy and budgets.
+
+        `since` is a date, a time (in UTC unless it has an offset) or a duration such as "7d". No node is started.
+
+        >>> fieldmark.audit(since="2020-01-01")[0]["action"]
+        'log-start'
+        """
+        return Table(ask([*self._home, "audit", *_option("since", since)], lines=True))
+
+    def verify_audit(self, file: StrPath | None = None, *, head: str | None = None) -> Row:
+        """Verifies the hash chain of the audit log, or of a `file` from `fieldmark audit --format jsonl`.
+
+        Raises `FieldmarkError` with the code `broken-chain` if it is broken. Keep the result's `head` on another machine and
+        pass it later, to detect a log that was rewritten or truncated.
+
+        >>> fieldmark.verify_audit()["first"]
+        0
+        """
+        verify = "--verify" if file is None else f"--verify={os.fspath(file)}"
+        chain: Row = ask([*self._home, "audit", verify, *_option("head", head)])
+        return chain
+
     def _ask_about(self, models: list[str], *words: StrPath) -> Any:
         """Runs a command without a node, and falls back to the node if a release is not stored locally."""
         try:
@@ -406,6 +520,20 @@ class Node:
 
 def _option(name: str, value: object) -> list[str]:
     return [] if value is None else [f"--{name}={value}"]
+
+
+def _access(row: Row) -> Row:
+    """Returns one customer's row in the access table."""
+    return {
+        **{name: row[name] for name in ("model", "owner_name", "owner", "customer_name", "customer")},
+        "state": row["standing"]["state"],
+        "until_ms": row["standing"].get("until_ms"),
+        "pending": row["pending"],
+        "delivered": row["delivered"],
+        "license_hash": row["licenses"][-1]["license_hash"] if row["licenses"] else None,
+        "message": next((request["message"] for request in reversed(row["requests"]) if request["message"]), ""),
+        "reason": row["decisions"][-1]["reason"] if row["decisions"] else "",
+    }
 
 
 def _range(bounds: tuple[float, float] | None) -> str | None:
@@ -438,6 +566,8 @@ def _scores(model: Row) -> Row:
 
 def _spread(release: str, published: Row) -> str:
     """Describes where a newly published release can be downloaded from."""
+    if published.get("access", "public") != "public":
+        return f"{release} is restricted (access: {published['access']}). Its weights go only to identities with a grant."
     holders = [holder["name"] or holder["node_key"][:10] for holder in published["holders"]]
     if holders:
         return f"{release} is also available from {', '.join(holders)}."

@@ -36,8 +36,8 @@ def program(name: str = "fieldmark") -> Path:
     return Path(found)
 
 
-def ask(words: Sequence[str | os.PathLike[str]]) -> Any:
-    """Runs `fieldmark` with these arguments, showing its progress, and returns its parsed JSON output."""
+def ask(words: Sequence[str | os.PathLike[str]], *, lines: bool = False) -> Any:
+    """Runs `fieldmark` with these arguments, showing its progress, and returns its parsed JSON output or JSON `lines`."""
     said, progress = [], Progress()
     command = [program(), "--json", "--progress", *words]
     with (
@@ -61,6 +61,8 @@ def ask(words: Sequence[str | os.PathLike[str]]) -> Any:
         if asked.wait() != 0:
             raise error("".join(said), asked.returncode)
         answer.seek(0)
+        if lines:
+            return [json.loads(line) for line in answer]
         text = answer.read()
     return json.loads(text) if text.strip() else None
 

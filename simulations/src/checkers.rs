@@ -3,7 +3,9 @@
 //! Each checker is a function from [`Evidence`] to violations, and has a test that plants the bug it
 //! looks for. What can be seen in a single write is watched by the disk after each step instead.
 
+mod access;
 mod aggregation;
+pub(crate) mod audit;
 mod budgets;
 mod campaigns;
 mod committee;
@@ -28,6 +30,7 @@ use crate::ports::Truth;
 use crate::scenario::{Deed, Expect};
 use crate::secrecy::Secrets;
 use crate::workload::Posed;
+use crate::workload::market::Dealings;
 
 /// An honest node's disk after a run.
 #[derive(Debug, Clone)]
@@ -58,6 +61,7 @@ pub(crate) struct Evidence {
     pub(crate) receipts: BTreeMap<(BatchId, PublicKey), ReportId>,
     pub(crate) truth: Truth,
     pub(crate) posed: Option<Posed>,
+    pub(crate) dealings: Dealings,
     /// What owners allowed a campaign.
     pub(crate) epsilon_max: f64,
     pub(crate) trust: TrustPolicy,
@@ -116,14 +120,18 @@ impl Evidence {
 pub(crate) fn check(evidence: &Evidence) -> Violations {
     type Checker = fn(&Evidence) -> Result<Violations, StoreError>;
     type OfBatch = fn(&Evidence, &Task, &BatchView) -> Result<Violations, StoreError>;
-    let checkers: [(&str, Checker); 7] = [
+    let checkers: [(&str, Checker); 11] = [
         ("convergence", ledgers::converged),
         ("forks", ledgers::forks_are_proven),
         ("acknowledged records", ledgers::acknowledged_are_held),
+        ("audit", audit::logs_are_complete),
         ("boards", ledgers::boards_are_equal),
         ("outcome", ended_as_expected),
         ("secrecy", committee::nobody_learns_a_report),
         ("campaign", campaigns::anybody_can_recompute),
+        ("weights", access::weights_need_a_grant),
+        ("grants", access::decisions_survive),
+        ("customers", access::customers_are_confidential),
     ];
     let of_batches: [(&str, OfBatch); 7] = [
         ("reports", aggregation::reports_count_once),

@@ -102,6 +102,9 @@ pub struct Scenario {
     /// A campaign in the place of the challenge, with the numbers of that. Default none.
     #[serde(default)]
     pub campaign: Option<CampaignPlan>,
+    /// Makes the models restricted, and adds their customers. Default none.
+    #[serde(default)]
+    pub access: Option<AccessPlan>,
     /// When the network is in two.
     #[serde(default)]
     pub partition: Vec<Partition>,
@@ -231,6 +234,14 @@ pub struct CampaignPlan {
     /// Seeds in which its author stops it on the way, in percent: 0 to 100. Default 0.
     #[serde(default)]
     pub stopped_percent: u64,
+}
+
+/// Restricted models: by turns on request and for feedback, all with the first relay as their mirror.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AccessPlan {
+    /// Further relays that request every model: at least 1. It excludes `acquainted`, `bootstrap` and `campaign`.
+    pub customers: u64,
 }
 
 /// How a batch must end.
@@ -388,6 +399,18 @@ impl Scenario {
         self.nodes.saturating_sub(self.roles())
     }
 
+    /// The bounds of the optional sections. Customers are relays, beside the mirror, of a network in which models are published
+    /// for a challenge.
+    fn section_ranges(&self) -> impl Iterator<Item = (&'static str, u64, u64, u64)> {
+        let fits = !self.acquainted && self.bootstrap.is_none() && self.campaign.is_none();
+        let most = if fits { self.relays().saturating_sub(1) } else { 0 };
+        let share = |partition: &Partition| ("share_percent", 1, 50, partition.share_percent);
+        let customers = move |plan: &AccessPlan| ("customers", 1, most, plan.customers);
+        let drawn = self.draw.iter().flat_map(Draw::checks);
+        let shares = self.partition.iter().map(share);
+        shares.chain(drawn).chain(self.access.iter().map(customers))
+    }
+
     /// The first number out of its bounds: field, least, most, found.
     fn out_of_range(&self) -> Option<(&'static str, u64, u64, u64)> {
         let roles = self.roles();
@@ -451,12 +474,7 @@ impl Scenario {
             range("commits", crash.commits, 10_000);
             range("down_ms", crash.down_ms, self.duration_ms);
         }
-        checks.extend(
-            self.partition
-                .iter()
-                .map(|p| ("share_percent", 1, 50, p.share_percent)),
-        );
-        checks.extend(self.draw.iter().flat_map(Draw::checks));
+        checks.extend(self.section_ranges());
         checks
             .into_iter()
             .find(|(_, min, max, found)| found < min || found > max)

@@ -22,7 +22,10 @@ use crate::participant::{HostId, Participant, Role};
 use crate::ports::Ports;
 use crate::scenario::{CampaignPlan, ChallengePlan, Scenario};
 
+pub(crate) mod market;
 mod posing;
+
+use market::Market;
 
 /// How often users look at their nodes, in virtual milliseconds.
 pub(crate) const LOOK_MS: u64 = 200;
@@ -95,6 +98,7 @@ pub(crate) struct Workload {
     published: BTreeMap<HostId, RecordId>,
     models: usize,
     window: [u64; 2],
+    pub(crate) market: Market,
     pub(crate) posed: Option<Posed>,
     pub(crate) acknowledged: Vec<RecordId>,
     pub(crate) violations: Vec<String>,
@@ -153,6 +157,8 @@ impl Workload {
             published: models.iter().copied().enumerate().collect(),
             models: usize::try_from(scenario.researchers).unwrap_or(usize::MAX),
             window: [0; 2],
+            market: (scenario.access.as_ref())
+                .map_or_else(Market::default, |plan| Market::new(plan, seed, participants)),
             posed: None,
             acknowledged: Vec::new(),
             violations: Vec::new(),
@@ -174,7 +180,7 @@ impl Workload {
         hosts: &[Host],
         ports: &Ports,
     ) -> Result<Vec<(HostId, CommandId, Command)>, StoreError> {
-        let mut asked = Vec::new();
+        let mut asked = self.market.look(now, hosts, self.posed)?;
         for at in 0..self.plans.len() {
             let Some(plan) = self.plans.get(at) else { continue };
             let (host, action, thinks_ms) = (plan.host, plan.action, plan.thinks_ms);
@@ -187,7 +193,7 @@ impl Workload {
                 continue;
             };
             if action == Action::Join && !thinking {
-                if self.may_join(user)? {
+                if self.may_join(user, now)? {
                     self.advance(at, Progress::Thinking(now + thinks_ms));
                 }
                 continue;
@@ -208,14 +214,15 @@ impl Workload {
         }
     }
 
-    /// Whether a company's node knows the task and its data.
-    fn may_join(&self, user: &Host) -> Result<bool, StoreError> {
+    /// Whether a company's node knows the task and its data, and has its grants or can no longer get them.
+    fn may_join(&self, user: &Host, now: u64) -> Result<bool, StoreError> {
         let Some(posed) = self.posed else { return Ok(false) };
         let known = match posed.task {
             Some(task) => tasks::task(user.disk(), &task)?.is_some(),
             None => ledger_campaigns::campaign(user.disk(), &posed.challenge)?.is_some(),
         };
-        Ok(known && fieldmark_node_core::datasets::dataset(user.disk(), "field")?.is_some())
+        let is_decided = self.market.has_access(user, now)? || user.clock(now) >= posed.closes_at_ms;
+        Ok(known && is_decided && fieldmark_node_core::datasets::dataset(user.disk(), "field")?.is_some())
     }
 
     fn command(
@@ -228,7 +235,10 @@ impl Workload {
     ) -> Result<Option<Command>, StoreError> {
         Ok(match (action, user.participant.role) {
             (Action::Publish, Role::Researcher(number)) => {
-                Some(Command::Publish(release(&format!("model-{number}"))))
+                let restricted = self.market.release_of(user.participant.identity());
+                Some(Command::Publish(
+                    restricted.unwrap_or_else(|| release(&format!("model-{number}"))),
+                ))
             }
             (Action::Publish, Role::Face { half, .. }) => Some(Command::Publish(equivocator::story(
                 release(&user.participant.name),
@@ -279,6 +289,7 @@ impl Workload {
         id: CommandId,
         result: Result<Reply, CommandError>,
     ) {
+        self.market.replied(now, id, result.as_ref().err());
         let Some(at) = self
             .plans
             .iter()
@@ -299,6 +310,10 @@ impl Workload {
             (_, Ok(_)) => {}
             // A campaign that was over before somebody joined or stopped it.
             (Action::Join | Action::Stop, Err(_)) if self.campaign.is_some() => {}
+            // A publisher's agreement has not reached the operator yet.
+            (Action::Create, Err(error)) if error.message.contains("has not agreed") => {
+                self.advance(at, Progress::Due(now + LEAD_MS));
+            }
             // A company that learnt of the task too late.
             (Action::Join, Err(_)) if host.clock(now) + SKEW_MS >= self.window[1] => {}
             (_, Err(error)) => {
@@ -312,6 +327,7 @@ impl Workload {
         match (action, role, ids) {
             (Action::Publish, Role::Researcher(_), [release]) => {
                 self.published.insert(host, *release);
+                self.market.published(host, *release);
             }
             (Action::Create, _, [challenge, task]) => {
                 let [opens_at_ms, closes_at_ms] = self.window;
@@ -336,6 +352,7 @@ impl Workload {
 
     /// A node started again: what it was asked and did not answer is asked again.
     pub(crate) fn restarted(&mut self, host: HostId, now: u64) {
+        self.market.restarted(host, now);
         let draws = &mut self.draws;
         for plan in self.plans.iter_mut().filter(|plan| plan.host == host) {
             if let Progress::Asked(_) = plan.progress {
@@ -384,5 +401,7 @@ pub(crate) fn release(name: &str) -> Release {
         trained: None,
         measured_from: 0,
         origin: None,
+        restriction: None,
+        languages: Vec::new(),
     }
 }

@@ -474,6 +474,8 @@ fn command_name(command: &fieldmark_node_core::io::Command) -> &'static str {
         Command::CreateChallenge { .. } => "create a challenge",
         Command::AddDataset { .. } => "add a dataset",
         Command::Join { .. } => "join",
+        Command::Access(_) => "access",
+        Command::Pull { .. } => "pull",
         _ => "other",
     }
 }

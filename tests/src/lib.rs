@@ -1,5 +1,6 @@
 //! What the end-to-end tests use beside the parts of the demo, which drive Fieldmark from outside.
 
+mod audit;
 mod browser;
 mod consortium;
 mod crowd;
@@ -11,6 +12,7 @@ mod python;
 mod server;
 mod torchscript;
 
+pub use audit::{audit_log, audited};
 pub use browser::{Browser, CHROMIUM, FileServer, Page};
 pub use consortium::{COMPANIES, Consortium, OPERATOR};
 pub use crowd::{Crowd, two_class_package};

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use fieldmark_api::releases::Sort;
 use fieldmark_node_data::Range;
 use fieldmark_package::{Allowance, Bytes, ComputeDevice};
 
@@ -37,12 +38,19 @@ pub(crate) enum ModelAction {
         after_help = "Examples:\n  fieldmark publish models/digits-cnn --dry-run\n  fieldmark publish models/digits-cnn"
     )]
     Publish(Publish),
-    /// Search the releases known to this node
-    #[command(after_help = "Example:\n  fieldmark search digits --tag image-classification")]
+    /// Search releases and their model cards, with field results
+    ///
+    /// A LIST is separated by commas and matches any of its values. Field results come from committees that you trust; scores of
+    /// different leaderboards are not comparable.
+    #[command(
+        after_help = "Examples:\n  fieldmark search handwritten digits\n  fieldmark search --task text-classification --license apache-2.0,mit --fits --sort field"
+    )]
     Search(Search),
-    /// Show a release's details
-    #[command(after_help = "Example:\n  fieldmark show digits-cnn@1.0.0")]
-    Show(Reference),
+    /// Show a release with its card and field results, a publisher, or a task
+    #[command(
+        after_help = "Examples:\n  fieldmark show digits-cnn@1.0.0\n  fieldmark show --publisher ada\n  fieldmark show --task text-classification"
+    )]
+    Show(Show),
     /// Download a release
     ///
     /// From then on, the model's name refers to this release on this machine.
@@ -119,25 +127,71 @@ pub(crate) struct Publish {
     /// Confirm that you may redistribute an imported model that is gated, private or not openly licensed
     #[arg(long)]
     pub(crate) confirm_redistribution: bool,
+    /// Who may download the weights: public, request or feedback [default: as the previous version, or public]
+    #[arg(long, value_name = "ACCESS")]
+    pub(crate) access: Option<fieldmark_protocol::release::Access>,
+    /// Identity whose nodes may also serve a restricted release; repeatable [default: as the previous version]
+    #[arg(long = "mirror", value_name = "IDENTITY")]
+    pub(crate) mirrors: Vec<fieldmark_protocol::PublicKey>,
+    /// Do not keep the mirrors of the previous version
+    #[arg(long, conflicts_with = "mirrors")]
+    pub(crate) no_mirrors: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct Search {
-    /// Search terms, matched against names and summaries [default: list all releases]
-    pub(crate) text: Option<String>,
+    /// Search terms, matched against names, summaries, tags, authors and model cards [default: list all releases]
+    #[arg(value_name = "TEXT")]
+    pub(crate) text: Vec<String>,
     /// Show only releases with this tag
     #[arg(long)]
     pub(crate) tag: Option<String>,
-    /// Maximum number of results, newest first
+    /// Tasks, such as text-classification
+    #[arg(long, value_name = "LIST")]
+    pub(crate) task: Vec<String>,
+    /// Languages, such as en,de
+    #[arg(long, value_name = "LIST")]
+    pub(crate) language: Vec<String>,
+    /// Licences, such as apache-2.0,mit
+    #[arg(long, alias = "licence", value_name = "LIST")]
+    pub(crate) license: Vec<String>,
+    /// Runtimes: torchscript, onnx, gguf, transformers or python
+    #[arg(long, value_name = "LIST")]
+    pub(crate) runtime: Vec<String>,
+    /// Maximum size of a release's files, such as 500MB or 2GiB
+    #[arg(long, value_name = "SIZE")]
+    pub(crate) size_max: Option<String>,
+    /// Access terms: public, request or feedback
+    #[arg(long, value_name = "LIST")]
+    pub(crate) access: Vec<String>,
+    /// Publishers, by name or fingerprint
+    #[arg(long, value_name = "LIST")]
+    pub(crate) author: Vec<String>,
+    /// Show only releases that fit this machine's memory and installed runtimes
+    #[arg(long)]
+    pub(crate) fits: bool,
+    /// Order of the results; field groups them by leaderboard
+    #[arg(long, value_name = "ORDER", default_value = "relevance", value_parser = Sort::ALL.map(Sort::name))]
+    pub(crate) sort: String,
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = 100)]
     pub(crate) limit: usize,
+    /// Number of results to skip
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    pub(crate) offset: usize,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Reference {
+pub(crate) struct Show {
     /// Release: name, name@version, author/name or ID prefix
-    #[arg(value_name = "MODEL")]
-    pub(crate) reference: String,
+    #[arg(value_name = "MODEL", required_unless_present_any = ["publisher", "task"])]
+    pub(crate) reference: Option<String>,
+    /// Show a publisher instead: its name, fingerprint or identity
+    #[arg(long, value_name = "PUBLISHER", conflicts_with_all = ["reference", "task"])]
+    pub(crate) publisher: Option<String>,
+    /// Show a task's leaderboards and open challenges instead; without a value, list the tasks
+    #[arg(long, value_name = "TASK", num_args = 0..=1, default_missing_value = "", conflicts_with = "reference")]
+    pub(crate) task: Option<String>,
 }
 
 #[derive(Debug, Args)]

@@ -38,13 +38,14 @@ pub(crate) enum IdentityAction {
     /// Back up the identity to a passphrase-encrypted file
     #[command(after_help = "Examples:\n  fieldmark identity backup acme.backup\n  \
                       fieldmark identity backup acme.backup --passphrase-file secret.txt\n\n\
-                      The backup does not include privacy budgets, which are tracked per data directory.")]
+                      The backup includes the audit log, access grants and policy.toml. It does not include privacy \
+                      budgets, which are tracked per data directory.")]
     Backup(BackupFile),
     /// Create a data directory from a backup, with a new node key
     #[command(after_help = "Example:\n  fieldmark identity restore acme.backup\n\n\
                       The new data directory has no record of spent privacy budget. To avoid spending it twice, register \
                       previously used data with only its remaining budget: `fieldmark data add --epsilon`.")]
-    Restore(BackupFile),
+    Restore(Restore),
     /// Resynchronise a data directory that was restored from a copy
     ///
     /// Before the node signs anything new, it fetches the records that it signed after the copy was made.
@@ -68,6 +69,15 @@ pub(crate) struct BackupFile {
     /// Read the passphrase from the first line of this file [default: $FIELDMARK_PASSPHRASE, or a terminal prompt]
     #[arg(long, value_name = "FILE")]
     pub(crate) passphrase_file: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    #[command(flatten)]
+    pub(crate) backup: BackupFile,
+    /// Leave out the audit log, access grants and policy.toml
+    #[arg(long)]
+    pub(crate) identity_only: bool,
 }
 
 #[derive(Debug, Args)]

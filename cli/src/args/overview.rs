@@ -18,6 +18,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "search",
             "pull",
             "publish",
+            "access",
             "issue",
             "subscribe",
             "unsubscribe",
@@ -32,7 +33,9 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ("Training and feedback", &["campaign", "feedback", "label"]),
     (
         "Node and network",
-        &["init", "node", "join", "invite", "trust", "endorse", "identity"],
+        &[
+            "init", "node", "join", "invite", "trust", "policy", "audit", "endorse", "identity",
+        ],
     ),
     ("Other", &["demo", "doctor", "privacy", "completions"]),
 ];

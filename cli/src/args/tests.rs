@@ -76,6 +76,15 @@ fn every_example_parses() {
     examples(&Cli::command(), &mut found);
     assert!(found.len() > 20, "{found:?}");
     for line in &found {
+        // Quoted text is one word.
+        let mut is_quoted = false;
+        let line = &line.replace(
+            |c| {
+                is_quoted ^= c == '"';
+                is_quoted && c == ' '
+            },
+            "_",
+        );
         assert!(parse(line).is_ok(), "{line}: {:?}", parse(line).unwrap_err());
     }
 }

@@ -56,7 +56,8 @@ fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Result<()> {
 
 fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
     let is_empty = |found: &Campaigns| found.campaigns.is_empty();
-    let found = Client::connect(global)?.get_patiently("campaigns", is_empty)?;
+    let client = Client::connect(global)?;
+    let found = client.get_patiently("campaigns", is_empty)?;
     out.result(&found, || {
         if found.campaigns.is_empty() {
             return "no campaigns found".to_owned();
@@ -88,7 +89,9 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
             "id",
         ];
         text::table(&header, &rows)
-    })
+    })?;
+    super::publishers::note_namesakes(&client, found.campaigns.iter().map(|row| row.author), out);
+    Ok(())
 }
 
 /// A number rounded up to a hundredth, so that it is enough.

@@ -38,7 +38,8 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
 
 fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
     let is_empty = |found: &Challenges| found.challenges.is_empty();
-    let found = Client::connect(global)?.get_patiently("challenges", is_empty)?;
+    let client = Client::connect(global)?;
+    let found = client.get_patiently("challenges", is_empty)?;
     out.result(&found, || {
         if found.challenges.is_empty() {
             return "no challenges found".to_owned();
@@ -74,13 +75,19 @@ fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
             ],
             &rows,
         )
-    })
+    })?;
+    super::publishers::note_namesakes(&client, found.challenges.iter().map(|row| row.operator), out);
+    Ok(())
 }
 
 fn show(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
     let path = format!("challenges/{}", encoded(reference));
-    let found = Client::connect(global)?.get::<ChallengeDetail>(&path)?;
-    out.result(&found, || show_text(&found, &data_option(global)))
+    let client = Client::connect(global)?;
+    let found = client.get::<ChallengeDetail>(&path)?;
+    out.result(&found, || show_text(&found, &data_option(global)))?;
+    let committee = found.committee.iter().map(|seat| seat.identity);
+    super::publishers::note_namesakes(&client, committee.chain([found.row.operator]), out);
+    Ok(())
 }
 
 fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
@@ -247,7 +254,7 @@ fn eligible(challenge: &ChallengeDetail) -> String {
 fn seat(seat: &ChallengeSeat) -> Vec<String> {
     vec![
         seat.name.clone().unwrap_or_default(),
-        seat.identity.short(),
+        seat.identity.fingerprint(),
         text::yes(seat.trusted).to_owned(),
         text::yes(seat.transcript).to_owned(),
         text::yes(seat.committed).to_owned(),

@@ -145,6 +145,9 @@ fn data_folder(dir: &Path, checks: &mut Vec<Check>) -> Option<Home> {
                 let detail = "no trusted aggregators, so this node will not contribute to any challenge";
                 checks.push(Check::bad("trust policy", detail, Some(fix)).optional());
             }
+            if let Err(error) = fieldmark_node::home::read_policy(dir).rules() {
+                checks.push(Check::bad("company policy", error.message, None));
+            }
             Some(home)
         }
         Err(error) => {

@@ -23,10 +23,12 @@ pub(crate) fn endorse(global: &Global, args: &Endorse, out: &Output) -> anyhow::
             u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
         }
     };
-    let identity: PublicKey = args.identity.parse().map_err(|error| {
-        let message = format!("{error}; an identity is 64 hex digits, as printed by `fieldmark init`");
-        Failure::new(Exit::Failed, "invalid", message)
-    })?;
+    let identity: PublicKey = super::publishers::expand(global, &args.identity)?
+        .parse()
+        .map_err(|error| {
+            let message = format!("{error}; an identity is 64 hex digits, as printed by `fieldmark init`");
+            Failure::new(Exit::Failed, "invalid", message)
+        })?;
     let body = Ask {
         identity,
         role: Some(args.role.clone()),
@@ -42,7 +44,7 @@ pub(crate) fn endorse(global: &Global, args: &Endorse, out: &Output) -> anyhow::
         };
         format!(
             "this identity {word} {} as {}; record {}",
-            identity.short(),
+            identity.fingerprint(),
             args.role,
             signed.endorsement
         )

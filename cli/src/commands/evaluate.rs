@@ -51,6 +51,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         .map(fieldmark_imports::PredictionsWriter::check)
         .transpose()?;
     let traffic = Traffic::prepare(global, &mut request, out)?;
+    super::audit::events::data_transfer(global, "evaluate", &options.send_data_to, args.dataset.as_deref())?;
     let is_packaged = fieldmark_pipeline::is_packaged(&*host, &request)?;
     if let Some(path) = options
         .save_task

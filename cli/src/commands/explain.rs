@@ -47,6 +47,7 @@ pub(crate) fn explain(global: &Global, args: &Explain, out: &Output) -> anyhow::
         regions: args.regions,
         view: args.view.clone(),
     };
+    super::audit::events::data_transfer(global, "explain", &args.send_data_to, args.dataset.as_deref())?;
     let report = explain::explain(&host::new(global, &args.runner, out), &request, options)?;
     for note in &report.notes {
         out.note(&plain(note));

@@ -1,4 +1,4 @@
-//! `init` and `trust`: the data folder. Both work without a node, but for names that a challenge lists.
+//! `init` and `trust`: the data folder. Both work without a node, except for names and fingerprints.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::trust::TrustPolicy;
 use serde_json::json;
 
+use super::audit::events;
 use super::invite::quoted;
 use crate::args::{Global, Init, RoleArg, Trust, TrustAction, TrustAdd};
 use crate::client::{Client, data_dir, encoded};
@@ -25,16 +26,20 @@ pub(crate) fn init(global: &Global, args: &Init, out: &Output) -> anyhow::Result
         RoleArg::Contributor => Role::Contributor,
         RoleArg::Provider => Role::Provider,
     };
+    let trust = TrustPolicy {
+        aggregators: keys(&args.trust)?.into_iter().collect(),
+        ..TrustPolicy::default()
+    };
     let options = InitOptions {
         name: args.name.clone(),
         network: Some(args.network.clone()),
         roles: args.role.iter().map(role).collect(),
-        trust: TrustPolicy {
-            aggregators: keys(&args.trust)?.into_iter().collect(),
-            ..TrustPolicy::default()
-        },
+        trust: TrustPolicy::default(),
     };
-    let home = Home::create(&dir, options)?;
+    let mut home = Home::create(&dir, options)?;
+    if !args.trust.is_empty() {
+        events::save_trust(&mut home, trust, out)?;
+    }
     let (_, hpke) = seal::keypair(&home.hpke_seed);
     let (identity, node_key) = (home.identity.public(), home.node_key.public());
     let data = std::path::absolute(&dir).with_context(|| format!("{}: no such path", dir.display()))?;
@@ -71,7 +76,7 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
             chosen(&mut policy, args.author, args.models_by).extend(identities);
         }
         TrustAction::Remove(args) => {
-            for key in keys(&args.identities.identities)? {
+            for key in keys(&expanded(global, &args.identities.identities)?)? {
                 if !chosen(&mut policy, args.author, args.models_by).remove(&key) {
                     return Err(Failure::not_found(format!(
                         "{key} is not trusted; see `fieldmark trust list`"
@@ -82,7 +87,7 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
         }
         TrustAction::List => return list(&policy, out),
     }
-    home.save_trust(policy.clone())?;
+    events::save_trust(&mut home, policy.clone(), out)?;
     list(&policy, out)?;
     Ok(())
 }
@@ -119,11 +124,20 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
     })
 }
 
-/// The identities that `trust add` means: in full, or by the names that a challenge's committee has.
+/// The texts, with keys in place of fingerprints.
+fn expanded(global: &Global, texts: &[String]) -> anyhow::Result<Vec<String>> {
+    texts
+        .iter()
+        .map(|text| super::publishers::expand(global, text))
+        .collect()
+}
+
+/// The identities that `trust add` means: in full, by fingerprint, or by the names that a challenge's committee has.
 fn named(global: &Global, args: &TrustAdd) -> anyhow::Result<Vec<PublicKey>> {
+    let identities = expanded(global, &args.identities)?;
     let in_full = |text: &String| text.parse::<PublicKey>().ok();
-    let Some(name) = args.identities.iter().find(|text| in_full(text).is_none()) else {
-        return Ok(args.identities.iter().filter_map(in_full).collect());
+    let Some(name) = identities.iter().find(|text| in_full(text).is_none()) else {
+        return Ok(identities.iter().filter_map(in_full).collect());
     };
     if args.author || args.models_by {
         let message = format!(
@@ -142,7 +156,7 @@ fn named(global: &Global, args: &TrustAdd) -> anyhow::Result<Vec<PublicKey>> {
     };
     let path = format!("challenges/{}", encoded(challenge));
     let found = Client::connect(global)?.get::<ChallengeDetail>(&path)?;
-    let meant = args.identities.iter().map(|text| match in_full(text) {
+    let meant = identities.iter().map(|text| match in_full(text) {
         Some(identity) => Ok(identity),
         None => seat_called(text, &found.committee, challenge),
     });

@@ -1,24 +1,26 @@
 //! `identity`: showing, backing up, restoring, catching up and revoking.
 
 use std::fs::File;
-use std::io::{Read as _, Write as _};
+use std::io::{BufReader, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use anyhow::Context as _;
+use fieldmark_api::audit::AuditEvent;
 use fieldmark_api::identities::{IdentityView, NodeView, RevokeNode, RevokedNode, Spent};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_node::home::{BACKUP_BYTES_MAX, Backup, Home, HomeError};
+use fieldmark_node::home::{Backup, BackupError, Home, HomeError, StateKey};
 use fieldmark_node::http::identities;
 use fieldmark_protocol::PublicKey;
 use serde_json::json;
 
+use super::audit::{events, snapshot};
 use super::invite::data_option;
 use super::passphrase::passphrase;
 use crate::args::Global;
-use crate::args::network::{BackupFile, CatchUp, Identity, IdentityAction, Revoke};
-use crate::client::{Client, data_dir};
+use crate::args::network::{BackupFile, CatchUp, Identity, IdentityAction, Restore, Revoke};
+use crate::client::{Client, data_dir, local_user};
 use crate::failure::{Exit, Failure, classify};
 use crate::output::Output;
 use crate::text;
@@ -41,7 +43,7 @@ fn known(global: &Global) -> anyhow::Result<IdentityView> {
         answer => return Ok(answer?.into_read()),
     }
     let home = Home::open(&data_dir(global)?)?;
-    if !home.ledger_dir().join("CURRENT").exists() {
+    if !home.has_ledger() {
         return Ok(identities::view(&MemoryStore::new(), &home)?);
     }
     Ok(identities::view(&RocksStore::open(&home.ledger_dir())?, &home)?)
@@ -64,6 +66,7 @@ fn shown(known: &IdentityView) -> String {
     };
     let fields = text::fields(&[
         ("identity", known.identity.to_string()),
+        ("fingerprint", known.identity.fingerprint()),
         ("name", known.name.clone()),
         ("node key", known.node_key.to_string()),
         ("can sign", signs),
@@ -96,6 +99,7 @@ fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<()
     let mut join = known.through;
     join.extend(home.config.bootstrap.iter().cloned());
     join.extend(home.joined()?);
+    let state = StateKey::generate()?;
     let backup = Backup {
         identity: home.identity.clone(),
         name: home.config.name.clone(),
@@ -105,9 +109,14 @@ fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<()
         join,
         records: known.records.max(known.awaited.unwrap_or(0)),
         spent: known.spent,
+        state: Some(state.clone()),
     };
     let text = backup.seal(&passphrase(args.passphrase_file.as_deref(), true)?)?;
-    write_new(path, &text)?;
+    write_new(path, |file| {
+        events::try_log(&home, AuditEvent::Backup, out);
+        file.write_all(text.as_bytes()).map_err(BackupError::Io)?;
+        Ok(state.write(&*snapshot(&home)?, home.settings().policy.as_deref(), file)?)
+    })?;
     let file = std::path::absolute(path).context("cannot resolve the file's path")?;
     let value = json!({ "identity": known.identity, "file": file });
     out.result(&value, || {
@@ -119,6 +128,7 @@ fn backup(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<()
     let data = home.path().display();
     out.note(&format!(
         "Store the file on another machine and keep the passphrase separately: anyone who has both can sign as you.\n\
+         The backup includes the audit log, access grants and policy.toml as they are now, so repeat it regularly.\n\
          The backup does not include privacy budget spending, datasets, subscriptions or models. To back these up too, \
          stop the node and copy the whole directory {data}. A copy records only the spending up to when it was made; \
          after restoring one, run `fieldmark identity catch-up` before starting the node."
@@ -131,37 +141,38 @@ fn taken(path: &Path) -> Failure {
     Failure::new(Exit::Failed, "conflict", message)
 }
 
-/// Writes a file that only its owner may read, and overwrites none.
-fn write_new(path: &Path, text: &str) -> anyhow::Result<()> {
-    let opened = File::options()
+/// Writes a file that only its owner may read, and overwrites none. A failed write leaves no file.
+fn write_new(path: &Path, write: impl FnOnce(&mut File) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let failed = || format!("{}: cannot write the backup", path.display());
+    let mut file = match File::options()
         .write(true)
         .create_new(true)
         .mode(0o600)
-        .open(path);
-    let written = opened.and_then(|mut file| {
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    });
-    match written {
-        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Err(taken(path).into()),
-        written => written.with_context(|| format!("{}: cannot write the backup", path.display())),
+        .open(path)
+    {
+        Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => return Err(taken(path).into()),
+        opened => opened.with_context(failed)?,
+    };
+    let written = write(&mut file).and_then(|()| Ok(file.sync_all()?));
+    if written.is_err() {
+        // The first error is the one to report.
+        let _ = std::fs::remove_file(path);
     }
+    written.with_context(failed)
 }
 
-fn restore(global: &Global, args: &BackupFile, out: &Output) -> anyhow::Result<()> {
-    let (dir, path) = (data_dir(global)?, &args.file);
+fn restore(global: &Global, args: &Restore, out: &Output) -> anyhow::Result<()> {
+    let (dir, path) = (data_dir(global)?, &args.backup.file);
     if dir.join("config.toml").exists() {
         return Err(HomeError::Exists { path: dir }.into());
     }
     let failed = || format!("{}: cannot open the backup", path.display());
-    let most = u64::try_from(BACKUP_BYTES_MAX).unwrap_or(u64::MAX);
-    let (file, mut text) = (File::open(path).with_context(failed)?, String::new());
-    file.take(most.saturating_add(1))
-        .read_to_string(&mut text)
-        .with_context(failed)?;
-    let backup =
-        Backup::open(&text, &passphrase(args.passphrase_file.as_deref(), false)?).with_context(failed)?;
-    let home = Home::restore(&dir, &backup)?;
+    let file = BufReader::new(File::open(path).with_context(failed)?);
+    let (text, mut state) = Backup::split(file).with_context(failed)?;
+    let passphrase = passphrase(args.backup.passphrase_file.as_deref(), false)?;
+    let mut backup = Backup::open(&text, &passphrase).with_context(failed)?;
+    backup.state.take_if(|_| args.identity_only);
+    let home = Home::restore(&dir, &backup, &mut state, local_user())?;
     let (identity, node_key) = (home.identity.public(), home.node_key.public());
     let data = std::path::absolute(&dir).context("cannot resolve the path of the data directory")?;
     let value = json!({
@@ -199,10 +210,18 @@ fn after_restoring(backup: &Backup, data: &str) -> String {
         "" => String::new(),
         known => format!(" Spent at the time of the backup:{known}"),
     };
+    let state = match backup.state {
+        Some(_) => {
+            "The audit log, access grants and policy.toml are as they were at the time of the backup. Check `fieldmark access \
+             list`, and repeat any later revocation that it does not show. Model files are not in a backup: publish each \
+             restricted release again from its directory, so that customers can download it."
+        }
+        None => "No audit log, access grants or policy.toml were restored.",
+    };
     format!(
         "Next: `fieldmark node run{data}`.{join} The node will not sign anything until it has synced your earlier \
          records from peers.\nNever run the old data directory again: signing from two directories permanently \
-         invalidates the identity. Revoke the lost node's key with `fieldmark identity revoke`.\n\
+         invalidates the identity. Revoke the lost node's key with `fieldmark identity revoke`.\n{state}\n\
          Privacy budgets are not restored, so a dataset that you add here gets a new budget. For data that has been \
          used before, set only its remaining budget with `fieldmark data add --epsilon`.{known}"
     )
@@ -210,7 +229,7 @@ fn after_restoring(backup: &Backup, data: &str) -> String {
 
 fn catch_up(global: &Global, args: &CatchUp, out: &Output) -> anyhow::Result<()> {
     let home = Home::open(&data_dir(global)?)?;
-    home.put_back(args.skip)?;
+    home.put_back(args.skip, local_user())?;
     let value = json!({ "identity": home.identity.public(), "waits": !args.skip });
     out.result(&value, || {
         if args.skip {

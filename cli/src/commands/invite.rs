@@ -79,7 +79,7 @@ pub(crate) fn join(global: &Global, args: &JoinNetwork, out: &Output) -> anyhow:
         policy
             .aggregators
             .extend(offered.iter().map(|named| named.identity));
-        home.save_trust(policy)?;
+        super::audit::events::save_trust(&mut home, policy, out)?;
     }
     let client = running(global, &invite)?;
     let status = client.as_ref().and_then(|client| connected(client, &invite, out));

@@ -5,10 +5,10 @@ use fieldmark_api::issues::{
     CollapsedRow, CommentRow, IssueDetail, IssueEnvironment, IssueRow, IssueRows, OpenIssue, OpenedIssue,
     WriteComment, WrittenComment,
 };
-use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::issue::BODY_BYTES_MAX;
 use serde_json::json;
 
+use super::publishers::note_namesakes;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::issues::{Issue, IssueAction, List, Open, Text, Which, Words};
@@ -84,13 +84,14 @@ fn environment_rows(environment: Option<&IssueEnvironment>) -> Vec<(&'static str
 
 fn list(global: &Global, args: &List, out: &Output) -> anyhow::Result<()> {
     let path = format!("models/{}/issues", encoded(&args.model));
-    let found = Client::connect(global)?.get::<IssueRows>(&path)?;
-    if !args.open {
-        return out.result(&found, || list_text(&found));
-    }
-    let mut found = found.into_read();
-    found.issues.retain(|issue| issue.open);
-    out.result(&json!(found), || list_text(&found))
+    let client = Client::connect(global)?;
+    let all = client.get::<IssueRows>(&path)?;
+    let mut found = IssueRows::clone(&all);
+    found.issues.retain(|issue| issue.open || !args.open);
+    let sent = if args.open { json!(found) } else { json!(all) };
+    out.result(&sent, || list_text(&found))?;
+    note_namesakes(&client, found.issues.iter().map(|issue| issue.author), out);
+    Ok(())
 }
 
 fn list_text(found: &IssueRows) -> String {
@@ -107,13 +108,6 @@ fn list_text(found: &IssueRows) -> String {
     lines.join("\n")
 }
 
-fn author(name: Option<&str>, key: &PublicKey) -> String {
-    match name {
-        None | Some("") => key.short(),
-        Some(name) => format!("{} {}", text::plain(name), key.short()),
-    }
-}
-
 const fn state(issue: &IssueRow) -> &'static str {
     if issue.open { "open" } else { "closed" }
 }
@@ -124,21 +118,24 @@ fn issue_row(issue: &IssueRow) -> Vec<String> {
         state(issue).to_owned(),
         issue.version.clone(),
         issue.slice.clone().unwrap_or_default(),
-        author(issue.author_name.as_deref(), &issue.author),
+        text::named(issue.author_name.as_deref(), &issue.author),
         text::when(issue.created_at_ms),
         issue.title.clone(),
     ]
 }
 
 fn collapsed_text(collapsed: &CollapsedRow) -> String {
-    let author = author(collapsed.author_name.as_deref(), &collapsed.author);
+    let author = text::named(collapsed.author_name.as_deref(), &collapsed.author);
     format!("… and {} more by {author}, collapsed", collapsed.count)
 }
 
 fn show(global: &Global, args: &Which, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     let issue = find(&client, args)?;
-    out.result(&issue, || issue_text(&issue))
+    out.result(&issue, || issue_text(&issue))?;
+    let commenters = issue.comments.iter().map(|comment| comment.author);
+    note_namesakes(&client, commenters.chain([issue.row.author]), out);
+    Ok(())
 }
 
 fn issue_text(issue: &IssueDetail) -> String {
@@ -149,7 +146,7 @@ fn issue_text(issue: &IssueDetail) -> String {
         ("id", row.id.to_string()),
         ("release", format!("{}@{}", row.model, row.version)),
         ("slice", row.slice.clone().unwrap_or_default()),
-        ("author", author(row.author_name.as_deref(), &row.author)),
+        ("author", text::named(row.author_name.as_deref(), &row.author)),
         ("opened", text::when(row.created_at_ms)),
     ];
     rows.extend(environment_rows(issue.environment.as_ref()));
@@ -163,7 +160,7 @@ fn issue_text(issue: &IssueDetail) -> String {
 fn comment_text(comment: &CommentRow) -> String {
     let action = comment.action.as_ref();
     let action = action.map_or_else(String::new, |action| format!(", {action} this"));
-    let author = author(comment.author_name.as_deref(), &comment.author);
+    let author = text::named(comment.author_name.as_deref(), &comment.author);
     let head = format!("-- {author}, {}{action}", text::when(comment.created_at_ms));
     format!("{head}\n{}", text::lines(&comment.body))
         .trim_end()

@@ -75,7 +75,10 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
     let query = query_of(args.weights.as_deref(), true);
     let board = fetch(&client, &format!("{challenge}/board{query}"), policy.as_ref())?;
     let board = Answer::<BoardWithSpeed>::parse(&board)?;
-    out.result(&board, || board_text(&board))?;
+    out.result(&board, || board_text(&distinguished(&board)))?;
+    let authors = board.board.models.iter().filter_map(|model| model.author);
+    let committee = board.board.committee.iter().map(|seat| seat.identity);
+    super::publishers::note_namesakes(&client, authors.chain(committee), out);
     if board.board.in_use.is_some() {
         // The leaderboard is complete without this note.
         let windows = fetch(&client, &format!("{challenge}/trend"), policy.as_ref());
@@ -85,6 +88,39 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         }
     }
     Ok(())
+}
+
+/// The leaderboard with its author's fingerprint before each model whose name another author's model on it has too.
+fn distinguished(found: &BoardWithSpeed) -> BoardWithSpeed {
+    let mut shown = found.clone();
+    let name = |model: &ModelRow| model.name.split('@').next().map(str::to_owned);
+    for model in &mut shown.board.models {
+        let is_namesake = |other: &ModelRow| other.author != model.author && name(other) == name(model);
+        if let Some(author) = model
+            .author
+            .filter(|_| found.board.models.iter().any(is_namesake))
+        {
+            model.name = format!("{}/{}", author.fingerprint(), model.name);
+        }
+    }
+    shown
+}
+
+/// The trend with its release id after each name that occurs twice.
+fn distinguished_trend(found: &Trend) -> Trend {
+    let mut shown = found.clone();
+    for model in &mut shown.models {
+        if found
+            .models
+            .iter()
+            .filter(|other| other.name == model.name)
+            .count()
+            > 1
+        {
+            model.name = format!("{} ({})", model.name, model.release.short());
+        }
+    }
+    shown
 }
 
 /// All windows, as text or as a file.
@@ -111,7 +147,7 @@ fn trend_of(
                 return out.raw(&found);
             }
             let found = Answer::<Trend>::parse(&found)?;
-            return out.result(&found, || trend::trend_text(&found));
+            return out.result(&found, || trend::trend_text(&distinguished_trend(&found)));
         }
     };
     export(client, &format!("{path}{end}"), policy, args, out)
@@ -458,8 +494,8 @@ mod tests {
 
     use super::*;
 
-    /// The text of a board of one model, with these fields of the board and of the model.
-    fn text_of(more: Value, of_model: Value) -> String {
+    /// A board of one model, with these fields of the board and of the model.
+    fn one_model(more: Value, of_model: Value) -> BoardWithSpeed {
         let id = "1".repeat(64);
         let merged = |mut one: Value, more: Value| {
             let more = more.as_object().unwrap().clone();
@@ -479,7 +515,35 @@ mod tests {
             "expected": { "records": 1, "field": 0.1, "slice": 0.2 }, "models": [merged(model, of_model)], "caveats": [],
             "notices": ["n"], "inputs": [],
         });
-        board_text(&serde_json::from_value(merged(board, more)).unwrap())
+        serde_json::from_value(merged(board, more)).unwrap()
+    }
+
+    fn text_of(more: Value, of_model: Value) -> String {
+        board_text(&one_model(more, of_model))
+    }
+
+    #[test]
+    fn models_of_one_name_get_their_authors_fingerprints() {
+        let row = |(name, digit): (&str, &str)| {
+            let fields = json!({"name": name, "author": digit.repeat(64)});
+            one_model(json!({}), fields).board.models.remove(0)
+        };
+        let mut found = one_model(json!({}), json!({}));
+        found.board.models = [("m@1", "a"), ("m@2", "b"), ("n@1", "b"), ("n@2", "b")]
+            .map(row)
+            .into();
+        let names = distinguished(&found)
+            .board
+            .models
+            .into_iter()
+            .map(|model| model.name);
+        let expected = [
+            "aaaaaaaaaaaaaaaaaaaa/m@1",
+            "bbbbbbbbbbbbbbbbbbbb/m@2",
+            "n@1",
+            "n@2",
+        ];
+        assert_eq!(Vec::from_iter(names), expected);
     }
 
     #[test]

@@ -1,112 +1,43 @@
-//! `search` and `show`.
+//! `show`.
 
 use fieldmark_api::campaigns::Origin;
-use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, Releases, TensorRow};
+use fieldmark_api::marketplace::ModelOverview;
+use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, TensorRow};
 use fieldmark_protocol::card::Card;
 use fieldmark_protocol::release::HubOrigin;
 use fieldmark_supervisor::Machine;
 use serde_json::{Value, json};
 
 use super::fit::Fits;
-use super::reach;
-use crate::args::{Global, Reference, Search};
+use crate::args::{Global, Show};
 use crate::client::{Client, encoded};
 use crate::output::Output;
 use crate::text;
 
+mod overview;
+
 /// Lines of a model card that are shown.
 const CARD_LINES_MAX: usize = 60;
 
-/// `search`
-pub(crate) fn search(global: &Global, args: &Search, out: &Output) -> anyhow::Result<()> {
-    let (words, tag) = (
-        args.text.as_deref().unwrap_or_default(),
-        args.tag.as_deref().unwrap_or_default(),
-    );
-    let limit = args.limit;
-    let path = format!(
-        "releases?text={}&tag={}&limit={limit}",
-        encoded(words),
-        encoded(tag)
-    );
-    // A node that is connected to no other knows only what it has heard before.
-    let is_lacking = |found: &Releases| found.releases.is_empty() || found.peers == 0;
-    let client = Client::connect(global)?;
-    let found = client.get_patiently(&path, is_lacking)?;
-    let machine = Machine::here();
-    let fits: Vec<_> = found
-        .releases
-        .iter()
-        .map(|release| Fits::of(&machine, release))
-        .collect();
-    let mut sent = json!(found);
-    let rows = sent.get_mut("releases").and_then(Value::as_array_mut);
-    rows.into_iter()
-        .flatten()
-        .zip(&fits)
-        .for_each(|(row, fits)| add_fits(row, fits.as_ref()));
-    out.result(&sent, || {
-        if found.releases.is_empty() {
-            return if words.is_empty() && tag.is_empty() {
-                "no releases found yet".to_owned()
-            } else {
-                "no releases match; run `fieldmark search` without a query to list all".to_owned()
-            };
+/// `show`
+pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result<()> {
+    let reference = match (&args.publisher, &args.task) {
+        (Some(publisher), _) => return super::publishers::show(global, publisher, out),
+        (_, Some(task)) => return overview::task(global, task, out),
+        _ => args.reference.as_deref().unwrap_or_default(),
+    };
+    let path = format!("releases/{}/overview", encoded(reference));
+    let model = Client::connect(global)?.get::<ModelOverview>(&path)?;
+    let fits = Fits::of(&Machine::here(), &model.release.row);
+    // The release's fields are at the top level, where programs have always found them.
+    let mut sent = json!(model);
+    if let Some(fields) = sent.as_object_mut() {
+        if let Some(Value::Object(release)) = fields.remove("release") {
+            fields.extend(release);
         }
-        let rows: Vec<Vec<String>> = found.releases.iter().zip(&fits).map(search_row).collect();
-        text::table(
-            &["release", "author", "licence", "size", "fits", "id", "summary"],
-            &rows,
-        )
-    })?;
-    if found.more {
-        out.note(&format!(
-            "Showing the newest {limit} matches. Narrow the query, add a tag, or increase --limit."
-        ));
-    }
-    if found.peers == 0 {
-        let why =
-            reach::why_alone(global, &client).map_or_else(String::new, |why| format!(" {}", why.describe()));
-        out.note(&format!(
-            "This node has no peers, so the results include only releases it already knew about.{why}"
-        ));
-    }
-    Ok(())
-}
-
-/// Adds to what the node says of a release where it fits.
-fn add_fits(release: &mut Value, fits: Option<&Fits>) {
-    if let Some(fields) = release.as_object_mut() {
         fields.insert("fits".to_owned(), json!(fits));
     }
-}
-
-fn search_row((release, fits): (&ReleaseRow, &Option<Fits>)) -> Vec<String> {
-    let withdrawn = if release.withdrawn { " (withdrawn)" } else { "" };
-    let republished = match &release.origin {
-        Some(origin) if origin.modified => " (derived)",
-        Some(_) => " (republished)",
-        None => "",
-    };
-    vec![
-        format!("{}@{}{republished}{withdrawn}", release.name, release.version),
-        text::named(release.author_name.as_deref(), &release.author),
-        release.license.clone(),
-        text::bytes(release.size_bytes),
-        fits.as_ref().map(Fits::short).unwrap_or_default(),
-        release.id.short(),
-        release.summary.chars().take(60).collect(),
-    ]
-}
-
-/// `show`
-pub(crate) fn show(global: &Global, args: &Reference, out: &Output) -> anyhow::Result<()> {
-    let path = format!("releases/{}", encoded(&args.reference));
-    let release = Client::connect(global)?.get::<ReleaseDetail>(&path)?;
-    let fits = Fits::of(&Machine::here(), &release.row);
-    let mut sent = json!(release);
-    add_fits(&mut sent, fits.as_ref());
-    out.result(&sent, || show_text(&release, fits.as_ref()))
+    out.result(&sent, || show_text(&model, fits.as_ref()))
 }
 
 /// What the card's header says and the release does not.
@@ -162,9 +93,9 @@ fn tensors(all: &[TensorRow]) -> String {
     all.iter().map(one).collect::<Vec<_>>().join("; ")
 }
 
-fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
-    let row = &release.row;
-    let author = row.author_name.as_deref().unwrap_or_default();
+fn facts(model: &ModelOverview, fits: Option<&Fits>) -> String {
+    let (release, row) = (&model.release, &model.release.row);
+    let mirrors: Vec<String> = model.terms.mirrors.iter().map(|mirror| mirror.label()).collect();
     let held = format!(
         "{} of {}",
         text::bytes(row.held_bytes),
@@ -173,9 +104,12 @@ fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
     let mut rows = vec![
         ("release", format!("{}@{}", row.name, row.version)),
         ("id", row.id.to_string()),
-        ("author", format!("{} {author}", row.author)),
+        ("author", model.publisher.describe(text::when)),
+        ("author key", row.author.to_string()),
         hub_origin(row.origin.as_ref()),
         ("licence", row.license.clone()),
+        ("access", overview::access(&model.terms)),
+        ("mirrors", mirrors.join(", ")),
         ("task", row.task.clone()),
         ("tags", text::joined(&row.tags)),
         ("runtime", row.runtime.clone()),
@@ -204,20 +138,16 @@ fn facts(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
     text::fields(&rows)
 }
 
-fn show_text(release: &ReleaseDetail, fits: Option<&Fits>) -> String {
-    let mut parts = vec![facts(release, fits), files(&release.artifacts)];
+fn show_text(model: &ModelOverview, fits: Option<&Fits>) -> String {
+    let release = &model.release;
+    let mut parts = vec![facts(model, fits)];
+    parts.extend(overview::sections(model));
+    parts.push(files(&release.artifacts));
     let reference = text::plain(&release.reference);
-    parts.extend(
-        release
-            .card_text
-            .as_deref()
-            .and_then(|card| card_text(card, &reference)),
-    );
-    if !release.row.whole {
-        parts.push(format!(
-            "Download the release to see its model card:\n  fieldmark pull {reference}"
-        ));
-    }
+    let card = release.card_text.as_deref();
+    parts.extend(card.and_then(|card| card_text(card, &reference)));
+    parts.extend(model.card_status.explanation().map(str::to_owned));
+    parts.extend(overview::fetching(model));
     parts.push(format!(
         "Run it on its sample input:\n  fieldmark infer {reference}"
     ));
@@ -229,7 +159,7 @@ fn newer(release: &ReleaseDetail) -> String {
     let newest = release.newest_version.as_ref().map(|version| {
         format!(
             "{version} (download with `fieldmark pull {}/{}`)",
-            release.row.author.short(),
+            release.row.author.fingerprint(),
             release.row.name
         )
     });

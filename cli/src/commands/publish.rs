@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use fieldmark_api::releases::{Holder, Holders, Publish, Published, ReleasePreview};
 use fieldmark_package::Package;
+use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::release::Access;
 use serde::Serialize;
 use serde_json::json;
 
@@ -55,6 +57,8 @@ pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> an
     let request = Publish {
         package: folder,
         confirm_redistribution: args.confirm_redistribution,
+        access: args.access,
+        mirrors: (args.no_mirrors || !args.mirrors.is_empty()).then(|| args.mirrors.clone()),
     };
     if args.dry_run {
         return dry_run(&client, &request, &warnings, out);
@@ -63,7 +67,12 @@ pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> an
         wait_for_cancellation(out);
     }
     let spinner = out.spinner("checking, running and publishing the package");
-    let mut published = client.post::<Published>("releases", &request)?.into_read();
+    // A node of an earlier version would ignore `access` on the usual route, and publish the weights.
+    let route = match args.access.unwrap_or_default() {
+        Access::Public => "releases",
+        Access::Request | Access::Feedback => "restricted-releases",
+    };
+    let mut published = client.post::<Published>(route, &request)?.into_read();
     spinner.set_message("checking which nodes have it");
     // The release stands, whoever answers.
     let holders = client.get::<Holders>(&format!("releases/{}/holders", published.release));
@@ -82,6 +91,20 @@ pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> an
     })?;
     out.note(&spread.describe());
     Ok(())
+}
+
+/// Who gets the weights, and from whom.
+fn terms(access: Access, mirrors: &[PublicKey]) -> String {
+    let who = match access {
+        Access::Public => return "public: anyone can download it".to_owned(),
+        Access::Request => "request: the weights go only to identities that you grant access",
+        Access::Feedback => "feedback: the first grant is automatic, and feedback reports renew it",
+    };
+    let mirrors: Vec<String> = mirrors.iter().map(|mirror| mirror.short()).collect();
+    match mirrors.is_empty() {
+        true => format!("{who}; no mirrors"),
+        false => format!("{who}; mirrors, once they have pulled it: {}", mirrors.join(", ")),
+    }
 }
 
 fn wait_for_cancellation(out: &Output) {
@@ -116,9 +139,15 @@ fn dry_run(client: &Client, request: &Publish, warnings: &[String], out: &Output
             Some(id) => format!("{title} is already published as release {id}"),
             None => format!("would publish {title}; nothing was signed"),
         };
+        let public_files = match preview.access {
+            Access::Public => String::new(),
+            _ => text::plain(&preview.public_files.join(", ")),
+        };
         let facts = text::fields(&[
             models::hub_origin(preview.origin.as_ref()),
             ("licence", preview.license.clone()),
+            ("access", terms(preview.access, &preview.mirrors)),
+            ("public files", public_files),
             ("summary", preview.summary.clone()),
             ("size", text::bytes(preview.size_bytes)),
             ("outputs", preview.trial.outputs.join("; ")),
@@ -130,6 +159,13 @@ fn dry_run(client: &Client, request: &Publish, warnings: &[String], out: &Output
 impl Spread {
     /// Where a release that was just published can be fetched from.
     fn describe(&self) -> String {
+        let Published { access, mirrors, .. } = &self.published;
+        if *access != Access::Public {
+            return format!(
+                "Access is by {}. `fieldmark access list` shows requests and grants.",
+                terms(*access, mirrors)
+            );
+        }
         match super::pull::holders(&self.holders) {
             Some(others) => format!("It is also available from {others}."),
             None if self.published.served => {

@@ -4,10 +4,12 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
+use fieldmark_api::marketplace::LicenseText;
 use fieldmark_api::node::Event;
 use fieldmark_api::releases::{
     CancelledPull, Holder, Holders, Pull as Ask, Pulled, ReleaseDetail, ReleaseRow,
 };
+use fieldmark_protocol::card;
 use fieldmark_supervisor::Machine;
 use indicatif::ProgressBar;
 use serde::{Deserialize as _, Serialize};
@@ -29,6 +31,8 @@ use crate::text;
 const LOOK: Duration = Duration::from_millis(200);
 /// Most sources that are named.
 const SOURCES_MAX: usize = 3;
+/// Most lines of a licence that are shown.
+const LICENSE_LINES: usize = 20;
 
 /// `pull`
 pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result<()> {
@@ -43,6 +47,13 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
         out.note(&format!("{} {}.", title(&release.row), fits.describe()));
     }
     let pulled = fetch(&client, &release.row, out, true)?;
+    if release.row.whole {
+        out.note("this node already had all files; nothing was downloaded");
+    }
+    let license_notice = LicenseNotice::of(&client, &release.row);
+    if let Some(notice) = &license_notice {
+        out.note(&notice.describe(&release.row));
+    }
     let copied = args.out.as_ref().map(|folder| {
         let spinner = out.spinner("copying the files");
         releases::copy_out(global, &release.row.id.to_string(), folder)?;
@@ -58,6 +69,7 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
         &json!(Copied {
             pulled: &pulled,
             fits,
+            license_notice,
             out: copied
         }),
         || {
@@ -81,7 +93,53 @@ struct Copied<'p> {
     pulled: &'p Answer<Pulled>,
     fits: Option<Fits>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    license_notice: Option<LicenseNotice>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     out: Option<PathBuf>,
+}
+
+/// A licence that is not a standard open one.
+#[derive(Debug, Serialize)]
+struct LicenseNotice {
+    license: String,
+    file: Option<String>,
+    text: Option<String>,
+}
+
+impl LicenseNotice {
+    fn of(client: &Client, release: &ReleaseRow) -> Option<Self> {
+        if card::is_open_license(&release.license) {
+            return None;
+        }
+        // The pull has succeeded, so the licence is still named if its text cannot be read.
+        let found = client.get::<LicenseText>(&format!("releases/{}/license", release.id));
+        let found = found.ok().map(Answer::into_read);
+        let (file, text) = found.map_or((None, None), |found| (found.file, found.text));
+        Some(Self {
+            license: release.license.clone(),
+            file,
+            text,
+        })
+    }
+
+    fn describe(&self, release: &ReleaseRow) -> String {
+        let (title, license) = (title(release), text::plain(&self.license));
+        let heading = format!("{title} has the licence '{license}', which is not a standard open licence.");
+        let Some(terms) = &self.text else {
+            return format!("{heading} Check its terms before you use the model.");
+        };
+        let terms = text::inert(terms.trim());
+        let quoted = terms
+            .lines()
+            .take(LICENSE_LINES)
+            .map(|line| format!("\n  | {line}"));
+        let mut shown = heading + &quoted.collect::<String>();
+        if terms.lines().count() > LICENSE_LINES {
+            let id = release.id.short();
+            shown.push_str(&format!("\nRead the rest with `fieldmark access license {id}`."));
+        }
+        shown
+    }
 }
 
 /// `name@version by author`
@@ -223,7 +281,12 @@ fn watch(client: &Client, release: &ReleaseRow, bar: &ProgressBar) {
 
 /// Names of the nodes that have a release; nothing where nobody says so.
 pub(super) fn holders(all: &[Holder]) -> Option<String> {
-    let name = |holder: &Holder| text::named(holder.name.as_deref(), &holder.node_key);
+    let name = |holder: &Holder| {
+        holder
+            .name
+            .as_deref()
+            .map_or_else(|| holder.node_key.short(), text::plain)
+    };
     let mut names: Vec<String> = all.iter().take(SOURCES_MAX).map(name).collect();
     if let Some(more) = all.len().checked_sub(SOURCES_MAX).filter(|more| *more > 0) {
         names.push(format!("{more} more"));
@@ -270,7 +333,10 @@ mod tests {
             whole: false,
             published_at_ms: 0,
             withdrawn: false,
+            access: fieldmark_protocol::release::Access::Public,
             origin: None,
+            publisher: None,
+            evidence: Vec::new(),
         };
         let error = stopped(&release, 1024).to_string();
         assert!(

@@ -15,9 +15,11 @@ use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::store::Overlay;
 use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_node::home::{Endpoint, Home};
+use fieldmark_node::home::{Endpoint, Home, read_policy};
 use fieldmark_node::runners::laid_out as folders;
+use fieldmark_node_core::company_policy::Subject;
 use fieldmark_node_core::held;
+use fieldmark_node_core::io::CommandError;
 use fieldmark_package::{Original, Package, PackageError, place};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::{Artifact, Release};
@@ -117,7 +119,23 @@ pub(crate) fn withdrawal(name: &str, reason: &str) -> String {
 /// A release, and the folder with its files.
 pub(crate) fn held(global: &Global, reference: &str) -> anyhow::Result<(RecordId, PathBuf)> {
     let home = Home::open(&data_dir(global)?)?;
-    let Found { id, files, .. } = find(&home, reference)?;
+    let Found {
+        id,
+        files,
+        allowed,
+        is_whole,
+        ..
+    } = find(&home, reference)?;
+    allowed?;
+    // Its files may be here only as those of another publisher's restricted release, which it must not get to read.
+    if !is_whole {
+        files
+            .iter()
+            .try_for_each(|file| file.blob(&home, reference).map(drop))?;
+        let message =
+            format!("{reference} has not been downloaded; download it with `fieldmark pull {reference}`");
+        return Err(Failure::not_found(message).into());
+    }
     let folder = folders::serving(
         home.path(),
         files.iter().map(|file| (file.hash(), file.0.path.as_str())),
@@ -189,13 +207,17 @@ pub(crate) fn copy_out(global: &Global, reference: &str, folder: &Path) -> anyho
 struct Found {
     id: RecordId,
     files: Vec<File>,
+    /// Whether its download is complete.
+    is_whole: bool,
     /// That it was withdrawn, and why.
     withdrawn: Option<String>,
+    /// Whether the company policy allows it.
+    allowed: Result<(), CommandError>,
 }
 
 fn find(home: &Home, reference: &str) -> anyhow::Result<Found> {
     match Endpoint::find(home.path()) {
-        Ok(endpoint) => match asked(&Client::new(endpoint, home.path()), reference) {
+        Ok(endpoint) => match asked(&Client::new(endpoint, home.path()), home, reference) {
             // The node was killed and left its address.
             Err(error) if classify(&error).0 == Exit::NoNode => read(home, reference),
             answered => answered,
@@ -205,7 +227,7 @@ fn find(home: &Home, reference: &str) -> anyhow::Result<Found> {
 }
 
 /// What the running node says.
-fn asked(client: &Client, reference: &str) -> anyhow::Result<Found> {
+fn asked(client: &Client, home: &Home, reference: &str) -> anyhow::Result<Found> {
     let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(reference)))?;
     let file = |artifact: &ArtifactRow| {
         let unread = "cannot parse the node's response";
@@ -225,6 +247,8 @@ fn asked(client: &Client, reference: &str) -> anyhow::Result<Found> {
     let reason = release.withdrawn_reason.as_deref();
     Ok(Found {
         id: release.row.id,
+        is_whole: release.row.whole,
+        allowed: read_policy(home.path()).allows(&Subject::row(&release.row, &home.identity.public())),
         files,
         withdrawn: reason.map(|reason| withdrawal(&title, reason)),
     })
@@ -248,6 +272,8 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
         .map(|withdrawn| withdrawn.reason.as_str());
     Ok(Found {
         id,
+        is_whole: fieldmark_node_core::blobs::is_complete(&store, &id)?,
+        allowed: home.policy_gate().check(&release),
         withdrawn: reason.map(|reason| withdrawal(&release.label(), reason)),
         files: release.release.artifacts.into_iter().map(File).collect(),
     })

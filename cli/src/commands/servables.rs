@@ -8,6 +8,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use fieldmark_node::drift::{DriftWatch, Features, InputBins};
 use fieldmark_node::traffic::Recordable;
+use fieldmark_node_core::company_policy::Subject;
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::manifest::MANIFEST_FILE;
@@ -87,6 +88,9 @@ impl Servables {
             };
             let package = Package::read(&folder)?;
             let release = releases::hashed(&package)?;
+            if id.is_none() {
+                super::policy::current(&global).allows(&Subject::package(&release))?;
+            }
             Ok((id, folder, package, release))
         });
         let (id, folder, package, release) = read.await??;

@@ -65,7 +65,10 @@ pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Resu
         .then(|| Recording::start(global, args.feedback_rate))
         .transpose()?;
     options.feedback = recording.clone().map(|recording| recording as _);
-    let connect = |url: &String| upstream::connect(url, args, recording.clone());
+    let connect = |url: &String| {
+        super::audit::events::data_transfer(global, "serve", &args.send_data_to, None)?;
+        upstream::connect(url, args, recording.clone())
+    };
     let (server, upstream) = args.upstream.as_ref().map(connect).transpose()?.unzip();
     options.upstream = server.map(Arc::new);
     let models = (!args.models.is_empty()).then(|| find(global, args, recording.clone(), out));

@@ -123,5 +123,7 @@ pub(super) fn package(
     let package = bars
         .locate(name)
         .and_then(|model| model.cached(&cache, &inspect, &bars));
-    Ok(package.map_err(|error| failure(&error))?)
+    let package = package.map_err(|error| failure(&error))?;
+    super::policy::check_package(global, &package)?;
+    Ok(package)
 }

@@ -6,7 +6,10 @@ use std::path::Path;
 use fieldmark_fl::budget::{Cell, CellSketch, CellSketcher, Filter, RecordSketch};
 use fieldmark_fl::drift::{Outlyingness, Reference, Watch};
 use fieldmark_fl::privacy::{Delta, Epsilon, Relation, Rho};
+use fieldmark_ledger::store::MemoryStore;
+use fieldmark_node_core::audit;
 use fieldmark_node_data as data;
+use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::card::Card;
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_protocol::release::INPUT_BINS_MAX;
@@ -16,6 +19,22 @@ use fieldmark_tables::{Table, Values};
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
+}
+
+pub(super) fn audit_log(bytes: &[u8]) {
+    let mut verifier = audit::Verifier::default();
+    for line in bytes.split(|byte| *byte == b'\n') {
+        verifier.line(line);
+    }
+    let chain = verifier.finish();
+    assert_eq!(chain.breaks == 0, chain.broken.is_none());
+}
+
+pub(super) fn audit_logs() -> Vec<Vec<u8>> {
+    let entry = audit::Entry::new(audit::Action::Report, "a report".to_owned()).privacy(2.0, 1e-6);
+    let writes = audit::append(&MemoryStore::new(), 1, &PublicKey::new([1; 32]), entry).unwrap_or_default();
+    let values = writes.into_writes().into_iter().filter_map(|write| write.value);
+    vec![Vec::from_iter(values.filter(|value| value.starts_with(b"{"))).join(&b'\n')]
 }
 
 pub(super) fn budget(bytes: &[u8]) {

@@ -248,6 +248,7 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
     let (task, window) = (batch().task.to_vec(), 0);
     let seat = a_report().into_seats().swap_remove(1).to_wire();
     let bodies = [
+        rpc_request::Body::Access(access_statements()),
         rpc_request::Body::Frontier(wire::Frontier {
             heads: vec![wire::Head {
                 author: vec![1; 32],
@@ -350,4 +351,51 @@ pub(super) fn announcements() -> Vec<Vec<u8>> {
 
 pub(super) fn runner() -> Vec<Vec<u8>> {
     vec![b"\x22\x00".to_vec(), b"\x0a\x04\x0a\x02\x08\x01".to_vec()]
+}
+
+/// One of each kind. Decoding does not verify their signatures.
+fn access_statements() -> wire::AccessStatements {
+    use wire::access_statement::Body;
+    let proof = wire::ReportProof {
+        task: vec![4; 32],
+        path: vec![5; 64],
+        opening: vec![6; 16],
+        ..wire::ReportProof::default()
+    };
+    let bodies = [
+        Body::Acceptance(wire::LicenseAcceptance {
+            release: vec![4; 32],
+            license_hash: vec![5; 32],
+        }),
+        Body::Request(wire::AccessRequest {
+            release: vec![4; 32],
+            message: "order 4711".into(),
+            claim: Some(wire::access_request::Claim::Report(proof)),
+        }),
+        Body::Decision(wire::AccessDecision {
+            outcome: 1,
+            until_ms: 9,
+            basis: 3,
+            task: vec![4; 32],
+            ..wire::AccessDecision::default()
+        }),
+    ];
+    let statements = bodies.map(|body| {
+        let statement = wire::AccessStatement {
+            owner: vec![1; 32],
+            model: "digits".into(),
+            customer: vec![2; 32],
+            sequence: 7,
+            created_at_ms: 7,
+            node_key: vec![3; 32],
+            body: Some(body),
+        };
+        wire::SignedAccessStatement {
+            statement: statement.encode_to_vec(),
+            signature: vec![0; 64],
+        }
+    });
+    wire::AccessStatements {
+        statements: statements.into(),
+    }
 }

@@ -2,6 +2,7 @@
 
 use fieldmark_ledger::payload::Body;
 use fieldmark_node_core::rpc;
+use fieldmark_protocol::access::Statement;
 use fieldmark_protocol::address::{NodeAddress, NodeCertificate};
 use fieldmark_protocol::aggregation::{Abort, Aggregate, AggregateShare, ShareCommitment, Transcript};
 use fieldmark_protocol::challenge::Challenge;
@@ -114,7 +115,12 @@ pub(super) fn receipt(bytes: &[u8]) {
 }
 
 pub(super) fn request(bytes: &[u8]) {
-    drop(rpc::request(bytes));
+    if let Ok(wire::rpc_request::Body::Access(message)) = rpc::request(bytes) {
+        message
+            .statements
+            .into_iter()
+            .for_each(|signed| drop(Statement::decode(signed)));
+    }
 }
 
 pub(super) fn response(bytes: &[u8]) {

@@ -13,6 +13,10 @@ use fieldmark_protocol::machine::{Batch, Read, StoreError};
 /// Key of the version in the `meta` column.
 pub const VERSION_KEY: &[u8] = b"format";
 
+/// Set in the stored version once the node holds restricted files. Versions up to `1143b00`, which would serve them to
+/// everyone, then take the store for a newer one and do not open it.
+pub(crate) const RESTRICTED_FILES: u32 = 1 << 16;
+
 /// Brings a store from one version to the next.
 pub type Step = fn(&dyn Read) -> Result<Batch, StoreError>;
 

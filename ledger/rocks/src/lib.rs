@@ -18,14 +18,14 @@ mod owner;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fieldmark_protocol::machine::{Batch, Column, Entry, Read, Store, StoreError};
+use fieldmark_protocol::machine::{Batch, Column, Entry, RESTRICTED_FILES_KEY, Read, Store, StoreError};
 use rocksdb::{
     BottommostLevelCompaction, ColumnFamily, CompactOptions, DB, Direction, IteratorMode, ReadOptions,
     WriteBatch, WriteOptions,
 };
 
 pub use open::OpenError;
-pub use owner::owner;
+pub use owner::{owner, user_name};
 
 /// The store of one node. Only one may be open for writing on a folder.
 ///
@@ -65,6 +65,16 @@ impl RocksStore {
     /// As [`Self::open`].
     pub fn read_only(dir: &Path) -> Result<Self, OpenError> {
         open::read_only(dir, &format::CURRENT).map(|db| Self::new(db, dir))
+    }
+
+    /// Opens the store for a few commits, and closes it again. Others who open it meanwhile wait instead of failing.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn update<T>(dir: &Path, work: impl FnOnce(&mut Self) -> T) -> Result<T, OpenError> {
+        let _opening = open::opening_lock(dir)?;
+        let mut store = Self::new(open::writable(dir, &format::CURRENT)?, dir);
+        Ok(work(&mut store))
     }
 
     fn new(db: DB, dir: &Path) -> Self {
@@ -117,6 +127,10 @@ impl Store for RocksStore {
             match &write.value {
                 Some(value) => writes.put_cf(family, &write.key, value),
                 None => writes.delete_cf(family, &write.key),
+            }
+            if write.column == Column::Meta && write.key == RESTRICTED_FILES_KEY {
+                let version = format::CURRENT.version() | format::RESTRICTED_FILES;
+                writes.put_cf(family, format::VERSION_KEY, version.to_be_bytes());
             }
         }
         let mut durable = WriteOptions::default();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fieldmark_protocol::machine::{Batch, Column, Read, Store, StoreError};
 use rocksdb::{ColumnFamilyDescriptor, DB, ErrorKind};
 
-use crate::format::{Format, VERSION_KEY};
+use crate::format::{Format, RESTRICTED_FILES, VERSION_KEY};
 use crate::{RocksStore, owner, tuning};
 
 /// How often a reader tries to open a store whose files a node keeps replacing.
@@ -100,7 +100,7 @@ pub(crate) fn read_only(dir: &Path, format: &Format) -> Result<DB, OpenError> {
 
 /// Creates `dir` and waits until no other process is opening it, so that a reader never sees a half-made store, and a
 /// reader that creates one never locks out a node. `None` on file systems that cannot lock a directory.
-fn opening_lock(dir: &Path) -> Result<Option<File>, OpenError> {
+pub(crate) fn opening_lock(dir: &Path) -> Result<Option<File>, OpenError> {
     fs::create_dir_all(dir).map_err(folder_error(dir, "create"))?;
     Ok(File::open(dir).ok().filter(|folder| folder.lock().is_ok()))
 }
@@ -141,7 +141,7 @@ fn manifest_state(dir: &Path) -> Option<(String, u64)> {
 fn has_version(db: &DB, version: u32) -> bool {
     let meta = db.cf_handle(Column::Meta.name());
     let stored = meta.and_then(|meta| db.get_cf(meta, VERSION_KEY).ok()?);
-    stored.is_some_and(|stored| stored == version.to_be_bytes())
+    stored.and_then(|stored| decode_version(&stored)) == Some(version)
 }
 
 /// Every [`Column`], and the `stored` families too, so that the version of a newer store can be read.
@@ -155,7 +155,7 @@ fn families(stored: Vec<String>) -> impl Iterator<Item = ColumnFamilyDescriptor>
         .map(move |name| ColumnFamilyDescriptor::new(&name, tuning::column(&name, &cache)))
 }
 
-fn writable(dir: &Path, format: &Format) -> Result<DB, OpenError> {
+pub(crate) fn writable(dir: &Path, format: &Format) -> Result<DB, OpenError> {
     let uninspected = folder_error(dir, "inspect");
     let exists = dir.join("CURRENT").try_exists().map_err(&uninspected)?;
     if !exists && let Some(file) = remains(dir).map_err(&uninspected)? {
@@ -263,9 +263,13 @@ fn stamped(mut batch: Batch, version: u32) -> Batch {
     batch
 }
 
+fn decode_version(bytes: &[u8]) -> Option<u32> {
+    Some(u32::from_be_bytes(bytes.try_into().ok()?) & !RESTRICTED_FILES)
+}
+
 fn parse(dir: &Path, bytes: &[u8]) -> Result<u32, OpenError> {
-    match <[u8; 4]>::try_from(bytes).map(u32::from_be_bytes) {
-        Ok(version) if version > 0 => Ok(version),
+    match decode_version(bytes) {
+        Some(version) if version > 0 => Ok(version),
         _ => Err(OpenError::Damaged {
             dir: dir.into(),
             detail: "its format version is invalid".into(),

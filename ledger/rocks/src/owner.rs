@@ -10,9 +10,14 @@ const USERS: &str = "/etc/passwd";
 #[must_use]
 pub fn owner(path: &Path) -> Option<String> {
     let known = path.ancestors().find_map(|path| path.symlink_metadata().ok())?;
-    let id = known.uid();
+    Some(user_name(known.uid()))
+}
+
+/// The name of a user ID, or `user 1001` if it has none.
+#[must_use]
+pub fn user_name(id: u32) -> String {
     let users = std::fs::read_to_string(USERS).unwrap_or_default();
-    Some(name(&users, id).unwrap_or_else(|| format!("user {id}")))
+    name(&users, id).unwrap_or_else(|| format!("user {id}"))
 }
 
 fn name(users: &str, id: u32) -> Option<String> {

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Instant;
 
 use fieldmark_ledger::store::MemoryStore;
-use fieldmark_ledger::{catalogue, effect, log};
+use fieldmark_ledger::{catalogue, effect, index, log};
 use fieldmark_ledger_rocks::{OpenError, RocksStore};
 use fieldmark_protocol::machine::{Batch, Column, Read, Store};
 use fieldmark_protocol::{Kind, Record, SecretKey};
@@ -333,6 +333,8 @@ fn version_1() -> Vec<Record> {
         trained: None,
         measured_from: 0,
         origin: None,
+        restriction: None,
+        languages: Vec::new(),
     };
     let prev = Some((0, first.id()));
     let second = Record::sign(
@@ -344,6 +346,12 @@ fn version_1() -> Vec<Record> {
         1_700_000_000_001,
     );
     vec![first, second]
+}
+
+fn renew(store: &mut impl Store) {
+    for batch in index::renew(store).unwrap() {
+        store.commit(&batch).unwrap();
+    }
 }
 
 fn fill(store: &mut impl Store) {
@@ -369,8 +377,8 @@ fn a_store_of_version_1_opens_and_shows_what_it_held() {
         let entry = entry.unwrap();
         std::fs::copy(entry.path(), dir.path().join(entry.file_name())).unwrap();
     }
-    let store = RocksStore::open(dir.path()).unwrap();
-    let found = catalogue::releases(&store, &catalogue::Query::default()).unwrap();
+    let mut store = RocksStore::open(dir.path()).unwrap();
+    let found = catalogue::all(&store).unwrap();
     assert_eq!(found.len(), 1);
     assert_eq!(found[0].label(), "digits@1.0.0");
     assert_eq!(found[0].author_name.as_deref(), Some("Fixture"));
@@ -384,6 +392,9 @@ fn a_store_of_version_1_opens_and_shows_what_it_held() {
         effect::ledger_digest(&store).unwrap(),
         effect::ledger_digest(&fresh).unwrap()
     );
+    // A node builds the indexes of later versions at its start.
+    renew(&mut store);
+    renew(&mut fresh);
     for column in [Column::Records, Column::Logs, Column::Heads, Column::Views] {
         assert_eq!(
             store.scan_all(column, &[]).unwrap(),

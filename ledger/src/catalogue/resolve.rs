@@ -24,6 +24,8 @@ pub const CANDIDATES_MAX: usize = 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Candidate {
     pub id: RecordId,
+    /// Who signed it; for an issue, the model's publisher.
+    pub author: PublicKey,
     /// Words that mean only this one, more or less: `author/name@version`.
     pub label: String,
 }
@@ -88,9 +90,48 @@ pub enum ResolveError {
         /// What they could mean, at most [`CANDIDATES_MAX`].
         candidates: Vec<Candidate>,
     },
+    /// No known identity has this name or fingerprint.
+    #[error(
+        "identity '{text}' not found on this node; use its name, fingerprint or key, or wait until this node has synced it"
+    )]
+    NoIdentity { text: String },
+    /// Several identities have this name.
+    #[error(
+        "several identities are called '{text}'; use a fingerprint: {}",
+        fingerprints(identities)
+    )]
+    SeveralIdentities {
+        text: String,
+        /// At most [`CANDIDATES_MAX`] of them.
+        identities: Vec<PublicKey>,
+    },
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl ResolveError {
+    /// The identities that the user has to choose from; empty unless there are several.
+    #[must_use]
+    pub fn identities(&self) -> Vec<PublicKey> {
+        let identities: BTreeSet<PublicKey> = match self {
+            Self::SeveralAuthors { candidates, .. } | Self::Ambiguous { candidates, .. } => {
+                candidates.iter().map(|one| one.author).collect()
+            }
+            Self::SeveralIdentities { identities, .. } => identities.iter().copied().collect(),
+            _ => BTreeSet::new(),
+        };
+        identities
+            .iter()
+            .copied()
+            .filter(|_| identities.len() > 1)
+            .collect()
+    }
+}
+
+fn fingerprints(identities: &[PublicKey]) -> String {
+    let all: Vec<String> = identities.iter().map(PublicKey::fingerprint).collect();
+    all.join(", ")
 }
 
 /// A withdrawal is the whole explanation: the release is known, so it is not reported as missing.
@@ -146,11 +187,7 @@ pub(crate) fn only(
 /// Ids of `kind` that start with these hex digits; none when `text` is too short or no hex.
 pub(crate) fn by_prefix(store: &dyn Read, kind: Kind, text: &str) -> Result<Vec<RecordId>, StoreError> {
     let digits = text.to_ascii_lowercase();
-    if !is_prefix(&digits) {
-        return Ok(Vec::new());
-    }
-    let whole = digits.get(..digits.len() / 2 * 2).unwrap_or_default();
-    let Ok(bytes) = hex_bytes(whole) else {
+    let Some(bytes) = prefix_bytes(&digits) else {
         return Ok(Vec::new());
     };
     let mut found = Vec::new();
@@ -167,11 +204,10 @@ fn is_prefix(digits: &str) -> bool {
     (PREFIX_DIGITS_MIN..=64).contains(&digits.len()) && digits.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-fn hex_bytes(digits: &str) -> Result<Vec<u8>, std::num::ParseIntError> {
-    let pairs = digits.as_bytes().chunks_exact(2);
-    pairs
-        .map(|pair| u8::from_str_radix(&String::from_utf8_lossy(pair), 16))
-        .collect()
+/// The whole bytes in the start of an id or key; `None` if the text is too short or not hex.
+pub(crate) fn prefix_bytes(digits: &str) -> Option<Vec<u8>> {
+    let byte = |pair: &[u8]| u8::from_str_radix(&String::from_utf8_lossy(pair), 16).ok();
+    is_prefix(digits).then(|| digits.as_bytes().chunks_exact(2).map(byte).collect())?
 }
 
 /// Words for a release, taken apart.
@@ -329,18 +365,21 @@ fn whose(store: &dyn Read, name: &str, fitting: &[ReleaseView]) -> Result<Option
 /// Whether `author` is the published name of a release's author, or the start of their key.
 #[must_use]
 pub fn is_by(view: &ReleaseView, author: &str) -> bool {
-    let digits = author.to_ascii_lowercase();
-    let by_key = is_prefix(&digits) && view.author.to_string().starts_with(&digits);
-    by_key
-        || view
-            .author_name
-            .as_ref()
-            .is_some_and(|name| name.eq_ignore_ascii_case(author))
+    names_author(author, &view.author, view.author_name.as_deref())
 }
 
-/// `author/name@version`, with the first digits of the author's key.
-pub(super) fn exact(view: &ReleaseView) -> String {
-    format!("{}/{}", view.author.short(), view.label())
+/// Whether `text` is the start of a key, or the name published with it. A fingerprint never matches a name.
+#[must_use]
+pub fn names_author(text: &str, key: &PublicKey, name: Option<&str>) -> bool {
+    let digits = text.to_ascii_lowercase();
+    let by_key = is_prefix(&digits) && key.to_string().starts_with(&digits);
+    by_key || (!PublicKey::is_fingerprint(text) && name.is_some_and(|name| name.eq_ignore_ascii_case(text)))
+}
+
+/// `author/name@version`, with the author's fingerprint.
+#[must_use]
+pub fn exact(view: &ReleaseView) -> String {
+    format!("{}/{}", view.author.fingerprint(), view.label())
 }
 
 fn candidate(view: &ReleaseView) -> Candidate {
@@ -348,7 +387,11 @@ fn candidate(view: &ReleaseView) -> Candidate {
     if let Some(name) = &view.author_name {
         label.push_str(&format!(" ({name})"));
     }
-    Candidate { id: view.id, label }
+    Candidate {
+        id: view.id,
+        author: view.author,
+        label,
+    }
 }
 
 /// Whether every candidate's label means it alone.

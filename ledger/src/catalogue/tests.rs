@@ -52,52 +52,14 @@ fn ids(views: &[ReleaseView]) -> Vec<RecordId> {
 }
 
 #[test]
-fn releases_are_listed_newest_first_and_found_by_words_tag_and_author() {
+fn releases_are_listed_newest_first_and_by_author() {
     let shelf = shelf();
-    let find = |query: Query| ids(&releases(&shelf.store, &query).unwrap());
-    let all = [shelf.bobs_digits, shelf.faces, shelf.digits_2, shelf.digits_1];
-    assert_eq!(find(Query::default()), all);
+    let expected = [shelf.bobs_digits, shelf.faces, shelf.digits_2, shelf.digits_1];
+    assert_eq!(ids(&all(&shelf.store).unwrap()), expected);
+    assert_eq!(super::ids(&shelf.store).unwrap(), expected);
+    assert_eq!(count(&shelf.store).unwrap(), 4);
     assert_eq!(
-        find(Query {
-            limit: 2,
-            ..Query::default()
-        }),
-        all[..2]
-    );
-    assert_eq!(
-        find(Query {
-            text: "FACES ada".into(),
-            ..Query::default()
-        }),
-        [shelf.faces]
-    );
-    assert_eq!(
-        find(Query {
-            text: "bob reads".into(),
-            ..Query::default()
-        }),
-        [shelf.bobs_digits]
-    );
-    assert_eq!(
-        find(Query {
-            tag: Some("vision".into()),
-            ..Query::default()
-        })
-        .len(),
-        4
-    );
-    assert!(
-        find(Query {
-            tag: Some("audio".into()),
-            ..Query::default()
-        })
-        .is_empty()
-    );
-    assert_eq!(
-        find(Query {
-            author: Some(shelf.bob.author),
-            ..Query::default()
-        }),
+        ids_by_author(&shelf.store, &shelf.bob.author).unwrap(),
         [shelf.bobs_digits]
     );
     assert_eq!(by_author(&shelf.store, &shelf.ada.author).unwrap().len(), 3);
@@ -175,7 +137,7 @@ fn a_name_of_several_authors_is_refused_with_words_that_are_exact() {
             panic!("{text}: {error}")
         };
         assert_eq!(candidates.len(), 2);
-        let exact = format!("{}/digits@1.0", shelf.bob.author.short());
+        let exact = format!("{}/digits@1.0", shelf.bob.author.fingerprint());
         assert!(error.to_string().contains(&format!("{exact} (Bob)")), "{error}");
         assert_eq!(resolve(&shelf.store, &exact).unwrap(), shelf.bobs_digits);
     }
@@ -220,7 +182,10 @@ fn a_name_means_what_is_held_whatever_others_publish() {
     };
     assert_eq!(shown(shelf.digits_2), "digits");
     assert_eq!(shown(digits_3), "digits@3.0");
-    assert_eq!(shown(bobs_2), format!("{}/digits@2.0", shelf.bob.author.short()));
+    assert_eq!(
+        shown(bobs_2),
+        format!("{}/digits@2.0", shelf.bob.author.fingerprint())
+    );
 }
 
 #[test]
@@ -265,7 +230,7 @@ fn a_typo_is_told_what_it_may_have_been_meant_to_be() {
     assert!(error("digist").ends_with("did you mean 'digits'?"));
     assert!(error("qwen3:8b").contains("`fieldmark evaluate`"));
     assert!(error("faces@9").ends_with("did you mean 'faces@1.0'?"));
-    let by_others = format!("did you mean '{}/faces@1.0'?", shelf.ada.author.short());
+    let by_others = format!("did you mean '{}/faces@1.0'?", shelf.ada.author.fingerprint());
     assert!(error("bob/faces").ends_with(&by_others));
     assert!(error("kittens").contains("wait until this node has synced it"));
 }

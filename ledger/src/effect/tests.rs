@@ -26,8 +26,7 @@ fn views(store: &MemoryStore, world: &World) -> String {
             identity::nodes_of(store, identity).unwrap()
         );
     }
-    let query = catalogue::Query::default();
-    text += &format!("{:#?}", catalogue::releases(store, &query).unwrap());
+    text += &format!("{:#?}", catalogue::all(store).unwrap());
     text += &format!("{:#?}", tasks::tasks(store).unwrap());
     text += &format!("{:#?}", tasks::challenges(store).unwrap());
     text += &format!("{:#?}", batch::batch(store, world.batch()).unwrap());

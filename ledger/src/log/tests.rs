@@ -143,11 +143,7 @@ fn a_payload_that_does_not_decode_is_held_and_shown_nowhere() {
         accept(&mut store, &signer.sign(kind, vec![0xff; 40]));
     }
     assert_eq!(range(&store, &signer.log(), 0, 9, usize::MAX).unwrap().len(), 5);
-    assert!(
-        catalogue::releases(&store, &catalogue::Query::default())
-            .unwrap()
-            .is_empty()
-    );
+    assert!(catalogue::all(&store).unwrap().is_empty());
     assert_eq!(identity::profile(&store, &signer.log()).unwrap(), None);
     assert_eq!(identity::identities(&store).unwrap(), [signer.log()]);
 }

@@ -154,7 +154,7 @@ pub struct Board {
 }
 
 /// An estimate with its 95% confidence interval.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Estimate {
     /// Point estimate.
     pub value: Fixed,
@@ -417,5 +417,24 @@ impl MetricCell {
         ];
         let parts: Vec<&str> = parts.into_iter().flatten().collect();
         format!("metric:{}", parts.join(":"))
+    }
+}
+
+/// The display name of a leaderboard's metric.
+#[must_use]
+pub fn score_label(metric: &str) -> &str {
+    match metric {
+        "accuracy" => "accuracy",
+        "brier-score" => "1 − Brier score / 2",
+        "closeness" => "1 − absolute error / range",
+        "win-rate" => "win rate",
+        "preference" => "preference rate",
+        "supplied" => "computed by the contributors",
+        "exact_match" => "exact match",
+        "f1" => "token F1",
+        "rouge_l" => "ROUGE-L",
+        "chrf" => "chrF",
+        "json" => "correct JSON fields",
+        other => other,
     }
 }

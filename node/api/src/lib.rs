@@ -6,6 +6,8 @@
 //!
 //! Which path takes and gives what is written at the node's handlers, and served as `/api/v1/openapi.json`.
 
+pub mod access;
+pub mod audit;
 pub mod boards;
 pub mod budgets;
 pub mod campaigns;
@@ -16,6 +18,7 @@ pub mod feedback;
 pub mod identities;
 pub mod issues;
 pub mod keys;
+pub mod marketplace;
 pub mod network;
 pub mod node;
 pub mod releases;

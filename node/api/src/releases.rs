@@ -1,45 +1,24 @@
-//! Releases of models: search, details, publishing and fetching. What a node holds of them is in `releases/held.rs`.
+//! Releases of models: details, publishing and fetching. Search is in `releases/search.rs`, local storage in `releases/held.rs`.
 
 use std::path::PathBuf;
 
 use fieldmark_protocol::card::Card;
-use fieldmark_protocol::release::HubOrigin;
+use fieldmark_protocol::release::{Access, HubOrigin};
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::Trial;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::campaigns::Origin;
+use crate::marketplace::{FieldEvidence, Publisher};
 
 mod held;
+mod search;
 
 pub use held::{
     CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, WithdrawRelease, WithdrawnRelease,
 };
-
-/// Search query for releases.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
-pub struct Search {
-    /// Search terms, all of which must appear in a release's name, summary or tags.
-    #[serde(default)]
-    pub text: String,
-    /// Required tag.
-    #[serde(default)]
-    pub tag: String,
-    /// Maximum number of releases to return.
-    pub limit: Option<usize>,
-}
-
-/// Matching releases.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct Releases {
-    /// Releases, newest first.
-    pub releases: Vec<ReleaseRow>,
-    /// Whether further matches were omitted.
-    pub more: bool,
-    /// Number of connected peers. Without any, the node cannot learn of new releases.
-    pub peers: usize,
-}
+pub use search::{Releases, ResultGroup, Search, Sort};
 
 /// Summary of a release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -74,9 +53,18 @@ pub struct ReleaseRow {
     pub published_at_ms: u64,
     /// Whether it was withdrawn.
     pub withdrawn: bool,
+    /// Who may download its weights.
+    #[serde(default)]
+    pub access: Access,
     /// Where the model was imported from, if it is republished.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<HubOrigin>,
+    /// The author as the reader sees it. Present in search results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub publisher: Option<Publisher>,
+    /// Results on leaderboards whose committees the reader trusts. Present in search results, if there are any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub evidence: Vec<FieldEvidence>,
 }
 
 /// Selects which release a model name resolves to.
@@ -156,6 +144,12 @@ pub struct Publish {
     /// Confirms the right to redistribute an imported model that is gated, private or not openly licensed.
     #[serde(default)]
     pub confirm_redistribution: bool,
+    /// Who may download the weights. Default: as the model's previous release, or public for a new model.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Access>,
+    /// Identities that may also serve a restricted release. Default: those of the model's previous release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirrors: Option<Vec<PublicKey>>,
 }
 
 /// The release that publishing a package would sign.
@@ -175,8 +169,17 @@ pub struct ReleasePreview {
     pub origin: Option<HubOrigin>,
     /// Total size of all artifacts, in bytes.
     pub size_bytes: u64,
-    /// The files that would become public.
+    /// The files that would be published.
     pub artifacts: Vec<ArtifactRow>,
+    /// Who may download the weights.
+    #[serde(default)]
+    pub access: Access,
+    /// Identities that may also serve a restricted release.
+    #[serde(default)]
+    pub mirrors: Vec<PublicKey>,
+    /// Paths of the files that anyone could download.
+    #[serde(default)]
+    pub public_files: Vec<String>,
     /// Result of the test run on the sample input.
     pub trial: Trial,
     /// Warnings for the author.
@@ -196,6 +199,12 @@ pub struct Published {
     pub size_bytes: u64,
     /// Whether this node serves the release's blobs, which requires the provider role.
     pub served: bool,
+    /// Who may download the weights.
+    #[serde(default)]
+    pub access: Access,
+    /// Identities that may also serve a restricted release.
+    #[serde(default)]
+    pub mirrors: Vec<PublicKey>,
     /// Result of the test run on the sample input.
     pub trial: Trial,
     /// Warnings for the author.

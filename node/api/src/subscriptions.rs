@@ -155,6 +155,9 @@ pub struct News {
     /// For a newly published variant, such as `1.0.0+int8`, the release that it is a variant of.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub variant_of: Option<RecordId>,
+    /// For an access request or decision, the customer and terms. Only subscriptions on the parties' nodes receive these events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<crate::access::AccessNews>,
 }
 
 /// Type of a model event.
@@ -181,6 +184,14 @@ pub enum NewsKind {
     Regression,
     /// A release's production data has drifted from its reference distribution.
     Drift,
+    /// A customer requested access to a restricted model.
+    AccessRequest,
+    /// Access was granted or renewed.
+    AccessGrant,
+    /// An access request was denied.
+    AccessDenial,
+    /// Access was revoked.
+    AccessRevocation,
 }
 
 impl NewsKind {
@@ -197,6 +208,10 @@ impl NewsKind {
             Self::Aggregate => "aggregate",
             Self::Regression => "regression",
             Self::Drift => "drift",
+            Self::AccessRequest => "access-request",
+            Self::AccessGrant => "access-grant",
+            Self::AccessDenial => "access-denial",
+            Self::AccessRevocation => "access-revocation",
         }
     }
 }

@@ -55,6 +55,7 @@ pub(crate) fn append(
     let id = record.id();
     if let Ingest::Stored(batch) = log::ingest(&ctx.view, &record)? {
         ctx.persist(batch);
+        ctx.trail.signed(&record);
         ctx.broadcast(
             Topic::of(kind),
             wire::announcement::Body::Record(record.to_wire()),
@@ -167,14 +168,29 @@ pub fn published(
     let mine = catalogue::by_author(store, author)?;
     let same =
         |r: &&catalogue::ReleaseView| r.release.name == release.name && r.release.version == release.version;
+    // Earlier versions did not copy the card's languages into the record.
+    let differs = |before: &Release| {
+        let languages = before.languages.clone();
+        *before
+            != Release {
+                languages,
+                ..release.clone()
+            }
+    };
     Ok(match mine.iter().find(same) {
-        Some(before) if before.release != *release => Err(CommandError::new(
+        Some(before) if differs(&before.release) => Err(CommandError::new(
             "conflict",
             format!(
-                "{}@{} is already published with different content (release {}); releases are immutable, so raise the \
+                "{}@{} is already published with different {} (release {}); releases are immutable, so raise the \
                  version in fieldmark.toml",
                 release.name,
                 release.version,
+                match before.release.artifacts == release.artifacts
+                    && before.release.restriction != release.restriction
+                {
+                    true => "access or mirrors",
+                    false => "content",
+                },
                 before.id.short()
             ),
         )),
@@ -195,7 +211,7 @@ pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult
         }
         Err(conflict) => return Ok(Err(conflict)),
     }
-    let signed = append(ctx, Signer::Identity, Kind::Release, release.encode())?;
+    let signed = append(ctx, Signer::Identity, release.kind(), release.encode())?;
     if let Ok(id) = signed {
         blobs::mark_complete(ctx, id);
         provide(ctx)?;
@@ -244,6 +260,9 @@ pub(crate) fn create_challenge(ctx: &mut Context<'_>, task: &Task, challenge: &C
                 format!("release {} not found on this node", release.short()),
             );
         }
+    }
+    if let Some(message) = crate::access::earned::challenges::objection(&ctx.view, &ctx.identity(), task)? {
+        return refuse("refused", message);
     }
     if let Some(message) = unfit_committee(ctx, task)? {
         return refuse("invalid", message);

@@ -5,11 +5,15 @@
 //! A download goes on until it is complete or its user ends it, over restarts too. Whoever waits for it is told when it
 //! does not get on. Where nobody who has a release can be reached, a node that everybody can dial is asked to fetch it
 //! first ([`help`]); [`lending`] is that node's side.
+//!
+//! None of this sharing applies to a [`restricted`] release. [`provenance`] decides which blob is served to whom.
 
 mod downloaders;
 mod help;
 mod holders;
 mod lending;
+pub mod provenance;
+mod restricted;
 mod ways;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,10 +30,13 @@ use crate::io::{CommandError, CommandId, Event, Reply};
 use downloaders::Downloaders;
 use help::Help;
 use holders::Questions;
+use provenance::{Claim, Route, Sources};
 use ways::Ways;
 
 pub use holders::{ANSWERS_MS, RELEASES_MAX};
+pub use restricted::{NO_ACCESS, refusal};
 pub use ways::Provider;
+pub(crate) use ways::sockets;
 
 /// Wait after a round without a download, in milliseconds; doubles with each up to [`RETRY_MS_MAX`].
 pub const RETRY_MS: u64 = 500;
@@ -85,6 +92,11 @@ pub struct FetchFailure {
 #[derive(Debug)]
 struct Download {
     author: PublicKey,
+    /// The only identities that are asked, if the release is restricted.
+    providers: Option<Vec<PublicKey>>,
+    sources: Sources,
+    /// How the current blob is fetched.
+    route: Route,
     missing: BTreeMap<ContentHash, u64>,
     bytes: u64,
     ways: Ways,
@@ -164,6 +176,12 @@ impl Blobs {
         let whose = if for_others { FOR_OTHERS } else { &[] };
         batch.put(Column::Downloads, key(WANTED, &id), whose);
         ctx.persist(batch);
+        let sources = provenance::sources(&ctx.identity(), &view.author, &view.release);
+        // Parts of a download for others are not served. Otherwise a stranger could list the hash of restricted weights in a
+        // release, and recognise their holders as the nodes that refuse those parts.
+        if !for_others {
+            provenance::raise(ctx, &sources, Claim::Pending)?;
+        }
         let lent_at = for_others.then_some(ctx.now);
         if let Some(download) = self.downloads.get_mut(&id) {
             download.lent_at = lent_at;
@@ -172,6 +190,9 @@ impl Blobs {
         let artifacts = view.release.artifacts.iter();
         let download = Download {
             author: view.author,
+            providers: restricted::providers(&view),
+            sources,
+            route: Route::default(),
             missing: artifacts.map(|a| (a.blake3, a.size)).collect(),
             bytes: view.release.size(),
             ways: Ways::default(),
@@ -293,15 +314,24 @@ impl Blobs {
             self.complete(ctx, release);
             return Ok(());
         };
-        let providers = download.ways.next(ctx, &download.author)?;
+        let providers = download
+            .ways
+            .next(ctx, &download.author, download.providers.as_deref())?;
         if !providers.is_empty() {
             download.asking = Some(providers.clone());
-            let later = download.missing.iter().filter(|(other, _)| **other != blob);
+            download.route = download.route(ctx, release, &blob)?;
+            let mut later = Vec::new();
+            for (other, size) in download.missing.iter().filter(|(other, _)| **other != blob) {
+                if !download.route.from_scratch && download.route(ctx, release, other)? == download.route {
+                    later.push((*other, *size));
+                }
+            }
             let job = Job::Fetch {
                 blob,
                 size,
                 providers,
-                later: later.map(|(other, size)| (*other, *size)).collect(),
+                later,
+                route: download.route,
             };
             ctx.compute(job, Work::Fetch { release, blob });
             return Ok(());
@@ -334,6 +364,7 @@ impl Blobs {
             download.moved_at = ctx.now;
         }
         match result {
+            Ok(()) if !download.prove(ctx, release, blob)? => {}
             Ok(()) => {
                 download.ways.succeeded(&asked);
                 let size = download.missing.remove(&blob).unwrap_or(0);
@@ -346,6 +377,12 @@ impl Blobs {
             }
             Err(failure) => {
                 let detail = download.ways.failed(&asked, &failure);
+                // The grant may have ended. The download goes on when there is a new one.
+                if let Some(error) = refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
+                    for command in std::mem::take(&mut download.waiting).into_keys() {
+                        ctx.reply(command, Err(error.clone()));
+                    }
+                }
                 // Nobody waits for this way alone where the release is lent, or on its way to a node that helps.
                 if download.lent_at.is_none() && !download.help.is_under_way() {
                     ctx.event(Event::PullFailed { release, detail });
@@ -377,8 +414,12 @@ impl Blobs {
             let hopeless: Vec<CommandId> = hopeless.map(|(command, _)| *command).collect();
             for command in hopeless {
                 download.waiting.remove(&command);
+                let only = match download.providers {
+                    Some(_) => "; a restricted release is served only by its publisher and its mirrors",
+                    None => "",
+                };
                 let message = format!(
-                    "release {} could not be fetched yet: {}{}; the node keeps retrying",
+                    "release {} could not be fetched yet: {}{}{only}; the node keeps retrying",
                     release.short(),
                     download.ways.describe(),
                     download.help.describe()

@@ -340,7 +340,7 @@ fn expectation(task: &Task, schema: &Schema) -> Expectation {
 const CAVEATS: [&str; 2] = [
     "Privacy holds as long as one aggregator of the committee is honest. Correctness requires all of them to be honest: \
      a dishonest aggregator can change a score without being detected.",
-    "The list of contributors is public; their reports are not.",
+    "The aggregators see who contributed, and everyone sees how many did. Nobody sees a report.",
 ];
 
 fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Seat]) -> Vec<String> {

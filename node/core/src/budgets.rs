@@ -18,7 +18,7 @@ use crate::context::{CommandResult, Context};
 use crate::io::{CommandError, Reply, SourceBudget};
 
 /// Key of the organisation's promise: names of sources start with a letter or digit.
-const ORGANISATION: &[u8] = b"\0organisation";
+pub(crate) const ORGANISATION: &[u8] = b"\0organisation";
 
 /// ε of a source's budget where none is stated.
 pub const EPSILON_DEFAULT: f64 = 4.0;

@@ -20,8 +20,8 @@ use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
-    Aggregator, EXCHANGE_VERSION, Eligibility, Privacy, SCORER_VERSION, ScoreKind, Statistics, Task,
-    TaskError,
+    Aggregator, EXCHANGE_VERSION, Eligibility, Privacy, RESTRICTED_VERSION, SCORER_VERSION, ScoreKind,
+    Statistics, Task, TaskError,
 };
 use fieldmark_protocol::{PublicKey, RecordId};
 
@@ -273,13 +273,14 @@ impl Draft<'_> {
 /// The least protocol version of programs that measure these releases as they are meant.
 fn version(store: &dyn Read, statistics: &Statistics) -> Result<u32, StoreError> {
     let mut version = 1;
-    if statistics.extra.score == ScoreKind::Preference {
-        return Ok(version);
-    }
     for id in &statistics.releases {
-        if let Some(view) = catalogue::release(store, id)? {
-            version = version.max(release_version(&view.release, &statistics.extra.classes));
-        }
+        version = version.max(match catalogue::release(store, id)? {
+            Some(view) if view.release.restriction.is_some() => RESTRICTED_VERSION,
+            Some(view) if statistics.extra.score != ScoreKind::Preference => {
+                release_version(&view.release, &statistics.extra.classes)
+            }
+            _ => 1,
+        });
     }
     Ok(version)
 }

@@ -153,6 +153,8 @@ pub enum Job {
         providers: Vec<Provider>,
         /// The release's other missing blobs with their sizes. Those that a reader waits for are fetched meanwhile.
         later: Vec<(ContentHash, u64)>,
+        /// How all of them are asked for; the default for a public file.
+        route: crate::blobs::provenance::Route,
     },
     /// Port: post a signed message to a webhook.
     Post(Post),

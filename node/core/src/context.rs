@@ -21,6 +21,7 @@ use rand_core::{Rng, SeedableRng};
 use fieldmark_protocol::wire;
 
 use crate::addresses::{Listening, is_relayed};
+use crate::audit::Trail;
 use crate::blobs::Provider;
 use crate::compute::Job;
 use crate::io::{CommandError, CommandId, Event, InboundId, JobId, Output, Reply, RequestId, Verdict};
@@ -48,6 +49,8 @@ pub struct Keys {
 pub struct Policy {
     /// Aggregators this node accepts, as contributor and as reader.
     pub trust: TrustPolicy,
+    /// Which models and modes the company allows.
+    pub company: crate::company_policy::CompanyPolicy,
     /// Largest ε of a task it contributes to.
     pub epsilon_max: f64,
     /// Largest δ of such a task; 0: any.
@@ -89,6 +92,8 @@ pub(crate) enum Purpose {
         seat: usize,
         ask: Ask,
     },
+    /// To store statements about access to restricted releases; the message's serial number.
+    Access(u64),
     /// Which of the wanted releases the peer holds.
     Holds,
     /// Whether the peer holds the release that a user asks about.
@@ -186,6 +191,8 @@ pub(crate) struct Shared {
     clock_told: Option<i64>,
     /// Counts the writes that can be news to somebody.
     pub(crate) ledger_revision: u64,
+    /// Access cases that were written and that their state machine has not looked at yet.
+    pub(crate) access_changed: BTreeSet<fieldmark_protocol::access::Subject>,
     /// Requests and responses between two roles of this very node, which no network carries.
     pub(crate) loopback: VecDeque<Loopback>,
     /// Whether the parameters of tasks hold, by record id: a record never changes, and looking is costly.
@@ -251,6 +258,7 @@ impl Shared {
             clocks: Clocks::default(),
             clock_told: None,
             ledger_revision: 0,
+            access_changed: BTreeSet::new(),
             loopback: VecDeque::new(),
             sound: BTreeMap::new(),
             limiter: Limiter::new(),
@@ -266,6 +274,8 @@ pub(crate) struct Context<'a> {
     pub(crate) shared: &'a mut Shared,
     /// Records that took their place in the ledger during this input, for the other machines.
     pub(crate) fresh: VecDeque<Record>,
+    /// What goes into the audit log at the end of this input.
+    pub(crate) trail: Trail,
 }
 
 impl std::fmt::Debug for Context<'_> {
@@ -283,6 +293,7 @@ impl<'a> Context<'a> {
             view: Overlay::new(store),
             shared,
             fresh: VecDeque::new(),
+            trail: Trail::default(),
         }
     }
 
@@ -330,6 +341,7 @@ impl<'a> Context<'a> {
 
     pub(crate) fn persist(&mut self, batch: Batch) {
         if !batch.is_empty() {
+            self.trail.writing(&batch);
             self.view.apply(&batch);
             let is_news = |column| matches!(column, Column::Records | Column::Forks);
             if batch.writes().iter().any(|write| is_news(write.column)) {
@@ -344,6 +356,7 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn send(&mut self, peer: PublicKey, body: wire::rpc_request::Body, purpose: Purpose) {
+        self.trail.sending(&body);
         let request = self.next_id();
         self.shared.requests.insert(request, (peer, purpose));
         let data = wire::RpcRequest { body: Some(body) }.encode_to_vec();

@@ -31,6 +31,7 @@ use fieldmark_protocol::{PublicKey, RecordId, ReportId, wire};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
+use crate::audit::{self, Cause};
 use crate::blobs::Blobs;
 use crate::compute::Job;
 use crate::context::{CommandResult, Context, Work};
@@ -40,6 +41,7 @@ use crate::{campaigns, own_log, params};
 pub(crate) use admission::{affordable, reportable, suited, unchanged};
 pub use admission::{counts, measurable, supports, target};
 pub use inclusion::{Included, Proof, proof};
+pub(crate) use inclusion::{report_id, report_proof, verified as verified_inclusion};
 pub(crate) use preview::preview;
 pub use preview::{Preview, Price};
 pub use schedule::{Schedule, available_ms, free_at};
@@ -130,6 +132,9 @@ pub struct Contribution {
     /// Exact counts of failures, once the records are scored. Private, like the measurement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counts: Option<LocalCounts>,
+    /// The user or standing consent that started it, for the audit log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
 }
 
 impl Contribution {
@@ -261,6 +266,7 @@ pub(crate) fn give_up(writes: &mut Batch, batch: BatchId, damaged: &[u8]) {
         trusted: BTreeSet::new(),
         mode: Mode::default(),
         counts: None,
+        cause: None,
     };
     lost.put(writes);
 }
@@ -397,6 +403,7 @@ impl Contributor {
             trusted: trusted.into_iter().copied().collect(),
             mode,
             counts: None,
+            cause: ctx.trail.user.clone().or_else(|| audit::consent_of(&view.task)),
         };
         match scored {
             None => self.save(ctx, contribution, Batch::new()),
@@ -557,7 +564,7 @@ fn shard(ctx: &mut Context<'_>, task: &Task, batch: BatchId, values: Vec<u64>) -
     }
     let metadata = Metadata {
         batch,
-        report_id: ReportId::new(ctx.random::<16>()),
+        report_id: inclusion::draw_report_id(ctx, batch),
         contributor: ctx.identity(),
         node_key: ctx.node_key(),
     };

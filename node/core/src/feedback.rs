@@ -23,6 +23,7 @@ pub use fieldmark_protocol::task::FIELD_SLICE;
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_protocol::{Kind, PublicKey, RecordId, ServedId};
 
+use crate::audit::{self, Action, Entry};
 use crate::blobs::Blobs;
 use crate::context::{CommandResult, Context, refuse};
 use crate::contributor::{self, Contributor};
@@ -273,6 +274,9 @@ impl Feedback {
             enrolment_key(&enrolment.operator, &enrolment.name),
         );
         ctx.persist(writes);
+        let consent = audit::series_consent(&enrolment.name);
+        let entry = Entry::new(Action::ConsentEnded, format!("stopped reporting to {consent}"));
+        ctx.audit(entry.consent(consent).task(task).dataset(&enrolment.dataset, ""));
         Ok(Ok(Reply::Recorded(Vec::new())))
     }
 
@@ -318,6 +322,7 @@ impl Feedback {
             let mut writes = Batch::new();
             served::write(&mut writes, enrolment_key(&view.author, name), &enrolment);
             ctx.persist(writes);
+            ctx.audit(consent_given(&view, &enrolment));
             self.review(ctx)?;
         }
         Ok(Ok(Reply::Enrolled {
@@ -325,6 +330,22 @@ impl Feedback {
             opens_at_ms,
         }))
     }
+}
+
+/// The audit entry for joining a series.
+fn consent_given(view: &TaskView, enrolment: &Enrolment) -> Entry {
+    let (consent, task) = (audit::series_consent(&enrolment.name), &view.task);
+    let what = format!(
+        "agreed to report to every window of {consent} by {}",
+        view.author.short()
+    );
+    Entry::new(Action::ConsentGiven, what)
+        .consent(consent)
+        .task(view.id)
+        .to(task.committee.iter().map(|seat| seat.identity))
+        .dataset(&enrolment.dataset, "")
+        .privacy(task.privacy.epsilon(), task.privacy.delta())
+        .mode(enrolment.mode)
 }
 
 /// Enrolments of release 0.2.0 do not name the task that was agreed to. They get the first one that they reported to, or else the first.
@@ -392,7 +413,7 @@ fn joinable(
     budget: &SourceBudget,
 ) -> Result<Result<(), CommandError>, StoreError> {
     let refused = |code, message: String| Ok(Err(CommandError::new(code, message)));
-    if let Err(error) = contributor::reportable(ctx, &view.task, enrolment.mode)? {
+    if let Err(error) = contributor::reportable(ctx, view, enrolment.mode)? {
         return Ok(Err(error));
     }
     let is_others = |other: &&Enrolment| other.dataset == enrolment.dataset && other.operator != view.author;

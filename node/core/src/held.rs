@@ -21,6 +21,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
 use crate::author::{self, Signer};
 use crate::blobs;
+use crate::blobs::provenance::{self, Claim, Source};
 use crate::context::{CommandResult, Context, refuse};
 use crate::contributor::{self, State};
 use crate::io::Reply;
@@ -190,6 +191,14 @@ fn hold_as(ctx: &mut Context<'_>, view: &ReleaseView, take: fn(&mut Batch, &Rele
     ctx.persist(batch);
 }
 
+/// Claims the restricted files of a release that is about to be published, so that no other release can expose them.
+pub(crate) fn restrict(ctx: &mut Context<'_>, release: &Release) -> CommandResult {
+    let mut sources = provenance::sources(&ctx.identity(), &ctx.identity(), release);
+    sources.retain(|_, source| *source != Source::Public);
+    provenance::raise(ctx, &sources, Claim::Pending)?;
+    Ok(Ok(Reply::Recorded(Vec::new())))
+}
+
 /// Publishes a release, whose files are in the blob store already, and holds it. A variant leaves the model's name as it is.
 pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult {
     let published = author::publish(ctx, release)?;
@@ -199,6 +208,8 @@ pub(crate) fn publish(ctx: &mut Context<'_>, release: &Release) -> CommandResult
     {
         // One that was signed before may have been removed here since.
         blobs::mark_complete(ctx, *id);
+        let sources = provenance::sources(&view.author, &view.author, release);
+        provenance::raise(ctx, &sources, Claim::Proven)?;
         match view.variant_of(&catalogue::of_model(&ctx.view, &view.model())?) {
             Some(_) => hold_as(ctx, &view, names::take_version),
             None => hold(ctx, &view),
@@ -291,8 +302,7 @@ pub(crate) fn remove(ctx: &mut Context<'_>, release: &RecordId, force: bool) -> 
         }
         if !force {
             let message = format!(
-                "{title} is part of the {}, which still accepts reports, and other nodes may fetch it from this one; use \
-                 --force to remove it anyway",
+                "{title} is part of the {}, which still accepts reports; use --force to remove it anyway",
                 found.by
             );
             return refuse("refused", message);
@@ -386,15 +396,19 @@ pub(crate) fn tidy(ctx: &mut Context<'_>, at_once: bool) -> CommandResult {
             ctx.persist(batch);
         }
     }
-    let mut kept = BTreeSet::new();
+    let (mut kept, mut public) = (BTreeSet::new(), BTreeSet::new());
     for id in complete(&ctx.view)?.into_iter().chain(unfinished(&ctx.view)?) {
-        let Some((_, release)) = signed(&ctx.view, &id)? else {
+        let Some((record, release)) = signed(&ctx.view, &id)? else {
             // Its record was set aside and is asked of other nodes; until it is back, nobody knows its files.
             let message = format!("the record of release {} is temporarily missing", id.short());
             return refuse("conflict", message);
         };
         kept.extend(release.artifacts.iter().map(|artifact| artifact.blake3));
+        let mut sources = provenance::sources(&ctx.identity(), &record.header().author, &release);
+        sources.retain(|_, source| *source == Source::Public);
+        public.extend(sources.into_keys());
     }
+    provenance::keep_public(ctx, &public)?;
     Ok(Ok(Reply::Kept(kept)))
 }
 

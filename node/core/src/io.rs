@@ -225,10 +225,11 @@ pub enum Verdict {
 /// What the local user can ask of a node.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
-#[expect(clippy::large_enum_variant, reason = "commands travel in a box")]
 pub enum Command {
     /// Sign and announce a release whose artifacts are in this node's blob store.
     Publish(Release),
+    /// Close the files of a restricted release to peers, before they enter the blob store.
+    Restrict(Release),
     /// Sign and announce a task and the challenge it measures (the challenge's `task` is filled in).
     CreateChallenge { task: Task, challenge: Challenge },
     /// End a batch without a release, before any share is public.
@@ -338,6 +339,8 @@ pub enum Command {
     },
     /// Stop reporting to the feedback series of this task.
     LeaveSeries(RecordId),
+    /// Request, grant, deny or revoke access to a restricted model.
+    Access(crate::access::Command),
     /// About a campaign.
     Campaign(campaigns::Request),
     /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.
@@ -349,8 +352,14 @@ pub enum Command {
     },
     /// A reader of the store found a value that cannot be read.
     SetAside(Damage),
+    /// A command of the local user with this name, which the audit log records.
+    AsUser(String, Box<Command>),
+    /// Add an event outside the state machines to the audit log.
+    Audit(crate::audit::External),
     /// The owner changed whom it trusts.
     Trust(TrustPolicy),
+    /// The company policy, as its file has it now.
+    CompanyPolicy(crate::company_policy::CompanyPolicy),
     /// Fetch a release's artifacts.
     Pull { release: RecordId },
     /// Fetch them for a client of the hub. Unlike a pull, this changes no names and does not keep the release for good.
@@ -378,6 +387,8 @@ pub enum Command {
     CancelPull { release: RecordId },
     /// Ask the connected peers which of them hold a release whole.
     Holders { release: RecordId },
+    /// Dial these nodes, without waiting for them.
+    Reach(Vec<PublicKey>),
 }
 
 /// What is kept of a dataset's records, as hashes.

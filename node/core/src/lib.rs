@@ -4,13 +4,16 @@
 //! store so that nothing leaves before what it rests on is durable. The node's shells and the
 //! simulator drive the very same structs. There is no socket, task, file, clock or entropy here.
 
+pub mod access;
 pub mod addresses;
+pub mod audit;
 pub mod author;
 pub mod blobs;
 pub mod board;
 pub mod budgets;
 pub mod campaigns;
 pub mod challenges;
+pub mod company_policy;
 pub mod compute;
 pub mod context;
 pub mod contributor;
@@ -26,6 +29,7 @@ pub mod lifecycle;
 pub mod limits;
 #[cfg(test)]
 mod lone_node;
+pub mod marketplace;
 pub mod mend;
 pub mod news;
 pub mod node;
@@ -33,8 +37,10 @@ pub mod own_log;
 pub mod paper;
 pub mod params;
 pub mod peers;
+pub mod publishing;
 pub mod reveal;
 pub mod rpc;
+pub mod search;
 pub mod seat;
 pub mod served;
 pub mod spec_file;

@@ -48,13 +48,16 @@ pub enum Traffic {
     /// and each costs more to verify than to send. Verification itself is bounded by
     /// [`crate::helper::PENDING_MAX`].
     Committee,
+    /// Statements about access to restricted releases. Default 5 messages a second, 50 at once; a peer has one under way.
+    /// Each costs up to [`crate::access::STATEMENTS_MAX`] signature checks and a synced write.
+    Access,
     /// What does not decode. Default 1 a second, 16 at once: a later version's requests are among it.
     Malformed,
 }
 
 impl Traffic {
     /// Every kind.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Gossip,
         Self::Digest,
         Self::Part,
@@ -62,6 +65,7 @@ impl Traffic {
         Self::Fetch,
         Self::Upload,
         Self::Committee,
+        Self::Access,
         Self::Malformed,
     ];
 
@@ -76,6 +80,7 @@ impl Traffic {
                 Self::Fetch
             }
             Body::Upload(_) => Self::Upload,
+            Body::Access(_) => Self::Access,
             Body::VerifyKeyShare(_) | Body::VerifyInit(_) | Body::VerifyFinish(_) | Body::Conclude(_) => {
                 Self::Committee
             }
@@ -91,6 +96,7 @@ impl Traffic {
             Self::Part => 10,
             Self::Fetch | Self::Committee => 1_000,
             Self::Upload => 4,
+            Self::Access => 5,
             Self::Malformed => 1,
         }
     }
@@ -103,6 +109,7 @@ impl Traffic {
             Self::Digest | Self::Frontier => 200,
             Self::Part => 100,
             Self::Upload => 64,
+            Self::Access => 50,
             Self::Committee => 2_000,
             Self::Malformed => 16,
         }

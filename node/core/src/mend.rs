@@ -86,6 +86,15 @@ fn note(damage: &Damage, meaning: String, found_at_ms: u64) -> SetAside {
     }
 }
 
+/// Notes damage that stays where it is, so that `status` and `doctor` report it.
+pub(crate) fn report(writes: &mut Batch, damage: &Damage, meaning: &str, now: u64) -> SetAside {
+    let noted = note(damage, meaning.to_owned(), now);
+    // Serialising plain owned data to memory has no way to fail.
+    let json = serde_json::to_vec(&noted).unwrap_or_default();
+    writes.put(Column::Meta, note_key(damage.column, &damage.key), json);
+    noted
+}
+
 /// Sets a value aside. Returns whether anything changed: if nothing did, the same step would fail again.
 pub(crate) fn set_aside(ctx: &mut Context<'_>, damage: &Damage) -> Result<bool, StoreError> {
     if damage.column == Column::Budgets || datasets::is_sketch(damage) {
@@ -158,6 +167,10 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
             }
             "this node will not report to that batch again; any charge for it is not refunded"
         }
+        _ if damage.key.starts_with(b"access/") => {
+            "a customer's requests and grants were lost, and return when the other party connects; repeat any revocation that \
+             `fieldmark access list` no longer shows"
+        }
         _ => "a subscription or a delivery marker was lost; `fieldmark subscriptions` lists what remains",
     };
     Ok((writes, meaning))
@@ -207,7 +220,7 @@ fn sign_again(ctx: &mut Context<'_>, signer: Signer, first: &Record) -> Result<(
     let mut renamed: Vec<(RecordId, RecordId)> = Vec::new();
     for record in said {
         let (kind, mut payload) = (record.header().kind, record.payload().to_vec());
-        if kind == Kind::Release
+        if matches!(kind, Kind::Release | Kind::RestrictedRelease)
             && let Ok(release) = Release::decode_too_long(&payload)
         {
             payload = release.encode();

@@ -14,6 +14,7 @@ mod comparisons;
 pub mod item;
 mod results;
 
+use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::catalogue::{self, Model, ReleaseView};
 use fieldmark_ledger::issues;
 use fieldmark_protocol::PublicKey;
@@ -59,6 +60,7 @@ fn published(model: &Model, release: &ReleaseView) -> News {
         path: format!("/models/{}", release.id),
         records: vec![release.id],
         variant_of: None,
+        access: None,
     }
 }
 
@@ -103,8 +105,9 @@ fn words(store: &dyn Read, model: &Model, found: &mut Vec<News>) -> Result<(), S
             path: format!("/issues/{}", issue.id),
             records: vec![record],
             variant_of: None,
+            access: None,
         };
-        let by = |name: &Option<String>, key: &PublicKey| name.clone().unwrap_or_else(|| key.short());
+        let by = |name: &Option<String>, key: &PublicKey| fingerprinted(name.as_deref(), key);
         let reporter = by(&issue.author_name, &issue.author);
         let title = format!("{reporter} opened an issue: {}", issue.title);
         found.push(item(

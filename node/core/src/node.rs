@@ -12,7 +12,9 @@ use prost::Message;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
+use crate::access::{self, Grants};
 use crate::addresses::{Addresses, Listening};
+use crate::audit::{Audit, Cause};
 use crate::author::{self, Introduction};
 use crate::blobs::Blobs;
 use crate::campaigns::Campaigns;
@@ -28,13 +30,14 @@ use crate::io::{
 use crate::issues;
 use crate::leader::Leader;
 use crate::limits::Traffic;
+use crate::marketplace::{first_seen, texts};
 use crate::mend;
 use crate::own_log::OwnLog;
 use crate::peers::{self, Calls, Connections, Peers};
 use crate::reveal::Reveal;
 use crate::rpc::{self, RefusalCode};
 use crate::seat::{self, Concluded};
-use crate::served::{self, labels, traffic};
+use crate::served::{self, NewRequest, labels, traffic};
 use crate::subscriptions::Subscriptions;
 use crate::sync::Sync;
 
@@ -66,6 +69,7 @@ pub struct NodeCore {
 /// What the machines have in mind; everything that must last is in the store.
 #[derive(Debug, Default)]
 struct Machines {
+    audit: Audit,
     own_log: OwnLog,
     addresses: Addresses,
     peers: Peers,
@@ -78,6 +82,7 @@ struct Machines {
     subscriptions: Subscriptions,
     feedback: Feedback,
     campaigns: Campaigns,
+    grants: Grants,
 }
 
 impl NodeCore {
@@ -120,6 +125,7 @@ impl NodeCore {
         machines.settle(&mut ctx)?;
         machines.tick(&mut ctx, introduction)?;
         machines.settle(&mut ctx)?;
+        machines.audit.flush(&mut ctx, store)?;
         ctx.tell_holdings()?;
         ctx.tell_clock();
         let next = machines
@@ -143,7 +149,9 @@ impl NodeCore {
     ) -> Result<Vec<Input>, StoreError> {
         let connected = self.shared.forget();
         self.machines = Machines::default();
-        let mended = mend::set_aside(&mut Context::new(now, store, &mut self.shared), damage)?;
+        let mut ctx = Context::new(now, store, &mut self.shared);
+        let mended = mend::set_aside(&mut ctx, damage)?;
+        self.machines.audit.flush(&mut ctx, store)?;
         let mut begins = vec![Input::Start];
         match asked {
             Some(Input::Start) if !mended => return Err(damage.clone().into()),
@@ -167,6 +175,27 @@ impl NodeCore {
 }
 
 impl Machines {
+    fn start(&mut self, ctx: &mut Context<'_>, introduction: &Introduction) -> Result<(), StoreError> {
+        for batch in fieldmark_ledger::index::renew(&ctx.view)? {
+            ctx.persist(batch);
+        }
+        ctx.load_held()?;
+        first_seen::start(ctx)?;
+        author::introduce(ctx, introduction)?;
+        self.own_log.start(ctx)?;
+        self.peers.start(ctx)?;
+        held::name(ctx)?;
+        self.sync.start(ctx)?;
+        self.blobs.start(ctx)?;
+        self.leader.start(ctx)?;
+        self.reveal.start(ctx)?;
+        self.subscriptions.start(ctx)?;
+        self.feedback.start(ctx)?;
+        self.campaigns.start(ctx)?;
+        Grants::start(ctx)?;
+        self.contributor.start(ctx, &mut self.blobs)
+    }
+
     fn route(
         &mut self,
         ctx: &mut Context<'_>,
@@ -174,24 +203,7 @@ impl Machines {
         input: Input,
     ) -> Result<(), StoreError> {
         match input {
-            Input::Start => {
-                for batch in fieldmark_ledger::index::renew(&ctx.view)? {
-                    ctx.persist(batch);
-                }
-                ctx.load_held()?;
-                author::introduce(ctx, introduction)?;
-                self.own_log.start(ctx)?;
-                self.peers.start(ctx)?;
-                held::name(ctx)?;
-                self.sync.start(ctx)?;
-                self.blobs.start(ctx)?;
-                self.leader.start(ctx)?;
-                self.reveal.start(ctx)?;
-                self.subscriptions.start(ctx)?;
-                self.feedback.start(ctx)?;
-                self.campaigns.start(ctx)?;
-                self.contributor.start(ctx, &mut self.blobs)
-            }
+            Input::Start => self.start(ctx, introduction),
             // Announced at the end of this input.
             Input::Listening { multiaddrs, blobs } => {
                 let listening = Listening { multiaddrs, blobs };
@@ -206,6 +218,7 @@ impl Machines {
             Input::Connected { peer } => {
                 ctx.shared.connected.insert(peer);
                 self.peers.connected(ctx, peer);
+                self.grants.connected(peer);
                 self.sync.connected(ctx, peer)
             }
             Input::Met { peer, multiaddr } => {
@@ -241,7 +254,7 @@ impl Machines {
             Input::Response { request, result } => self.response(ctx, request, result),
             Input::Done { job, result } => self.done(ctx, job, result),
             Input::Timer => Ok(()),
-            Input::Command { id, command } => self.command(ctx, id, *command),
+            Input::Command { id, command } => self.command_of(ctx, None, id, *command),
         }
     }
 
@@ -270,6 +283,7 @@ impl Machines {
             | rpc_request::Body::Conclude(_) => self.helper.request(ctx, peer, inbound, body),
             rpc_request::Body::Inclusion(query) => included(ctx, inbound, &query),
             rpc_request::Body::Holds(question) => self.blobs.asked(ctx, peer, inbound, &question),
+            rpc_request::Body::Access(statements) => self.grants.received(ctx, (peer, inbound), statements),
             _ => self.sync.request(ctx, peer, inbound, body),
         }
     }
@@ -295,6 +309,7 @@ impl Machines {
                 self.blobs.holds(ctx, peer, purpose, body);
                 Ok(())
             }
+            Purpose::Access(serial) => self.grants.responded(ctx, (peer, serial), body),
             _ => self.sync.response(ctx, peer, purpose, body),
         }
     }
@@ -367,9 +382,25 @@ impl Machines {
         Reply::Recorded(Vec::new())
     }
 
+    /// Handles a command, and attributes what it causes to a local user.
+    fn command_of(
+        &mut self,
+        ctx: &mut Context<'_>,
+        user: Option<String>,
+        id: CommandId,
+        command: Command,
+    ) -> Result<(), StoreError> {
+        ctx.trail.user = Some(Cause::User(user));
+        let handled = self.command(ctx, id, command);
+        ctx.trail.user = None;
+        handled
+    }
+
     fn command(&mut self, ctx: &mut Context<'_>, id: CommandId, command: Command) -> Result<(), StoreError> {
+        let news = &mut self.subscriptions;
         let result = match command {
             Command::Publish(release) => held::publish(ctx, &release)?,
+            Command::Restrict(release) => held::restrict(ctx, &release)?,
             Command::Withdraw { release, reason } => held::withdraw(ctx, &release, &reason)?,
             Command::Remove { release, force } => held::remove(ctx, &release, force)?,
             Command::Lost { release } => Ok(held::lost(ctx, &release)),
@@ -406,14 +437,10 @@ impl Machines {
                 release,
                 channel,
                 history,
-            } => self.subscriptions.subscribe(ctx, release, channel, history)?,
-            Command::Unsubscribe { subscription } => self.subscriptions.unsubscribe(ctx, subscription)?,
-            Command::ConfirmNews { subscription, items } => {
-                self.subscriptions.confirm(ctx, subscription, &items)?
-            }
-            Command::Serve { release, requests } => {
-                served::serve(ctx, release, requests, self.feedback.windows(ctx.now))?
-            }
+            } => news.subscribe(ctx, release, channel, history)?,
+            Command::Unsubscribe { subscription } => news.unsubscribe(ctx, subscription)?,
+            Command::ConfirmNews { subscription, items } => news.confirm(ctx, subscription, &items)?,
+            Command::Serve { release, requests } => self.serve(ctx, release, requests)?,
             Command::Record(recorded) => traffic::record(ctx, recorded, self.feedback.windows(ctx.now))?,
             Command::CaughtUp => Ok(self.feedback.caught_up()),
             Command::Feedback(given) => labels::give(ctx, given)?,
@@ -422,24 +449,35 @@ impl Machines {
             Command::Forget { before_ms } => served::forget(ctx, before_ms)?,
             Command::Enrol { task, joining } => self.feedback.enrol(ctx, task, joining)?,
             Command::LeaveSeries(task) => self.feedback.leave(ctx, &mut self.contributor, task)?,
+            Command::Access(command) => access::command(ctx, command)?,
             Command::Campaign(request) => self.campaigns.request(ctx, request)?,
             // Handled as if this step had found it; once that is done, the command comes again.
             Command::SetAside(damage) if mend::is_open(&ctx.view, &damage, ctx.now)? => {
                 return Err(damage.into());
             }
+            Command::AsUser(user, command) => return self.command_of(ctx, Some(user), id, *command),
+            Command::Audit(external) => Ok(ctx.trail.external(external)),
             Command::SetAside(_) => Ok(Reply::Recorded(Vec::new())),
             Command::Trust(trust) => Ok(self.trust(ctx, trust)),
+            Command::CompanyPolicy(policy) => Ok(crate::company_policy::set(ctx, policy)),
             Command::Pull { release } => return self.pull(ctx, id, release),
             Command::Cache { release } => return self.cache(ctx, id, release),
             Command::CancelPull { release } => Ok(self.blobs.cancel(ctx, release)),
+            Command::Reach(nodes) => Ok(texts::reach(ctx, &nodes)?),
             // Replies when the peers have.
-            Command::Holders { release } => {
-                self.blobs.holders(ctx, id, release);
-                return Ok(());
-            }
+            Command::Holders { release } => return self.blobs.holders(ctx, id, release),
         };
         ctx.reply(id, result);
         Ok(())
+    }
+
+    fn serve(
+        &mut self,
+        ctx: &mut Context<'_>,
+        release: RecordId,
+        requests: Vec<NewRequest>,
+    ) -> CommandResult {
+        served::serve(ctx, release, requests, self.feedback.windows(ctx.now))
     }
 
     fn join_scored(&mut self, ctx: &mut Context<'_>, dataset: &str, scored: ScoredSums) -> CommandResult {
@@ -453,11 +491,19 @@ impl Machines {
 
     /// Replies when the download ends.
     fn pull(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
+        if let Some(error) = crate::blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
+            ctx.reply(id, Err(error));
+            return Ok(());
+        }
         held::wanted(ctx, &release)?;
         self.blobs.pull(ctx, id, release)
     }
 
     fn cache(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
+        if let Some(error) = crate::blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
+            ctx.reply(id, Err(error));
+            return Ok(());
+        }
         held::cache(ctx, &release)?;
         self.blobs.pull(ctx, id, release)
     }
@@ -480,8 +526,10 @@ impl Machines {
 
     fn settle_records(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         while let Some(record) = ctx.fresh.pop_front() {
+            first_seen::stored(ctx, &record.header().author)?;
             self.sync.stored(ctx, &record)?;
             self.campaigns.stored(ctx, &record)?;
+            self.grants.stored(&record);
             if record.header().kind == Kind::Task
                 && let Some(task) = tasks::task(&ctx.view, &record.id())?
             {
@@ -518,6 +566,7 @@ impl Machines {
             })?;
         }
         self.sync.tick(ctx)?;
+        self.grants.tick(ctx)?;
         self.blobs.tick(ctx)?;
         self.leader.tick(ctx)?;
         self.subscriptions.tick(ctx)?;
@@ -546,6 +595,7 @@ impl Machines {
             self.subscriptions.deadline(ctx.shared.ledger_revision),
             self.feedback.deadline(),
             self.campaigns.deadline(),
+            self.grants.deadline(ctx),
         ];
         each.into_iter().min().unwrap_or(u64::MAX)
     }

@@ -23,7 +23,9 @@ use crate::spec_file::Refused;
 
 mod signer;
 
-pub(crate) use signer::{Signer, publish};
+#[cfg(test)]
+pub(crate) use signer::conclude;
+pub use signer::{Signer, publish};
 
 /// What came of a window.
 #[derive(Debug, Clone, PartialEq, Eq)]

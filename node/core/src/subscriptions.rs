@@ -1,7 +1,7 @@
 //! Subscriptions to models: pending news, their receivers, and what was delivered.
 //!
-//! There is no queue that could lose something: what is pending is the model's news ([`crate::news`]) less
-//! what is marked as delivered, and both are durable. A mark is written after a webhook acknowledged an item,
+//! There is no queue that could lose something: what is pending is the model's news ([`crate::news`]) and
+//! its private access requests and decisions ([`crate::access`]), less what is marked as delivered, and both are durable. A mark is written after a webhook acknowledged an item,
 //! or a reader fetched and confirmed it. A crash between an acknowledgement and its mark delivers the item
 //! once more under the same id; nothing is lost, and receivers drop what they know.
 //!
@@ -26,6 +26,7 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{RecordId, webhook};
 
+use crate::access;
 use crate::compute::{Cause, Job, Post, Unsent};
 use crate::context::{CommandResult, Context, Work, refuse};
 use crate::io::{Event, Reply};
@@ -82,7 +83,10 @@ pub fn pending(
     policy: &TrustPolicy,
 ) -> Result<Vec<News>, StoreError> {
     let told = delivered(store, &subscription.id)?;
-    let mut items = news::news(store, &subscription::model(subscription), policy)?;
+    let model = subscription::model(subscription);
+    let mut items = news::news(store, &model, policy)?;
+    items.extend(access::view::news(store, &model, false)?);
+    items.sort_by_key(|item| item.at_ms);
     items.retain(|item| !told.contains(&item.id));
     Ok(items)
 }
@@ -149,11 +153,10 @@ impl Subscriptions {
         let mut batch = Batch::new();
         put(&mut batch, &subscription)?;
         if before.is_none() && !history {
-            for item in news::news(
-                &ctx.view,
-                &subscription::model(&subscription),
-                &ctx.shared.policy.trust,
-            )? {
+            let mut past = news::news(&ctx.view, &view.model(), &ctx.shared.policy.trust)?;
+            // Unanswered access requests are delivered to later subscribers too.
+            past.extend(access::view::news(&ctx.view, &view.model(), true)?);
+            for item in past {
                 mark(&mut batch, &id, &item.id, ctx.now);
             }
         }

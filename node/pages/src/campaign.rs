@@ -7,11 +7,12 @@ use fieldmark_node_core::board::Board;
 use fieldmark_node_core::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use maud::{Markup, html};
 
+use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Section};
 use crate::leaderboard::{self, Setting};
 use crate::phase;
 use crate::text;
-use crate::view::{Author, Site};
+use crate::view::Site;
 
 /// Height of the drawing, in pixels, and what is left free above and below.
 const HEIGHT: f64 = 150.0;
@@ -95,13 +96,19 @@ fn release(named: Option<&NamedRelease>) -> Markup {
 
 /// The page of one campaign; `board` compares its result with what it began from, once there is one.
 #[must_use]
-pub fn campaign(site: Site, campaign: &CampaignSummary, board: Option<&Board>) -> Markup {
+pub fn campaign(
+    site: Site,
+    campaign: &CampaignSummary,
+    board: Option<&Board>,
+    identities: &Identities,
+) -> Markup {
     let speeds = BTreeMap::new();
     let setting = Setting {
         host: PageHost::Site(site, Section::Campaigns),
         slices: &[],
         speeds: &speeds,
         trend: None,
+        identities,
     };
     let body = html! {
         p.eyebrow { "Campaign " (badge(campaign)) }
@@ -109,14 +116,14 @@ pub fn campaign(site: Site, campaign: &CampaignSummary, board: Option<&Board>) -
         p.scenario { (campaign.about) }
         p.meta {
             "Improves " (release(campaign.base.as_ref())) " · run by "
-            (text::author(&Author { identity: campaign.author, name: campaign.author_name.clone() }))
+            (identities.byline(campaign.author, campaign.author_name.as_deref()))
         }
         (standing(campaign))
         (figures(campaign))
         @if let Some(board) = board { (comparison(campaign, board, &setting)) }
         (rounds(campaign))
         (privacy(campaign))
-        (people(campaign))
+        (people(campaign, identities))
     };
     Document {
         title: &campaign.name,
@@ -288,11 +295,11 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
     }
 }
 
-fn people(campaign: &CampaignSummary) -> Markup {
+fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
     let names = |all: &[Participant]| {
         html! {
             ul.tags {
-                @for one in all { li { (text::author(&Author { identity: one.identity, name: one.name.clone() })) } }
+                @for one in all { li { (identities.byline(one.identity, one.name.as_deref())) } }
             }
         }
     };

@@ -1,80 +1,166 @@
-//! The catalogue: a search field and the releases that match.
+//! The catalogue: the search form, and the releases that match with their field evidence.
 
+use fieldmark_api::releases::{ReleaseRow, Releases, Search, Sort};
+use fieldmark_protocol::release::Access;
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost, Section};
-use crate::text;
-use crate::view::{CataloguePage, ReleaseSummary, Site};
+use crate::view::{CataloguePage, Site};
+use crate::{evidence, identity, text};
 
-/// Releases that match a search, in the order given.
+mod form;
+
+pub(crate) use form::address;
+
+/// Leaderboards that are shown for one result.
+const EVIDENCE_MAX: usize = 2;
+/// Tags that are shown for one result.
+const TAGS_MAX: usize = 6;
+/// The length at which a release's summary was cut from its card.
+const SUMMARY_CHARS_MAX: usize = 240;
+
+/// One page of search results.
 #[must_use]
 pub fn catalogue(site: Site, page: &CataloguePage) -> Markup {
     let body = html! {
         h1 { "Models" }
-        p.scenario { "Signed, immutable releases. Pull one and run it on your own machine, on your own data." }
-        (search(page))
-        p.meta role="status" { (found(page)) }
-        @if page.releases.is_empty() && page.text.is_empty() && page.tag.is_empty() {
-            p.empty { "Nothing published yet. Publish with " code { "fieldmark publish DIR" } "." }
+        p.scenario { "Find the model that does best in the field, and run it on your own machine." }
+        (form::form(&page.search))
+        @match &page.results {
+            Ok(found) => (results(&page.search, found)),
+            Err(message) => p.banner.bad.typed role="alert" { strong { "Invalid search: " } (message) },
         }
-        ul.entries { @for release in &page.releases { (entry(release)) } }
     };
-    Document {
-        title: "Models",
-        host: PageHost::Site(site, Section::Models),
-        refreshes: false,
-        live: None,
-        body,
-    }
-    .render()
+    Document::fixed("Models", PageHost::Site(site, Section::Models), body)
 }
 
-fn search(page: &CataloguePage) -> Markup {
+fn results(search: &Search, found: &Releases) -> Markup {
+    let last = search.offset.saturating_add(found.releases.len());
     html! {
-        form.search action="/" method="get" role="search" {
-            label for="text" { "Search models" }
-            input #text type="search" name="text" value=(page.text) placeholder="name, task or keywords";
-            @if !page.tag.is_empty() { input type="hidden" name="tag" value=(page.tag); }
-            button type="submit" { "Search" }
-            @if !page.tag.is_empty() || !page.text.is_empty() { a.clear href="/" { "Show all" } }
+        @if found.releases.is_empty() { (empty(search, found)) } @else {
+            p.meta role="status" {
+                (text::plural(found.total as u64, "result"))
+                @if found.total > found.releases.len() { ", showing " (search.offset.saturating_add(1)) "–" (last) }
+                @if search.sort == Sort::Field { ". Scores are comparable only within a leaderboard." }
+            }
+        }
+        @if !found.notes.is_empty() { aside.notices.typed { ul { @for note in &found.notes { li { (note) } } } } }
+        @if found.groups.is_empty() { (entries(&found.releases, true)) } @else { (groups(found)) }
+        @if !found.releases.is_empty() { (paging(search, found)) }
+        (evidence::untrusted(&found.untrusted))
+    }
+}
+
+fn groups(found: &Releases) -> Markup {
+    let mut rest = found.releases.as_slice();
+    let groups = found.groups.iter().map(|group| {
+        let rows;
+        (rows, rest) = rest.split_at(group.count.min(rest.len()));
+        let first = rows.first().and_then(|row| row.evidence.first());
+        (first.filter(|_| group.leaderboard.is_some()), rows)
+    });
+    html! {
+        @for (first, rows) in groups {
+            section.group {
+                @if let Some(board) = first.map(|evidence| &evidence.leaderboard) {
+                    h2 { "Leaderboard " a href={ "/challenges/" (board.id) } { (board.name) } }
+                    (evidence::about(board))
+                } @else { h2 { "No field evidence" } }
+                ul.entries {
+                    @for row in rows {
+                        li.release {
+                            div { h3 { (title(row)) } (description(row, true)) }
+                            @if let Some(result) = first.and(row.evidence.first()) { (evidence::summary(result, true)) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// A list of releases with their field evidence.
+pub(crate) fn entries(rows: &[ReleaseRow], shows_publisher: bool) -> Markup {
+    html! {
+        @if !rows.is_empty() {
+            ul.entries {
+                @for row in rows {
+                    li.release {
+                        div { h2 { (title(row)) } (description(row, shows_publisher)) }
+                        div {
+                            @for result in row.evidence.iter().take(EVIDENCE_MAX) { (evidence::summary(result, false)) }
+                            @if row.evidence.is_empty() { p.evidence.absent { "No field evidence" } }
+                            @if row.evidence.len() > EVIDENCE_MAX {
+                                p.meta { a href={ "/models/" (row.id) "#field" } { "All " (row.evidence.len()) " leaderboards" } }
+                            }
+                        }
+                    }
+                }
+            }
         }
     }
 }
 
-fn found(page: &CataloguePage) -> String {
-    let shown = u64::try_from(page.releases.len()).unwrap_or(u64::MAX);
-    let mut words = text::plural(page.total, "release");
-    if !page.text.is_empty() {
-        words.push_str(&format!(" for “{}”", page.text));
+fn title(row: &ReleaseRow) -> Markup {
+    html! {
+        a href={ "/models/" (row.id) } { (row.name) wbr; span.version { "@" (row.version) } }
+        " " (access_badge(row.access))
+        @if row.withdrawn { " " (withdrawn_badge()) }
     }
-    if !page.tag.is_empty() {
-        words.push_str(&format!(" tagged “{}”", page.tag));
-    }
-    if shown < page.total {
-        words.push_str(&format!(", showing the first {}", text::count(shown)));
-    }
-    words
 }
 
-fn entry(release: &ReleaseSummary) -> Markup {
+/// Never shows `held_bytes` or `whole`: holding a restricted release reveals a grant.
+fn description(row: &ReleaseRow, shows_publisher: bool) -> Markup {
     html! {
-        li {
-            div.entry-head {
-                h2 { a href={ "/models/" (release.id) } { (release.name) span.version { "@" (release.version) } } }
-                @if release.withdrawn { span.badge.bad { span aria-hidden="true" { "✕" } " withdrawn" } }
-            }
-            @if !release.summary.is_empty() { p.summary { (release.summary) } }
-            (tags(&release.tags))
-            p.meta {
-                @if !release.task.is_empty() { (release.task) " · " }
-                (text::author(&release.author)) " · "
-                @if let Some(origin) = &release.origin { (origin.relation()) " " (origin.source) " · " }
-                (text::bytes(release.size_bytes)) " · "
-                @if release.license.is_empty() { "no licence stated" } @else { (release.license) }
-                " · " (text::day(release.published_at_ms))
-            }
+        @if shows_publisher { p.meta { (publisher(row)) } }
+        (summary(row))
+        p.meta {
+            @if !row.task.is_empty() { (task_link(&row.task)) " · " }
+            (license(row)) " · " (row.runtime) " · " span.nobreak { (text::bytes(row.size_bytes)) } " · "
+            (text::day(row.published_at_ms))
+            @if let Some(origin) = &row.origin { " · " (origin.relation()) " " (origin.source) }
         }
+        (tags(row.tags.get(..TAGS_MAX).unwrap_or(&row.tags)))
     }
+}
+
+/// The first paragraph of the card as plain text.
+pub(crate) fn summary(row: &ReleaseRow) -> Markup {
+    let text = fieldmark_card::plain_text(&row.summary);
+    let is_cut = row.summary.chars().count() == SUMMARY_CHARS_MAX && !text.ends_with(['.', '…']);
+    html! { @if !text.is_empty() { p.summary { (text) @if is_cut { "…" } } } }
+}
+
+fn publisher(row: &ReleaseRow) -> Markup {
+    match &row.publisher {
+        Some(publisher) => identity::byline(publisher),
+        None => identity::link(&row.author, row.author_name.as_deref()),
+    }
+}
+
+pub(crate) fn license(row: &ReleaseRow) -> Markup {
+    html! { @if row.license.is_empty() { "no licence stated" } @else { bdi { (row.license) } } }
+}
+
+pub(crate) fn task_link(task: &str) -> Markup {
+    html! { a href={ "/tasks/" (text::query_value(task)) } { bdi { (task) } } }
+}
+
+/// Marks a restricted release.
+pub(crate) fn access_badge(access: Access) -> Markup {
+    html! { @if access != Access::Public { span.badge.warn { (access_label(access)) } } }
+}
+
+pub(crate) fn access_label(access: Access) -> &'static str {
+    match access {
+        Access::Public => "public",
+        Access::Request => "access on request",
+        Access::Feedback => "access for feedback",
+    }
+}
+
+pub(crate) fn withdrawn_badge() -> Markup {
+    html! { span.badge.bad { span aria-hidden="true" { "✕" } " withdrawn" } }
 }
 
 /// Tags as links into the catalogue.
@@ -82,8 +168,50 @@ pub(crate) fn tags(tags: &[String]) -> Markup {
     html! {
         @if !tags.is_empty() {
             ul.tags aria-label="Tags" {
-                @for tag in tags { li { a href={ "/?tag=" (text::query_value(tag)) } { (tag) } } }
+                @for tag in tags { li { a href={ "/?tag=" (text::query_value(tag)) } { bdi { (tag) } } } }
             }
         }
     }
+}
+
+fn empty(search: &Search, found: &Releases) -> Markup {
+    let conditions = form::conditions(search);
+    html! {
+        div.empty role="status" {
+            @if found.total > 0 {
+                p {
+                    "This page is past the last of " (text::plural(found.total as u64, "result")) ". "
+                    a href=(at_offset(search, 0)) { "Go to the first page" } "."
+                }
+            } @else if conditions.is_empty() {
+                p { "Nothing published yet. Publish with " code { "fieldmark publish DIR" } "." }
+            } @else {
+                p { strong { "No release matches." } " Search again without:" }
+                ul.tags { @for (label, without) in &conditions { li { a href=(without) { bdi { (label) } } } } }
+            }
+            @if found.total == 0 && found.peers == 0 {
+                p { "This node has no connected peers, so it may not know all releases." }
+            }
+        }
+    }
+}
+
+fn paging(search: &Search, found: &Releases) -> Markup {
+    let size = search.limit.unwrap_or(CataloguePage::RESULTS_DEFAULT);
+    let next = search.offset.saturating_add(found.releases.len());
+    html! {
+        @if search.offset > 0 || found.more {
+            nav.paging aria-label="Result pages" {
+                @if search.offset > 0 { a rel="prev" href=(at_offset(search, search.offset.saturating_sub(size))) { "← Previous" } }
+                @if found.more { a rel="next" href=(at_offset(search, next)) { "Next →" } }
+            }
+        }
+    }
+}
+
+fn at_offset(search: &Search, offset: usize) -> String {
+    address(&Search {
+        offset,
+        ..search.clone()
+    })
 }

@@ -8,6 +8,7 @@ use fieldmark_node_core::lifecycle::Stage;
 use fieldmark_protocol::RecordId;
 use maud::{Markup, html};
 
+use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Section};
 use crate::leaderboard::{self, Setting};
 use crate::phase;
@@ -17,11 +18,24 @@ use crate::view::{ChallengePage, Site, SpeedView};
 /// The page of one challenge, in any phase.
 #[must_use]
 pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Markup {
+    let board = with_distinct_names(page.board);
+    let mut trend = page.trend.cloned();
+    for model in trend.iter_mut().flat_map(|trend| &mut trend.models) {
+        if let Some(row) = board.models.iter().find(|row| row.release == model.release) {
+            model.name.clone_from(&row.name);
+        }
+    }
+    let page = &ChallengePage {
+        board: &board,
+        trend: trend.as_ref(),
+        ..*page
+    };
     let setting = Setting {
         host: PageHost::Site(site, Section::Challenges),
         slices: page.slices,
         speeds: page.speeds,
         trend: page.trend,
+        identities: page.identities,
     };
     let body = html! {
         (head(page.board, phase::stage(page.stage, &page.board.phase)))
@@ -46,11 +60,13 @@ pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Markup {
 /// into a node.
 #[must_use]
 pub fn standalone(board: &Board, speeds: &BTreeMap<RecordId, SpeedView>) -> String {
+    let board = &with_distinct_names(board);
     let setting = Setting {
         host: PageHost::File,
         slices: &[],
         speeds,
         trend: None,
+        identities: Identities::NONE,
     };
     let body = html! {
         (head(board, phase::badge(&board.phase)))
@@ -65,6 +81,19 @@ pub fn standalone(board: &Board, speeds: &BTreeMap<RecordId, SpeedView>) -> Stri
     }
     .render()
     .into_string()
+}
+
+/// The leaderboard with the publisher's fingerprint before each model name that occurs more than once.
+#[must_use]
+pub fn with_distinct_names(board: &Board) -> Board {
+    let mut distinct = board.clone();
+    for row in &mut distinct.models {
+        let is_shared = board.models.iter().filter(|other| other.name == row.name).count() > 1;
+        if let Some(author) = row.author.filter(|_| is_shared) {
+            row.name = format!("{}/{}", author.fingerprint(), row.name);
+        }
+    }
+    distinct
 }
 
 fn reports(page: &ChallengePage<'_>) -> u64 {
@@ -84,7 +113,7 @@ fn window(page: &ChallengePage<'_>) -> Markup {
         p.meta {
             "Window " (text::time(page.opens_at_ms)) " to " (text::time(page.closes_at_ms))
             @if page.reports_expected > 0 { ", or until " (text::plural(page.reports_expected.into(), "report")) }
-            @if let Some(operator) = page.operator { " · created by " (text::author(operator)) }
+            @if let Some(operator) = page.operator { " · created by " (page.identities.author(operator)) }
             @if let Some(previous) = page.board.previous {
                 " · previous window: " a href={ "/challenges/" (previous) } { (previous.short()) }
             }

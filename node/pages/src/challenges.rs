@@ -3,6 +3,7 @@
 use fieldmark_node_core::lifecycle::Stage;
 use maud::{Markup, html};
 
+use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Section};
 use crate::phase;
 use crate::text;
@@ -21,7 +22,7 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
         @if page.challenges.is_empty() {
             p.empty { "No challenges yet. Create one with " code { "fieldmark challenge create SPEC.toml" } "." }
         }
-        ul.entries { @for challenge in &page.challenges { (entry(challenge)) } }
+        ul.entries { @for challenge in &page.challenges { (entry(challenge, &page.identities)) } }
     };
     Document {
         title: "Challenges",
@@ -33,13 +34,14 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
     .render()
 }
 
-fn entry(challenge: &ChallengeSummary) -> Markup {
+fn entry(challenge: &ChallengeSummary, identities: &Identities) -> Markup {
     html! {
         li {
             div.entry-head {
                 h2 { a href={ "/challenges/" (challenge.id) } { (challenge.name) } }
                 (phase::stage(challenge.stage, &challenge.phase))
             }
+            p.meta { "Created by " (identities.byline(challenge.operator, None)) }
             p.summary { (challenge.scenario) }
             @if let Some(leader) = &challenge.leader {
                 p.lead { "Highest field score: " strong { (leader) } }

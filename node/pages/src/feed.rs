@@ -5,6 +5,7 @@
 
 use std::fmt::Write as _;
 
+use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::catalogue::Model;
 use fieldmark_node_core::news::{News, NewsKind, news_id};
 use fieldmark_protocol::id::ContentHash;
@@ -22,11 +23,7 @@ const LATEST_MS: u64 = 253_402_300_799_000;
 pub fn feed(page: &FeedPage<'_>) -> String {
     let base = page.base.as_deref().unwrap_or_default();
     let here = format!("{base}/models/{}", page.release);
-    let owner = page
-        .owner
-        .name
-        .clone()
-        .unwrap_or_else(|| page.owner.identity.short());
+    let owner = fingerprinted(page.owner.name.as_deref(), &page.owner.identity);
     let model = Model {
         owner: page.owner.identity,
         name: page.model.clone(),

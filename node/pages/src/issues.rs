@@ -1,39 +1,43 @@
 //! Issues: the list on a model's page, and an issue's own page with its comments.
 
-use fieldmark_card::card;
+use fieldmark_card::markdown;
 use fieldmark_protocol::issue::Environment;
 use maud::{Markup, html};
 
+use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Section};
 use crate::text;
 use crate::view::{CommentEntry, Hidden, IssueEntry, IssueList, IssuePage, Site};
 
 /// The issues of a model as a section of its page.
-pub(crate) fn section(list: &IssueList) -> Markup {
-    let open = list.issues.iter().filter(|issue| issue.open).count();
-    let count = |n: usize| text::count(u64::try_from(n).unwrap_or(0));
+pub(crate) fn section(list: &IssueList, identities: &Identities) -> Markup {
+    let (open, closed): (Vec<_>, Vec<_>) = list.issues.iter().partition(|issue| issue.open);
+    let rows =
+        |issues: &[&IssueEntry]| html! { ul.issues { @for issue in issues { (row(issue, identities)) } } };
     html! {
         section aria-labelledby="issues" {
             h2 #issues { "Issues" }
             @if list.issues.is_empty() { p.note { "No issues have been reported for this model." } }
             @else {
-                p.meta { (count(open)) " open, " (count(list.issues.len() - open)) " closed" }
-                ul.issues { @for issue in &list.issues { (row(issue)) } }
+                p.meta { (open.len()) " open, " (closed.len()) " closed" }
+                @if !open.is_empty() { (rows(&open)) }
+                @if !closed.is_empty() { details { summary { "Closed issues" } (rows(&closed)) } }
             }
-            (hidden(&list.hidden, "issue"))
-            p.note { "Report one with " code { "fieldmark issue open " (list.reference) " --title … --body …" } "." }
+            (hidden(&list.hidden, "issue", identities))
+            p.note { "Report one with " code.typed { "fieldmark issue open " (list.reference) " --title … --body …" } "." }
         }
     }
 }
 
-fn row(issue: &IssueEntry) -> Markup {
+fn row(issue: &IssueEntry, identities: &Identities) -> Markup {
     html! {
         li {
             (badge(issue.open)) " "
-            a href={ "/issues/" (issue.id) } { (issue.title) }
+            a href={ "/issues/" (issue.id) } { bdi { (issue.title) } }
             p.meta {
-                (text::author(&issue.author)) " · " (text::day(issue.created_at_ms)) " · on " (issue.version)
+                (text::day(issue.created_at_ms)) " · on " (issue.version)
                 @if let Some(slice) = &issue.slice { " · slice " (slice) }
+                " · by " (identities.author(&issue.author))
             }
         }
     }
@@ -44,12 +48,12 @@ fn badge(open: bool) -> Markup {
 }
 
 /// What a flood was cut down by.
-fn hidden(hidden: &[Hidden], what: &str) -> Markup {
+fn hidden(hidden: &[Hidden], what: &str, identities: &Identities) -> Markup {
     html! {
         @for one in hidden {
             p.note.collapsed {
                 (text::plural(u64::try_from(one.count).unwrap_or(u64::MAX), what)) " more by "
-                (text::author(&one.author)) " collapsed: only the newest from each identity are shown."
+                (identities.author(&one.author)) " collapsed: only the newest from each identity are shown."
             }
         }
     }
@@ -57,23 +61,23 @@ fn hidden(hidden: &[Hidden], what: &str) -> Markup {
 
 /// The page of one issue.
 #[must_use]
-pub fn issue(site: Site, page: &IssuePage) -> Markup {
+pub fn issue(site: Site, page: &IssuePage, identities: &Identities) -> Markup {
     let issue = &page.issue;
     let body = html! {
         p.eyebrow {
             "Issue on " a href={ "/models/" (page.release) } { (text::reference(&page.reference)) } " " (badge(issue.open))
         }
-        h1 { (issue.title) }
+        h1 { bdi { (issue.title) } }
         p.meta {
-            "Reported by " (text::author(&issue.author)) " · " (text::time(issue.created_at_ms))
+            "Reported by " (identities.author(&issue.author)) " · opened " (text::time(issue.created_at_ms))
             @if let Some(change) = &page.change {
                 " · " @if issue.open { "reopened by " } @else { "closed by " }
-                (text::author(&change.by)) " " (text::time(change.at_ms))
+                (identities.author(&change.by)) " on " (text::time(change.at_ms))
             }
         }
-        @if !page.body.is_empty() { (card(&page.body)) }
+        @if !page.body.is_empty() { (markdown(&page.body)) }
         (facts(page))
-        (comments(page))
+        (comments(page, identities))
     };
     Document {
         title: &issue.title,
@@ -106,27 +110,27 @@ fn facts(page: &IssuePage) -> Markup {
     }
 }
 
-fn comments(page: &IssuePage) -> Markup {
+fn comments(page: &IssuePage, identities: &Identities) -> Markup {
     html! {
         section aria-labelledby="comments" {
             h2 #comments { "Comments" }
             @if page.comments.is_empty() { p.note { "No comments." } }
-            ol.comments { @for comment in &page.comments { (entry(comment)) } }
-            (hidden(&page.hidden, "comment"))
+            ol.comments { @for comment in &page.comments { (entry(comment, identities)) } }
+            (hidden(&page.hidden, "comment", identities))
         }
     }
 }
 
-fn entry(comment: &CommentEntry) -> Markup {
+fn entry(comment: &CommentEntry, identities: &Identities) -> Markup {
     html! {
         li {
             p.meta {
-                (text::author(&comment.author)) " · " (text::time(comment.created_at_ms))
+                (text::time(comment.created_at_ms)) " · " (identities.author(&comment.author))
                 @if let Some(opens) = comment.opens {
                     " · " @if opens { "reopened this" } @else { "closed this" }
                 }
             }
-            @if !comment.body.is_empty() { (card(&comment.body)) }
+            @if !comment.body.is_empty() { (markdown(&comment.body)) }
         }
     }
 }

@@ -57,6 +57,7 @@ impl PageHost {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Section {
     Models,
+    Tasks,
     Challenges,
     Campaigns,
     Other,
@@ -74,6 +75,18 @@ pub(crate) struct Document<'a> {
 }
 
 impl Document<'_> {
+    /// Renders a page that does not update itself.
+    pub(crate) fn fixed(title: &str, host: PageHost, body: Markup) -> Markup {
+        Document {
+            title,
+            host,
+            refreshes: false,
+            live: None,
+            body,
+        }
+        .render()
+    }
+
     /// The document. Characters that turn the direction of text are left out: in a name they make it look like another.
     pub(crate) fn render(&self) -> Markup {
         let page = self.page().into_string();
@@ -110,6 +123,8 @@ impl Document<'_> {
             meta name="viewport" content="width=device-width, initial-scale=1";
             meta name="color-scheme" content="light dark";
             meta name="referrer" content="no-referrer";
+            // Browsers otherwise resolve the hosts that a card links to, which no content security policy prevents.
+            meta http-equiv="x-dns-prefetch-control" content="off";
             @if self.refreshes {
                 @if self.live.is_some() {
                     noscript { meta http-equiv="refresh" content=(REFRESH_SECONDS); }
@@ -136,6 +151,7 @@ fn header(host: PageHost) -> Markup {
                     a.brand href="/" { (mark()) "Fieldmark" }
                     nav aria-label="Pages" {
                         a href="/" aria-current=[current(Section::Models)] { "Models" }
+                        a href="/tasks" aria-current=[current(Section::Tasks)] { "Tasks" }
                         a href="/challenges" aria-current=[current(Section::Challenges)] { "Challenges" }
                         a href="/campaigns" aria-current=[current(Section::Campaigns)] { "Campaigns" }
                     }
@@ -175,7 +191,12 @@ fn footer(host: PageHost) -> Markup {
                         _ => " Every number comes from signed records that anyone can recompute and check.",
                     }
                 }
-                @if !host.is_alone() { p { a href="/status" { "About this node" } } }
+                @if !host.is_alone() {
+                    p {
+                        "Trust is that of this node: “you” is its owner. Names are not verified, so compare fingerprints. "
+                        a href="/status" { "About this node" }
+                    }
+                }
             }
         }
     }

@@ -9,6 +9,7 @@ use fieldmark_protocol::challenge::Slice;
 use fieldmark_protocol::task::ExternalModel;
 use maud::{Markup, html};
 
+use crate::identity::{self, Identities};
 use crate::layout::PageHost;
 use crate::phase;
 use crate::text::{self, Digits};
@@ -31,9 +32,10 @@ mod speed;
 mod strengths;
 mod trend;
 
+pub(crate) use field::{axis, interval};
 pub(crate) use half_widths::half_widths;
 pub(crate) use ranked::ranked;
-pub(crate) use scale::Scale;
+pub(crate) use scale::{Scale, values as cell_values};
 
 /// Where the board stands and what else is known of its slices.
 pub(crate) struct Setting<'a> {
@@ -41,6 +43,7 @@ pub(crate) struct Setting<'a> {
     pub(crate) slices: &'a [Slice],
     pub(crate) speeds: &'a BTreeMap<RecordId, SpeedView>,
     pub(crate) trend: Option<&'a Trend>,
+    pub(crate) identities: &'a Identities,
 }
 
 impl Setting<'_> {
@@ -56,6 +59,21 @@ impl Setting<'_> {
             @if self.has_page(&row.name) { a href={ "/models/" (row.release) } { (name) } } @else { (name) }
         }
     }
+
+    /// A model's publisher. A standalone file has only the fingerprint.
+    fn publisher(&self, row: &ModelRow) -> Markup {
+        html! {
+            @if let Some(author) = row.author {
+                span.by {
+                    "by "
+                    @match self.identities.get(&author) {
+                        Some(publisher) => (identity::byline(publisher)),
+                        None => code title=(author) { (author.fingerprint()) },
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// All sections for a board in any phase.
@@ -64,7 +82,7 @@ pub(crate) fn sections(board: &Board, setting: &Setting<'_>, reports: u64) -> Ma
         @if board.phase == "released" { (released(board, setting)) } @else { (withheld(board, setting, reports)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
         (privacy::section(board))
-        (committee::section(board))
+        (committee::section(board, setting.identities))
         (evidence::section(board, setting))
     }
 }
@@ -126,7 +144,7 @@ fn withheld(board: &Board, setting: &Setting<'_>, reports: u64) -> Markup {
         (notices(board))
         section aria-labelledby="entered" {
             h2 #entered { "Models entered" }
-            ul.tags { @for row in &board.models { li { (setting.model(row)) } } }
+            ul.tags { @for row in &board.models { li { (setting.model(row)) (setting.publisher(row)) } } }
             p.note { "Every entered model stays on the leaderboard, even if it is withdrawn later." }
         }
         section aria-labelledby="slices" {
@@ -201,28 +219,10 @@ fn figures(board: &Board) -> Markup {
                     dd { (format!("{:.1}", 100.0 * text::float(in_use.rate))) " %" }
                 }
             }
-            div { dt { "Metric" } dd { (score_words(&board.metric)) } }
+            div { dt { "Metric" } dd { (fieldmark_api::boards::score_label(&board.metric)) } }
             div { dt { "Models × slices" } dd { (board.models.len()) " × " (board.slices.len()) } }
             div { dt { "Privacy budget per " (unit(board)) } dd { "ε = " (board.epsilon) } }
         }
-    }
-}
-
-/// What a score is, in a few words.
-fn score_words(metric: &str) -> &str {
-    match metric {
-        "accuracy" => "accuracy",
-        "brier-score" => "1 − Brier score / 2",
-        "closeness" => "1 − absolute error / range",
-        "win-rate" => "win rate",
-        "preference" => "preference rate",
-        "supplied" => "computed by the contributors",
-        "exact_match" => "exact match",
-        "f1" => "token F1",
-        "rouge_l" => "ROUGE-L",
-        "chrf" => "chrF",
-        "json" => "correct JSON fields",
-        other => other,
     }
 }
 

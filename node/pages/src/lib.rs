@@ -4,13 +4,12 @@
 //! changes renew themselves when the node says so by server-sent events (`live.js`, allowed by its hash);
 //! without scripts they read the same. The file about compared models has one too, which asks nobody (`comparison.js`). Whoever serves the pages turns ledger views into the structs of
 //! [`view`] and sends the markup with [`content_security_policy`].
-//! Everything in a page that an author wrote is escaped; model cards are Markdown with raw HTML and
-//! images disabled.
+//! Everything in a page that an author wrote is escaped; model cards are rendered by `fieldmark-card`.
 //!
 //! ```
 //! use fieldmark_pages::{ChallengesPage, Site, challenges};
 //!
-//! let page = challenges(Site::default(), &ChallengesPage { challenges: Vec::new() }).into_string();
+//! let page = challenges(Site::default(), &ChallengesPage::default()).into_string();
 //! assert!(page.starts_with("<!DOCTYPE html>"));
 //! assert!(!page.contains("<script"));
 //! ```
@@ -20,39 +19,44 @@ mod catalogue;
 mod challenge;
 mod challenges;
 mod comparison;
+mod evidence;
 mod explanation;
 mod feed;
+mod identity;
 mod issues;
 mod label;
 mod layout;
 mod leaderboard;
 mod model;
 mod phase;
+mod publisher;
 mod server;
 mod simulation;
 mod status;
+mod task;
 mod text;
 mod traffic;
 pub mod view;
 
 pub use campaign::{campaign, campaigns};
 pub use catalogue::catalogue;
-pub use challenge::{challenge, standalone};
+pub use challenge::{challenge, standalone, with_distinct_names};
 pub use challenges::challenges;
 pub use comparison::comparison;
 pub use explanation::explanation;
 pub use feed::{FEED_ITEMS_MAX, feed};
-pub use fieldmark_card::CARD_BYTES_MAX;
+pub use identity::Identities;
 pub use issues::issue;
 pub use label::{label, label_content_security_policy};
 pub use layout::content_security_policy;
 pub use model::model;
+pub use publisher::publisher;
 pub use server::{DriftView, ServedModel, ServerPage, server};
 pub use simulation::{Comparison, HalfWidth, SimulationPage, simulation};
-pub use status::{not_found, status};
+pub use status::{ambiguous, not_found, status};
+pub use task::{task, tasks};
 pub use traffic::{SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings};
 pub use view::{
     Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, ChangeEntry, CommentEntry,
-    FeedPage, Hidden, IssueEntry, IssueList, IssuePage, ModelPage, Placement, ReleaseSummary, Site,
-    SpeedView, StatusPage, Version,
+    FeedPage, Hidden, IssueEntry, IssueList, IssuePage, ModelPage, Site, SpeedView, StatusPage,
 };

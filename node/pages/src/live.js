@@ -10,6 +10,10 @@
       if (answer.ok) {
         const page = new DOMParser().parseFromString(await answer.text(), "text/html");
         const news = page.querySelector("main");
+        // Sections that the reader opened or closed stay that way.
+        const key = (details, at) => `${at} ${details.querySelector("summary")?.textContent}`;
+        const open = new Map([...main.querySelectorAll("details")].map((details, at) => [key(details, at), details.open]));
+        news?.querySelectorAll("details").forEach((details, at) => { details.open = open.get(key(details, at)) ?? details.open; });
         if (news) main.replaceChildren(...news.childNodes);
         document.title = page.title;
       }

@@ -1,228 +1,201 @@
-//! A release's page: its card, how it did in the field, and what exactly it is made of.
+//! A release's page: its card, field results, access terms, download instructions, versions and issues.
+//!
+//! The page is public. It never shows this node's own access or which files the node holds.
 
-use fieldmark_card::card;
-use fieldmark_protocol::release::{Release, TensorSpec};
+use fieldmark_api::marketplace::{ModelOverview, VersionRow};
+use fieldmark_protocol::release::Access;
 use maud::{Markup, html};
 
-use crate::catalogue::tags;
-use crate::issues;
+use crate::catalogue::{access_badge, access_label, license, summary, tags, task_link, withdrawn_badge};
 use crate::layout::{Document, PageHost, Section};
-use crate::phase;
-use crate::text::{self, Digits};
-use crate::view::{ModelPage, Placement, Site, Version};
+use crate::view::{ModelPage, Site};
+use crate::{evidence, identity, issues, text};
+
+mod files;
+mod results;
+
+/// Leaderboards that are summarised beside the card.
+const SUMMARIES_MAX: usize = 3;
+/// The sections after the card, with their anchors.
+const SECTIONS: [(&str, &str); 6] = [
+    ("field", "Field results"),
+    ("access", "Access and licence"),
+    ("use", "Download"),
+    ("lineage", "Versions"),
+    ("issues", "Issues"),
+    ("artifacts", "Files"),
+];
 
 /// The page of one release.
 #[must_use]
 pub fn model(site: Site, page: &ModelPage) -> Markup {
-    let release = &page.release;
-    let reference = format!("{}@{}", release.name, release.version);
+    let overview = &page.overview;
+    let row = &overview.release.row;
     let body = html! {
-        (head(page))
-        (placements(&page.placements))
-        (issues::section(&page.issues))
-        section aria-labelledby="use" {
-            h2 #use { "Usage" }
-            pre tabindex="0" { code { "fieldmark pull " (reference) "\nfieldmark infer " (reference) " --input request.json" } }
-            p.note {
-                @if page.held { "All artifacts are stored on this node." }
-                @else { "Some artifacts of this release are not stored on this node." }
-            }
-        }
-        @if let Some(markdown) = &page.card {
-            section aria-labelledby="card" {
-                h2 #card { "Model card" }
-                p.note { "Written by the author and not verified." }
-                (card(markdown))
-            }
-        }
-        (interface(release))
-        (artifacts(release))
-        (lineage(page))
+        (head(overview))
+        nav.sections aria-label="Sections" { @for (id, title) in SECTIONS { a href={ "#" (id) } { (title) } } }
+        div.split { (card(overview)) (facts(overview)) }
+        (results::section(overview))
+        (terms(overview))
+        (download(overview))
+        (versions(overview))
+        (issues::section(&page.issues, &page.identities))
+        (files::section(&overview.release))
     };
     Document {
-        title: &reference,
+        title: &format!("{}@{}", row.name, row.version),
         host: PageHost::Site(site, Section::Models),
         refreshes: false,
-        live: Some(&format!("/models/{}/live", page.id)),
+        live: Some(&format!("/models/{}/live", row.id)),
         body,
     }
     .render()
 }
 
-fn head(page: &ModelPage) -> Markup {
-    let release = &page.release;
+fn head(overview: &ModelOverview) -> Markup {
+    let (release, row) = (&overview.release, &overview.release.row);
+    let latest = overview.versions.iter().find(|version| version.is_latest);
+    let own = overview.versions.iter().find(|version| version.id == row.id);
+    let base = own.and_then(|own| own.variant_of).unwrap_or(row.id);
     html! {
-        p.eyebrow { "Release" }
-        h1 { (release.name) span.version { "@" (release.version) } }
-        @if page.withdrawn {
-            p.banner.bad { strong { "Withdrawn by its author." } " Its results remain on existing leaderboards." }
-        }
-        @if !release.summary.is_empty() { p.scenario { (release.summary) } }
-        (tags(&release.tags))
-        dl.facts {
-            div { dt { "Author" } dd { (text::author(&page.author)) } }
-            @if !release.task.is_empty() { div { dt { "Task" } dd { (release.task) } } }
-            div {
-                dt { "Licence" }
-                dd { @if release.license.is_empty() { "none stated" } @else { (release.license) } }
-            }
-            div { dt { "Runtime" } dd { (release.runtime) } }
-            div { dt { "Size" } dd { (text::bytes(release.size())) } }
-            div { dt { "Published" } dd { (text::time(page.published_at_ms)) } }
-            div {
-                dt { "Updates" }
-                dd { a.feed href={ "/models/" (page.id) "/feed.atom" } rel="alternate" type="application/atom+xml" { "Atom feed" } }
-            }
-            @if let Some(origin) = &release.origin {
-                div.wide {
-                    dt { "Origin, as stated by the author" }
-                    dd {
-                        (origin.relation()) " " code.hash { (origin.source) }
-                        @if origin.source.starts_with("ollama:") { " at digest " } @else { " at commit " }
-                        code.hash { (origin.commit) }
-                    }
+        p.eyebrow { @if row.task.is_empty() { "Model" } @else { (task_link(&row.task)) } " " (access_badge(row.access)) }
+        h1 { (row.name) wbr; span.version { "@" (row.version) } }
+        p.meta { "Published by " (identity::byline(&overview.publisher)) }
+        @if row.withdrawn {
+            p.banner.bad.typed {
+                strong { "Withdrawn by its author." } " Its results remain on existing leaderboards."
+                @if let Some(reason) = release.withdrawn_reason.as_ref().filter(|reason| !reason.is_empty()) {
+                    " Reason: " q { bdi { (reason) } }
                 }
             }
-            div.wide { dt { "Release record" } dd { code.hash { (page.id) } } }
-            div.wide { dt { "Author's identity" } dd { code.hash { (page.author.identity) } } }
+        }
+        @if release.author_equivocated {
+            p.banner.bad { strong { "The publisher signed conflicting records." } " Its key may be compromised." }
+        }
+        @if let Some(latest) = latest.filter(|latest| latest.id != base) {
+            p.meta { "The latest version is " a href={ "/models/" (latest.id) } { (latest.version) } "." }
         }
     }
 }
 
-fn placements(placements: &[Placement]) -> Markup {
+fn card(overview: &ModelOverview) -> Markup {
+    let release = &overview.release;
     html! {
-        section aria-labelledby="field" {
-            h2 #field { "In the field" }
-            @if placements.is_empty() { p.note { "Not entered in any challenge known to this node." } }
-            @else {
-                div.scroll role="region" aria-label="Challenges this release is entered in" tabindex="0" {
-                    table.plain {
-                        thead { tr {
-                            th scope="col" { "Challenge" } th scope="col" { "Phase" }
-                            th.number scope="col" { "Rank" } th.number scope="col" { "Field score" }
-                        } }
-                        tbody { @for placement in placements { (placed(placement)) } }
-                    }
+        section.sheet aria-labelledby="card" {
+            header { h2 #card { "Model card" } span.note { "Written by the publisher and not verified" } }
+            @match release.card_text.as_deref().filter(|text| !text.trim().is_empty()) {
+                Some(text) => (fieldmark_card::markdown(text)),
+                None => {
+                    (summary(&release.row))
+                    p.note { (overview.card_status.explanation().unwrap_or("The model card has no text.")) }
                 }
             }
         }
     }
 }
 
-fn placed(placement: &Placement) -> Markup {
-    let digits = Digits::for_cells(placement.field.iter());
+fn facts(overview: &ModelOverview) -> Markup {
+    let (release, row) = (&overview.release, &overview.release.row);
     html! {
-        tr {
-            th scope="row" { a href={ "/challenges/" (placement.challenge) } { (placement.name) } }
-            td { (phase::badge(&placement.phase)) }
-            td.number {
-                @if let Some(rank) = placement.rank { (text::ranks(rank)) " of " (placement.models) } @else { "–" }
+        aside aria-label="Summary" {
+            @for result in overview.results.iter().take(SUMMARIES_MAX) { (evidence::summary(&result.evidence, false)) }
+            @if overview.results.is_empty() { p.evidence.absent { "No field evidence" } }
+            dl.facts {
+                div { dt { "Access" } dd { a href="#access" { (row.access) } } }
+                div { dt { "Licence" } dd { (license(row)) } }
+                div { dt { "Runtime" } dd { (row.runtime) } }
+                div { dt { "Size" } dd { (text::bytes(row.size_bytes)) } }
+                div { dt { "Published" } dd { (text::day(row.published_at_ms)) } }
+                div {
+                    dt { "Updates" }
+                    dd { a.feed href={ "/models/" (row.id) "/feed.atom" } rel="alternate" type="application/atom+xml" { "Atom feed" } }
+                }
+                @if let Some(origin) = &row.origin {
+                    div.wide { dt { "Origin, as stated by the publisher" } dd { (origin.relation()) " " (origin.source) } }
+                }
             }
-            td.number { @if let Some(field) = &placement.field { (digits.cell(field)) } @else { "–" } }
+            @if let Some(card) = &release.card { (fieldmark_card::metadata(card)) }
+            (tags(&row.tags))
         }
     }
 }
 
-fn interface(release: &Release) -> Markup {
+fn terms(overview: &ModelOverview) -> Markup {
+    let (terms, row) = (&overview.terms, &overview.release.row);
     html! {
-        section aria-labelledby="interface" {
-            h2 #interface { "Inputs and outputs" }
-            div.scroll role="region" aria-label="Inputs and outputs" tabindex="0" {
-                table.plain {
-                    thead { tr {
-                        th scope="col" { "Tensor" } th scope="col" { "Direction" }
-                        th scope="col" { "Type" } th scope="col" { "Shape" }
-                    } }
-                    tbody {
-                        @for tensor in &release.inputs { (tensor_row(tensor, "input")) }
-                        @for tensor in &release.outputs { (tensor_row(tensor, "output")) }
-                    }
+        section aria-labelledby="access" {
+            h2 #access { "Access and licence" }
+            p.statement { (access_badge(terms.access)) " " (terms.description) }
+            dl.facts {
+                div.wide { dt { "Licence, as stated by the publisher" } dd { (license(row)) } }
+                @if !terms.mirrors.is_empty() {
+                    div.wide { dt { "Mirrors" } @for mirror in &terms.mirrors { dd { (identity::byline(mirror)) } } }
                 }
             }
-            @if !release.labels.is_empty() {
-                details {
-                    summary { (text::plural(u64::try_from(release.labels.len()).unwrap_or(0), "label")) }
-                    p.labels { @for label in &release.labels { code { (label) } " " } }
-                }
+            @match (&terms.license_file, &terms.license_text) {
+                (Some(file), Some(text)) => details open[terms.access != Access::Public] {
+                    summary { "Licence text (" code.typed { (file) } ")" }
+                    pre.license tabindex="0" { (text) }
+                },
+                (Some(file), None) => p.note { "The licence file " code.typed { (file) } " is not available on this node yet." },
+                (None, _) => p.note { "The release has no licence file." },
             }
-        }
-    }
-}
-
-fn tensor_row(tensor: &TensorSpec, direction: &str) -> Markup {
-    let size = |&size: &i64| {
-        if size < 0 {
-            "any".to_owned()
-        } else {
-            size.to_string()
-        }
-    };
-    let shape: Vec<String> = tensor.shape.iter().map(size).collect();
-    html! {
-        tr {
-            th scope="row" { code { (tensor.name) } }
-            td { (direction) } td { (tensor.datatype) } td { (shape.join(" × ")) }
-        }
-    }
-}
-
-fn artifacts(release: &Release) -> Markup {
-    html! {
-        section aria-labelledby="artifacts" {
-            h2 #artifacts { "Artifacts" }
-            div.scroll role="region" aria-label="Artifacts" tabindex="0" {
-                table.plain {
-                    thead { tr { th scope="col" { "Path" } th.number scope="col" { "Size" } th scope="col" { "Hashes" } } }
-                    tbody {
-                        @for artifact in &release.artifacts {
-                            tr {
-                                th scope="row" {
-                                    code { (artifact.path) }
-                                    @if artifact.path == release.entry { " " span.badge { "entry" } }
-                                }
-                                td.number { (text::bytes(artifact.size)) }
-                                td.hashes {
-                                    div { span.key { "BLAKE3 " } code.hash { (artifact.blake3) } }
-                                    div { span.key { "SHA-256 " } code.hash { (artifact.sha256) } }
-                                }
-                            }
-                        }
-                    }
-                }
+            @if let Some(hash) = &terms.license_hash {
+                p.note { code { "--accept-license" } " signs the licence's hash, " code.hash { (hash) } "." }
             }
         }
     }
 }
 
-fn lineage(page: &ModelPage) -> Markup {
+fn download(overview: &ModelOverview) -> Markup {
     html! {
-        @if page.release.parent.is_some() || !page.versions.is_empty() {
-            section aria-labelledby="lineage" {
-                h2 #lineage { "Lineage" }
-                @if let Some(parent) = page.release.parent {
-                    p { "Derived from release " a href={ "/models/" (parent) } { code { (parent.short()) } } "." }
-                }
-                @if let Some(origin) = &page.origin {
-                    p {
-                        "Trained in the campaign " a href={ "/campaigns/" (origin.campaign) } { (origin.name) } ": "
-                        (text::plural(origin.rounds.into(), "round")) " with " (origin.contributors) " companies, ε = "
-                        (format!("{:.2}", origin.epsilon)) " per source record."
-                    }
-                }
-                @if !page.versions.is_empty() {
-                    p { "Other versions: " }
-                    ul.tags { @for version in &page.versions { (version_link(version)) } }
+        section aria-labelledby="use" {
+            h2 #use { "Download" }
+            @if overview.fetch.invite.is_none() {
+                p.note { "This node has no address that other machines can reach. Ask a member of the network for an invite." }
+            }
+            @for step in &overview.fetch.steps {
+                h3.step { (step.title) }
+                pre.commands tabindex="0" { @for line in &step.lines { code { (line) } "\n" } }
+            }
+        }
+    }
+}
+
+fn versions(overview: &ModelOverview) -> Markup {
+    let release = &overview.release;
+    html! {
+        section aria-labelledby="lineage" {
+            h2 #lineage { "Versions and variants" }
+            ul.versions { @for row in &overview.versions { (version(row, row.id == release.row.id)) } }
+            @if let Some(parent) = release.parent {
+                p { "Derived from release " a href={ "/models/" (parent) } { code { (parent.short()) } } "." }
+            }
+            @if let Some(origin) = &release.campaign {
+                p {
+                    "Trained in the campaign " a href={ "/campaigns/" (origin.campaign) } { (origin.name) } ": "
+                    (text::plural(origin.rounds.into(), "round")) " with " (origin.contributors) " companies, ε = "
+                    (format!("{:.2}", origin.epsilon)) " per source record."
                 }
             }
         }
     }
 }
 
-fn version_link(version: &Version) -> Markup {
+fn version(row: &VersionRow, is_current: bool) -> Markup {
     html! {
-        li {
-            a href={ "/models/" (version.id) } { (version.version) }
-            @if version.withdrawn { " (withdrawn)" }
+        li.variant[row.variant_of.is_some()] {
+            span {
+                @if is_current { strong { (row.version) } " " span.badge { "this page" } }
+                @else { a href={ "/models/" (row.id) } { (row.version) } }
+                @if row.is_latest { " " span.badge.good { "latest" } }
+                @if row.variant_of.is_some() { " " span.badge { "variant" } }
+                @if row.withdrawn { " " (withdrawn_badge()) }
+            }
+            span.meta {
+                (row.runtime) " · " (text::bytes(row.size_bytes)) " · " (access_label(row.access)) " · "
+                (text::day(row.published_at_ms))
+            }
         }
     }
 }

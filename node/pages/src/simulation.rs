@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use fieldmark_node_core::board::{Board, Trend};
 use maud::{Markup, html};
 
+use crate::identity::Identities;
 use crate::layout::{Document, PageHost};
 use crate::leaderboard::{self, Setting};
 
@@ -85,6 +86,7 @@ fn run(board: &Board, trend: &Trend) -> Markup {
         slices: &[],
         speeds: &BTreeMap::new(),
         trend: Some(trend),
+        identities: Identities::NONE,
     };
     leaderboard::simulated(board, &setting)
 }

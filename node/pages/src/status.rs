@@ -1,10 +1,11 @@
 //! What a node says about itself, and what it says when there is nothing.
 
+use fieldmark_api::marketplace::Publisher;
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost, Section};
-use crate::text;
 use crate::view::{Site, StatusPage};
+use crate::{identity, text};
 
 /// The node's public face; it names nothing that is private to its owner.
 #[must_use]
@@ -41,13 +42,24 @@ pub fn status(site: Site, page: &StatusPage) -> Markup {
     .render()
 }
 
-/// The body of a 404: `what` is what was asked for, as typed.
+/// The page for a name that several identities use.
 #[must_use]
-pub fn not_found(site: Site, what: &str) -> Markup {
+pub fn ambiguous(site: Site, choices: &[Publisher]) -> Markup {
+    let body = html! {
+        h1 { "Which publisher?" }
+        p.scenario { "The name in this address belongs to several publishers. Compare their fingerprints." }
+        ul.issues { @for choice in choices { li { (identity::byline(choice)) } } }
+    };
+    Document::fixed("Which publisher?", PageHost::Site(site, Section::Other), body)
+}
+
+/// The body of a 404, with the error message.
+#[must_use]
+pub fn not_found(site: Site, message: &str) -> Markup {
     let body = html! {
         p.eyebrow { "Not found" }
         h1 { "Page not found" }
-        p.scenario { "This node has nothing named " strong.typed { bdi { (what) } } "." }
+        p.scenario.typed.sentence { (message) }
         p {
             "It may not have synced from other peers yet. Browse the " a href="/" { "catalogue" }
             " or the " a href="/challenges" { "challenges" } "."

@@ -6,8 +6,6 @@ use std::fmt::Write as _;
 use fieldmark_node_core::board::{Cell, Estimate, Fixed};
 use maud::{Markup, html};
 
-use crate::view::Author;
-
 /// A fixed-point number as a float, for drawing and printing only.
 pub(crate) fn float(value: Fixed) -> f64 {
     value.to_f64()
@@ -172,15 +170,6 @@ pub(crate) fn utc(at_ms: u64) -> (String, String) {
         format!("{:04}-{:02}-{:02}", at.year(), at.month(), at.day()),
         format!("{:02}:{:02}", at.hour(), at.minute()),
     )
-}
-
-/// Who: the name of the profile, if any, with the start of the key, which is what counts.
-pub(crate) fn author(author: &Author) -> Markup {
-    let key = author.identity.to_string();
-    html! {
-        @if let Some(name) = &author.name { bdi { (name) } " " }
-        code.key title=(key) { (author.identity.short()) }
-    }
 }
 
 /// `name@version`, which may break before the version.

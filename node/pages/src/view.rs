@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_core::board::{Board, Cell, Trend};
-use fieldmark_node_core::campaigns::Origin;
+use fieldmark_api::marketplace::ModelOverview;
+use fieldmark_api::releases::{Releases, Search};
+use fieldmark_node_core::board::{Board, Trend};
 use fieldmark_node_core::lifecycle::Stage;
 use fieldmark_node_core::news::News;
 use fieldmark_protocol::challenge::Slice;
 use fieldmark_protocol::issue::Environment;
-use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{PublicKey, RecordId};
+
+use crate::identity::Identities;
 
 /// What a node says of itself on each of its pages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -26,71 +28,28 @@ pub struct Author {
     pub name: Option<String>,
 }
 
-/// The catalogue: releases that match a search.
+/// The catalogue: a search and one page of its results.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CataloguePage {
-    /// Text searched for, as typed; empty for all.
-    pub text: String,
-    /// Tag searched for; empty for all.
-    pub tag: String,
-    /// Releases to show, in order.
-    pub releases: Vec<ReleaseSummary>,
-    /// Releases that match, shown or not.
-    pub total: u64,
+    /// The search, as typed.
+    pub search: Search,
+    /// The results, or why the search is invalid.
+    pub results: Result<Releases, String>,
 }
 
-/// One release in the catalogue.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReleaseSummary {
-    /// The Release record.
-    pub id: RecordId,
-    /// Name of the model.
-    pub name: String,
-    /// Version of the release.
-    pub version: String,
-    /// Who published it.
-    pub author: Author,
-    /// Its licence, as the author states it.
-    pub license: String,
-    pub tags: Vec<String>,
-    /// What it does, as the author states it.
-    pub task: String,
-    /// One paragraph of the author's.
-    pub summary: String,
-    /// Bytes of all artifacts.
-    pub size_bytes: u64,
-    /// When its record was signed.
-    pub published_at_ms: u64,
-    /// Whether its author withdrew it since.
-    pub withdrawn: bool,
-    /// Where the model was imported from, if it is republished.
-    pub origin: Option<fieldmark_protocol::release::HubOrigin>,
+impl CataloguePage {
+    /// Results on a page if the search has no limit.
+    pub const RESULTS_DEFAULT: usize = 25;
 }
 
 /// One release with its card.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ModelPage {
-    /// The Release record.
-    pub id: RecordId,
-    /// Who published it.
-    pub author: Author,
-    pub release: Release,
-    /// When its record was signed.
-    pub published_at_ms: u64,
-    /// Whether its author withdrew it since.
-    pub withdrawn: bool,
-    /// Whether every artifact is on this node.
-    pub held: bool,
-    /// The package's card in Markdown, if this node has it; cut after [`crate::CARD_BYTES_MAX`].
-    pub card: Option<String>,
-    /// The model's other releases, newest first.
-    pub versions: Vec<Version>,
-    /// The campaign that it came of, if it did.
-    pub origin: Option<Origin>,
-    /// Challenges it is entered in.
-    pub placements: Vec<Placement>,
-    /// Issues on the model, on this release and its others.
+    pub overview: ModelOverview,
+    /// Open and closed issues of all releases of the model.
     pub issues: IssueList,
+    /// The authors of the issues.
+    pub identities: Identities,
 }
 
 /// A model's news as a feed.
@@ -187,37 +146,13 @@ pub struct CommentEntry {
     pub opens: Option<bool>,
 }
 
-/// Another release of the same model.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Version {
-    /// The Release record.
-    pub id: RecordId,
-    pub version: String,
-    /// Whether its author withdrew it since.
-    pub withdrawn: bool,
-}
-
-/// How a release did in a challenge.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Placement {
-    pub challenge: RecordId,
-    /// Name of the challenge.
-    pub name: String,
-    /// Phase of its batch, as [`fieldmark_node_core::io::phase_name`] gives it.
-    pub phase: String,
-    /// Best and worst rank it could have, once released.
-    pub rank: Option<[u16; 2]>,
-    /// Models in the challenge.
-    pub models: u64,
-    /// Its field score, once released.
-    pub field: Option<Cell>,
-}
-
 /// All challenges a node knows.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct ChallengesPage {
     /// The challenges, in order.
     pub challenges: Vec<ChallengeSummary>,
+    /// Their operators.
+    pub identities: Identities,
 }
 
 /// One challenge in the list.
@@ -226,6 +161,8 @@ pub struct ChallengeSummary {
     /// The Challenge record.
     pub id: RecordId,
     pub name: String,
+    /// The identity that created it.
+    pub operator: PublicKey,
     /// The scenario, for people.
     pub scenario: String,
     /// Where it stands in its life.
@@ -280,6 +217,8 @@ pub struct ChallengePage<'a> {
     pub slices: &'a [Slice],
     /// Who signed the challenge.
     pub operator: Option<&'a Author>,
+    /// The operator, the committee and the publishers of the models.
+    pub identities: &'a Identities,
     /// Reports are taken from here (the leader's clock).
     pub opens_at_ms: u64,
     /// Until here.

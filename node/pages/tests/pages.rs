@@ -4,11 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_core::board::Board;
 use fieldmark_pages as pages;
-use fieldmark_pages::{Author, Site};
+use fieldmark_pages::{Author, Identities, Site};
 use fieldmark_protocol::PublicKey;
 
 #[path = "../examples/gallery/sample.rs"]
 mod sample;
+
+#[cfg(test)]
+#[path = "pages/marketplace.rs"]
+mod marketplace;
 
 const SITE: Site = Site { isolation_off: false };
 
@@ -42,11 +46,20 @@ fn gallery() -> Vec<String> {
         pages::standalone(&sample::board(), &BTreeMap::new()),
         pages::catalogue(SITE, &sample::catalogue()).into_string(),
         pages::model(SITE, &sample::model()).into_string(),
-        pages::issue(SITE, &sample::issue()).into_string(),
+        pages::issue(SITE, &sample::issue(), &sample::identities()).into_string(),
         pages::challenges(SITE, &sample::challenges()).into_string(),
         pages::campaigns(SITE, &[sample::campaign(12)]).into_string(),
-        pages::campaign(SITE, &sample::campaign(12), None).into_string(),
-        pages::campaign(SITE, &sample::campaign(30), Some(&sample::board())).into_string(),
+        pages::campaign(SITE, &sample::campaign(12), None, Identities::NONE).into_string(),
+        pages::campaign(
+            SITE,
+            &sample::campaign(30),
+            Some(&sample::board()),
+            Identities::NONE,
+        )
+        .into_string(),
+        pages::tasks(SITE, &sample::tasks()).into_string(),
+        pages::task(SITE, &sample::task()).into_string(),
+        pages::publisher(SITE, &sample::publisher()).into_string(),
         pages::status(SITE, &sample::status()).into_string(),
         pages::not_found(SITE, "digits").into_string(),
         pages::server(&sample::server()).into_string(),
@@ -125,22 +138,7 @@ fn a_hostile_board_is_escaped_everywhere() {
 #[test]
 fn a_hostile_release_is_escaped_and_its_card_is_inert() {
     let mut model = sample::model();
-    model.author.name = Some(HOSTILE.into());
-    model.card = Some(format!("# hi\n\n{HOSTILE}\n\n[click](javascript:alert(1))"));
-    for text in [
-        &mut model.release.name,
-        &mut model.release.version,
-        &mut model.release.license,
-        &mut model.release.task,
-        &mut model.release.summary,
-        &mut model.placements[0].name,
-        &mut model.versions[0].version,
-    ] {
-        *text = HOSTILE.into();
-    }
-    model.placements[0].phase = HOSTILE.into();
-    model.release.tags = vec![HOSTILE.into()];
-    model.release.labels = vec![HOSTILE.into()];
+    model.overview = marketplace::hostile(&model.overview);
     model.issues.reference = HOSTILE.into();
     model.issues.issues[0].title = HOSTILE.into();
     model.issues.issues[0].slice = Some(HOSTILE.into());
@@ -152,12 +150,14 @@ fn a_hostile_release_is_escaped_and_its_card_is_inert() {
     issue.issue.title = HOSTILE.into();
     issue.comments[0].body = HOSTILE.into();
     issue.comments[0].author.name = Some(HOSTILE.into());
-    assert_inert(&pages::issue(SITE, &issue).into_string());
+    assert_inert(&pages::issue(SITE, &issue, Identities::NONE).into_string());
 
     let mut catalogue = sample::catalogue();
-    (catalogue.text, catalogue.tag) = (HOSTILE.into(), HOSTILE.into());
-    catalogue.releases[0].tags = vec![HOSTILE.into()];
-    catalogue.releases[0].summary = HOSTILE.into();
+    catalogue.search = marketplace::hostile(&catalogue.search);
+    catalogue.results = Ok(marketplace::hostile(&catalogue.results.unwrap()));
+    assert_inert(&pages::task(SITE, &marketplace::hostile(&sample::task())).into_string());
+    assert_inert(&pages::tasks(SITE, &marketplace::hostile(&sample::tasks())).into_string());
+    assert_inert(&pages::publisher(SITE, &marketplace::hostile(&sample::publisher())).into_string());
     assert_inert(&pages::catalogue(SITE, &catalogue).into_string());
     assert_inert(&pages::not_found(SITE, HOSTILE).into_string());
 }
@@ -179,13 +179,13 @@ fn a_hostile_campaign_is_escaped_everywhere() {
         )
         .for_each(|text| *text = HOSTILE.to_owned());
     campaign.stopped = Some(HOSTILE.to_owned());
-    assert_inert(&pages::campaign(SITE, &campaign, None).into_string());
+    assert_inert(&pages::campaign(SITE, &campaign, None, Identities::NONE).into_string());
     assert_inert(&pages::campaigns(SITE, &[campaign]).into_string());
 }
 
 #[test]
 fn a_campaign_tells_what_it_costs_and_what_one_company_can_do() {
-    let page = pages::campaign(SITE, &sample::campaign(12), None).into_string();
+    let page = pages::campaign(SITE, &sample::campaign(12), None, Identities::NONE).into_string();
     for told in [
         "12 of 30",
         "0.46 → 0.77",
@@ -435,7 +435,7 @@ fn every_page_of_a_node_without_isolation_says_so() {
     for page in [
         pages::catalogue(site, &sample::catalogue()),
         pages::model(site, &sample::model()),
-        pages::issue(site, &sample::issue()),
+        pages::issue(site, &sample::issue(), &sample::identities()),
         pages::challenges(site, &sample::challenges()),
         pages::challenge(site, &sample::challenge_page(&board)),
         pages::status(site, &sample::status()),
@@ -450,7 +450,7 @@ fn every_page_of_a_node_without_isolation_says_so() {
 #[test]
 fn tags_become_safe_queries() {
     let mut page = sample::catalogue();
-    page.releases[0].tags = vec!["a&b=c d".into()];
+    page.results.as_mut().unwrap().releases[0].tags = vec!["a&b=c d".into()];
     assert!(
         pages::catalogue(SITE, &page)
             .into_string()
@@ -469,7 +469,7 @@ fn the_policy_lets_nothing_load_and_one_script_run() {
 
 #[test]
 fn an_issue_tells_its_state_its_environment_and_who_closed_it() {
-    let page = pages::issue(SITE, &sample::issue()).into_string();
+    let page = pages::issue(SITE, &sample::issue(), &sample::identities()).into_string();
     for words in [
         "closed",
         "closed by",

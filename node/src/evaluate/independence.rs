@@ -5,22 +5,20 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fieldmark_node_core::io::{Dataset, Output};
+use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
 use fieldmark_pipeline::{Entrant, Request};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{Extra, SCORER_VERSION, ScoreKind, Statistic, TargetRange, Task};
-use tokio::sync::mpsc;
 
 use super::declared::Declared;
 use super::private::{add_dataset, empty_sums};
 use super::trial::{Prepared, prepare};
 use super::trusted::{Prompted, Trusted};
-use crate::core_thread::{self, now_ms};
+use crate::core_thread::now_ms;
 use crate::handle::NodeHandle;
 use crate::home::{Home, InitOptions};
 use crate::http::testing;
-use crate::{RunOptions, run};
 
 /// Rows of `label,group,x0` and what follows them.
 const CLASSES: &[&str] = &["yes,north,1.5", "no,south,-0.5", "no,north,0.25"];
@@ -57,18 +55,7 @@ impl Lone {
     fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let home = Arc::new(Home::create(&folder.path().join("home"), InitOptions::default()).unwrap());
-        let (store, core) = (home.open_ledger().unwrap(), run::core(&home).unwrap());
-        let ((inputs, queue), (outputs, mut replies)) = (mpsc::channel(16), mpsc::channel(1024));
-        let node = run::handle(&home, &RunOptions::default(), &store, inputs).unwrap();
-        std::thread::spawn(move || core_thread::run(core, store, queue, &outputs));
-        let replying = node.clone();
-        tokio::spawn(async move {
-            while let Some(output) = replies.recv().await {
-                if let Output::Reply { id, result } = output {
-                    replying.reply(id, result);
-                }
-            }
-        });
+        let node = testing::start(&home);
         Self { node, folder }
     }
 

@@ -9,12 +9,16 @@
 //! salt = "…"                         # 32 digits, taken as text
 //! nonce = "…"
 //! sealed = "…"                       # XChaCha20-Poly1305 over a TOML document (`Inside`), bound to all of the above
+//! #state …                           # the audit log, access statements and policy file (`state.rs`)
 //! ```
 //!
 //! In it is what cannot be made again or is a nuisance to look up: the identity's key, name, network, roles, trust policy
 //! and addresses to join through. A node key is made anew and certified by the identity. Privacy budgets are not in it:
 //! they are true only on the machine that spends them, so the file names what had been spent, for people to read.
 
+mod state;
+
+use std::io::{self, BufRead, Cursor, Read as _};
 use std::path::Path;
 
 use argon2::{Algorithm, Argon2, Params, Version};
@@ -22,6 +26,8 @@ use chacha20poly1305::aead::{Aead as _, KeyInit as _, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use fieldmark_api::identities::Spent;
 use fieldmark_ledger_rocks::{OpenError, RocksStore};
+use fieldmark_node_core::audit::{self, Action, Cause, Entry};
+use fieldmark_node_core::company_policy::POLICY_FILE;
 use fieldmark_node_core::own_log;
 use fieldmark_protocol::machine::{Batch, Store as _, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
@@ -29,11 +35,14 @@ use fieldmark_protocol::{PublicKey, SecretKey};
 use serde::{Deserialize, Serialize};
 use zeroize::{Zeroize as _, Zeroizing};
 
+use super::audit::now_ms;
 use super::config::Config;
 use super::{
     CONFIG, HPKE, Home, HomeError, IDENTITY, NODE, Role, SECRET, TOKEN, TRUST, check_trust, files,
     make_folder, trust_text,
 };
+
+pub use state::StateKey;
 
 /// Format of the file that this version writes.
 const FORMAT: u32 = 1;
@@ -43,8 +52,8 @@ const MEMORY_KIB_MAX: u32 = 1 << 20;
 const PASSES_MAX: u32 = 64;
 /// Most addresses that a restored folder joins through.
 const JOIN_MAX: usize = 32;
-/// Most bytes of a backup.
-pub const BACKUP_BYTES_MAX: usize = 256 * 1024;
+/// Most bytes of a backup before its state.
+const BACKUP_BYTES_MAX: usize = 256 * 1024;
 /// Fewest characters of a passphrase.
 pub const PASSPHRASE_CHARS_MIN: usize = 8;
 
@@ -67,6 +76,18 @@ pub enum BackupError {
     /// The operating system gave no randomness.
     #[error("cannot get random bytes from the operating system: {0}")]
     Entropy(String),
+    /// The part after the identity is incomplete or was changed.
+    #[error(
+        "the audit log and grants in the backup are truncated or damaged; use another copy, or add --identity-only to \
+         restore without them"
+    )]
+    State,
+    /// The file cannot be read or written.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    /// The store cannot be read.
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
 /// Why no data folder was made.
@@ -75,6 +96,8 @@ pub enum BackupError {
 pub enum RestoreError {
     #[error(transparent)]
     Home(#[from] HomeError),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
     /// Its ledger cannot be opened.
     #[error(transparent)]
     Ledger(#[from] OpenError),
@@ -101,6 +124,8 @@ pub struct Backup {
     pub records: u64,
     /// What its data sources had spent.
     pub spent: Vec<Spent>,
+    /// The key of the state that follows in the file; `None` in backups of earlier versions.
+    pub state: Option<StateKey>,
 }
 
 /// The file.
@@ -133,6 +158,8 @@ struct Inside {
     join: Vec<String>,
     #[serde(default)]
     records: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    state_key: Option<String>,
     #[serde(default)]
     spent: Vec<Spent>,
 }
@@ -177,6 +204,27 @@ impl Backup {
         ))
     }
 
+    /// Splits a backup file into the text for [`Backup::open`] and the state for [`Home::restore`].
+    ///
+    /// # Errors
+    /// [`BackupError::Io`], and [`BackupError::Malformed`] if it is not text.
+    pub fn split(mut file: impl BufRead) -> Result<(String, impl BufRead), BackupError> {
+        let (mut text, mut line) = (Vec::new(), Vec::new());
+        // `open` rejects a text that is too long.
+        while text.len() <= BACKUP_BYTES_MAX {
+            (&mut file)
+                .take(BACKUP_BYTES_MAX as u64)
+                .read_until(b'\n', &mut line)?;
+            if line.is_empty() || line.starts_with(state::MARKER.as_bytes()) {
+                break;
+            }
+            text.append(&mut line);
+        }
+        let text =
+            String::from_utf8(text).map_err(|_| BackupError::Malformed("it is not text".to_owned()))?;
+        Ok((text, Cursor::new(line).chain(file)))
+    }
+
     /// Opens the text of a backup file.
     ///
     /// # Errors
@@ -219,21 +267,28 @@ impl Backup {
             models_by: self.trust.models_by.iter().copied().collect(),
             join: self.join.clone(),
             records: self.records,
+            state_key: self.state.as_ref().map(|key| hex::encode(*key.0)),
             spent: self.spent.clone(),
         };
         let text = toml::to_string(&inside);
         inside.seed.zeroize();
+        inside.state_key.zeroize();
         text.map(Zeroizing::new)
             .map_err(|e| BackupError::Malformed(e.to_string()))
     }
 
     fn from_inside(mut inside: Inside) -> Result<Self, BackupError> {
-        let mut seed = Zeroizing::new([0; 32]);
-        let read = hex::decode_to_slice(&inside.seed, seed.as_mut_slice());
-        inside.seed.zeroize();
-        read.map_err(|_| BackupError::Malformed("it contains no valid key".to_owned()))?;
+        let secret = |digits: &mut String| {
+            let mut key = Zeroizing::new([0; 32]);
+            let read = hex::decode_to_slice(digits.as_bytes(), key.as_mut_slice());
+            digits.zeroize();
+            read.map(|()| key)
+                .map_err(|_| BackupError::Malformed("it contains no valid key".to_owned()))
+        };
+        let (seed, state) = (secret(&mut inside.seed), inside.state_key.as_mut().map(secret));
         Ok(Self {
-            identity: SecretKey::from_seed(&seed),
+            identity: SecretKey::from_seed(&*seed?),
+            state: state.transpose()?.map(StateKey),
             name: inside.name,
             network: inside.network,
             roles: inside.roles,
@@ -277,11 +332,17 @@ impl Sealed {
 
 impl Home {
     /// Makes a new data folder for the identity in a backup, with a node key of its own. Its node signs nothing before it
-    /// has learned from others what the identity signed ([`own_log`]).
+    /// has learned from others what the identity signed ([`own_log`]). `state` is the rest of the file, and `user` is named in
+    /// the audit log.
     ///
     /// # Errors
-    /// As [`Home::create`], and [`RestoreError::Ledger`] and [`RestoreError::Store`].
-    pub fn restore(dir: &Path, backup: &Backup) -> Result<Self, RestoreError> {
+    /// As [`Home::create`], and [`RestoreError::Backup`], [`RestoreError::Ledger`] and [`RestoreError::Store`].
+    pub fn restore(
+        dir: &Path,
+        backup: &Backup,
+        state: &mut dyn BufRead,
+        user: &str,
+    ) -> Result<Self, RestoreError> {
         if files::is_there(&dir.join(CONFIG))? {
             return Err(HomeError::Exists { path: dir.to_owned() }.into());
         }
@@ -289,13 +350,20 @@ impl Home {
         config.check(&dir.join(CONFIG))?;
         check_trust(&backup.trust, &dir.join(TRUST))?;
         make_folder(dir)?;
+        let ledger = dir.join("ledger");
+        let policy = restore_ledger(&ledger, backup, state, user).inspect_err(|_| {
+            // An empty directory lets the user try again. If this fails, the next attempt reports it.
+            let _ = std::fs::remove_dir_all(&ledger);
+        })?;
+        if let Some(policy) = policy {
+            files::replace(&dir.join(POLICY_FILE), &policy)?;
+        }
         let seed = Zeroizing::new(format!("{}\n", hex::encode(*backup.identity.seed())));
         files::replace(&dir.join(IDENTITY), seed.as_bytes())?;
         for secret in [NODE, HPKE, SECRET, TOKEN] {
             files::create_secret(&dir.join(secret))?;
         }
         files::replace(&dir.join(TRUST), trust_text(&backup.trust).as_bytes())?;
-        mark(&mut RocksStore::open(&dir.join("ledger"))?, backup.records)?;
         files::replace(&dir.join(CONFIG), config.to_toml().as_bytes())?;
         let home = Self::open(dir)?;
         let more = backup.join.len().saturating_sub(JOIN_MAX);
@@ -309,7 +377,7 @@ impl Home {
     /// # Errors
     /// [`RestoreError::Ledger`] and [`RestoreError::Store`].
     pub fn open_ledger(&self) -> Result<RocksStore, RestoreError> {
-        let lost = !self.ledger_dir().join("CURRENT").exists() && self.blobs_dir().exists();
+        let lost = self.is_ledger_lost();
         let mut store = RocksStore::open(&self.ledger_dir())?;
         if lost {
             mark(&mut store, 0)?;
@@ -317,12 +385,22 @@ impl Home {
         Ok(store)
     }
 
+    /// Whether the ledger exists.
+    #[must_use]
+    pub fn has_ledger(&self) -> bool {
+        self.ledger_dir().join("CURRENT").exists()
+    }
+
+    pub(super) fn is_ledger_lost(&self) -> bool {
+        !self.has_ledger() && self.blobs_dir().exists()
+    }
+
     /// Has the node of a folder that was put back from a copy learn what it signed since, or, with `nothing_missing`, go on
     /// at once.
     ///
     /// # Errors
     /// [`RestoreError::Ledger`], also while the node runs, and [`RestoreError::Store`].
-    pub fn put_back(&self, nothing_missing: bool) -> Result<(), RestoreError> {
+    pub fn put_back(&self, nothing_missing: bool, user: &str) -> Result<(), RestoreError> {
         let mut store = RocksStore::open(&self.ledger_dir())?;
         if nothing_missing {
             let mut writes = Batch::new();
@@ -330,11 +408,48 @@ impl Home {
             return Ok(store.commit(&writes)?);
         }
         let records = own_log::length(&store, &self.identity.public())?;
-        Ok(mark(&mut store, records)?)
+        mark(&mut store, records)?;
+        let what =
+            "restored a copy of the data directory; entries written after the copy was made are missing";
+        Ok(log_restore(&mut store, &self.identity.public(), what, user)?)
     }
 }
 
-fn mark(store: &mut RocksStore, records: u64) -> Result<(), StoreError> {
+/// Creates the ledger of a restored directory, and returns the backup's policy file.
+fn restore_ledger(
+    dir: &Path,
+    backup: &Backup,
+    state: &mut dyn BufRead,
+    user: &str,
+) -> Result<Option<Vec<u8>>, RestoreError> {
+    let mut store = RocksStore::open(dir)?;
+    mark(&mut store, backup.records)?;
+    let (policy, what) = match &backup.state {
+        Some(key) => (
+            key.read(state, &mut store)?,
+            "restored a backup, with a new node key; entries written after the backup was made are missing",
+        ),
+        None => (
+            None,
+            "restored only the identity from a backup, with a new node key",
+        ),
+    };
+    log_restore(&mut store, &backup.identity.public(), what, user)?;
+    Ok(policy)
+}
+
+fn log_restore(
+    store: &mut RocksStore,
+    identity: &PublicKey,
+    what: &str,
+    user: &str,
+) -> Result<(), StoreError> {
+    let entry = Entry::new(Action::Restore, what.to_owned()).cause(Cause::User(Some(user.to_owned())));
+    let writes = audit::append(store, now_ms(), identity, entry)?;
+    store.commit(&writes)
+}
+
+pub(super) fn mark(store: &mut RocksStore, records: u64) -> Result<(), StoreError> {
     let mut writes = Batch::new();
     own_log::put_back(&mut writes, records);
     store.commit(&writes)

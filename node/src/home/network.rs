@@ -51,6 +51,8 @@ pub struct Network {
     pub relay_bytes_per_day: u64,
     /// Most bytes of models a day that it fetches for nodes which reach nobody who has them; 0: none. Default: 4 GiB.
     pub fetch_for_others_bytes_per_day: u64,
+    /// Whether model cards are fetched in the background, so that search covers them. Default: true.
+    pub fetch_cards: bool,
     /// What is no setting of this release.
     #[serde(flatten)]
     pub unknown: BTreeMap<String, IgnoredAny>,
@@ -67,6 +69,7 @@ impl Default for Network {
             connections_per_subnet_max: 64,
             relay_bytes_per_day: 8 << 30,
             fetch_for_others_bytes_per_day: 4 << 30,
+            fetch_cards: true,
             unknown: BTreeMap::new(),
         }
     }

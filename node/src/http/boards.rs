@@ -6,7 +6,8 @@ use axum::extract::State;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::boards::{BoardWithSpeed, Provenance, Weighting};
-use fieldmark_ledger::tasks;
+use fieldmark_ledger::{catalogue, tasks};
+use fieldmark_node_core::blobs::provenance::is_provider;
 use fieldmark_node_core::board::{self, Board};
 use fieldmark_pages::SpeedView;
 use fieldmark_protocol::RecordId;
@@ -17,6 +18,7 @@ use serde::Serialize;
 
 use super::extract::{Json, Path, Query};
 use super::failure::Failure;
+use crate::cards::Audience;
 use crate::export;
 use crate::handle::NodeHandle;
 use crate::speed::Speed;
@@ -52,7 +54,7 @@ macro_rules! board_file {
                 Query(weighting): Query<Weighting>,
             ) -> Result<Response, Failure> {
                 let trust = handle.home.trust_now()?;
-                respond(&handle, reference, trust, weighting, Format::$format).await
+                respond(&handle, reference, trust, weighting, (Format::$format, Audience::Owner)).await
             }
 
             #[utoipa::path(
@@ -65,7 +67,7 @@ macro_rules! board_file {
                 Query(weighting): Query<Weighting>,
                 Json(trust): Json<TrustPolicy>,
             ) -> Result<Response, Failure> {
-                respond(&handle, reference, trust, weighting, Format::$format).await
+                respond(&handle, reference, trust, weighting, (Format::$format, Audience::Owner)).await
             }
         }
     };
@@ -118,7 +120,7 @@ pub(super) async fn respond(
     reference: String,
     trust: TrustPolicy,
     weighting: Weighting,
-    format: Format,
+    (format, audience): (Format, Audience),
 ) -> Result<Response, Failure> {
     let node = handle.clone();
     super::read(handle, move |store| {
@@ -128,11 +130,10 @@ pub(super) async fn respond(
             return Ok(([(CONTENT_TYPE, "application/json")], text).into_response());
         }
         let board = board::weighted(store, &id, &trust, &weighting.w)?;
-        let releases: Vec<RecordId> = board.models.iter().map(|row| row.release).collect();
         // The page shows what was measured; other formats are the same on every node unless asked.
         let asked = weighting.speed || format == Format::Html;
         let speeds = if asked {
-            node.speeds.held(&releases)
+            speeds(&node, store, &board, audience)?
         } else {
             BTreeMap::new()
         };
@@ -179,6 +180,27 @@ pub(super) fn parquet_file(table: Result<Table, TableError>, name: &str) -> Resu
         (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
     ];
     Ok((headers, bytes).into_response())
+}
+
+/// This node's timings of a board's models. The public sees none of a restricted release that the node does not provide,
+/// because a timing shows that the node has access.
+pub(super) fn speeds(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    board: &Board,
+    audience: Audience,
+) -> Result<BTreeMap<RecordId, Speed>, Failure> {
+    let mut releases: Vec<RecordId> = board.models.iter().map(|row| row.release).collect();
+    if matches!(audience, Audience::Public) {
+        let identity = handle.reader()?.identity;
+        for id in std::mem::take(&mut releases) {
+            let is_shown = catalogue::release(store, &id)?.is_some_and(|view| {
+                view.release.restriction.is_none() || is_provider(&identity, &view.author, &view.release)
+            });
+            releases.extend(is_shown.then_some(id));
+        }
+    }
+    Ok(handle.speeds.held(&releases))
 }
 
 /// Timings as the pages show them.

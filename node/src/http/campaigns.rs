@@ -209,11 +209,12 @@ pub(super) async fn verify(
         )));
     };
     let (last, rounds) = (last.task.id, course.released.len());
-    let of = view.clone();
+    let (of, policy) = (view.clone(), handle.home.policy_gate());
     let (finished, base, release) = super::read(&handle, move |store| {
         let missing = || Failure::not_found("a record of the campaign has not reached this node yet");
         let finished = campaigns::finished(store, &of, last)?.ok_or_else(missing)?;
         let base = catalogue::release(store, &finished.lesson.base)?.ok_or_else(missing)?;
+        policy.check(&base)?;
         let release = catalogue::release(store, &result)?.ok_or_else(missing)?;
         Ok((finished, base.release, release.release))
     })

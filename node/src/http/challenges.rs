@@ -53,7 +53,11 @@ pub(super) async fn show(
     Path(reference): Path<String>,
     Query(ShowWindow { to_join }): Query<ShowWindow>,
 ) -> Result<Json<ChallengeDetail>, Failure> {
-    let trust = handle.home.trust_now()?;
+    let mut trust = handle.home.trust_now()?;
+    let policy = crate::home::read_policy(handle.home.path());
+    if policy.allows_mode(Mode::Trusted).is_err() {
+        trust.models_by.clear();
+    }
     let node = handle.clone();
     super::read(&handle, move |store| {
         let find = if to_join { find_to_join } else { find };
@@ -200,7 +204,7 @@ pub(super) fn find_to_join(store: &dyn Read, reference: &str) -> Result<Found, F
     held(store, to_join(store, reference, now_ms())?)
 }
 
-fn held(store: &dyn Read, id: RecordId) -> Result<Found, Failure> {
+pub(super) fn held(store: &dyn Read, id: RecordId) -> Result<Found, Failure> {
     let missing = |what: &str| {
         Failure::not_found(format!(
             "the {what} of challenge {} has not reached this node yet",

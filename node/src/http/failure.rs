@@ -34,7 +34,9 @@ pub struct Failure {
     /// What must be changed in what was sent, where the node looked for all of it.
     mistakes: Box<[Mistake]>,
     /// The stored value that could not be read, if that is why.
-    pub(super) damage: Option<Damage>,
+    pub(super) damage: Option<Box<Damage>>,
+    /// The identities to choose from, if a reference is ambiguous.
+    pub(super) identities: Box<[fieldmark_protocol::PublicKey]>,
 }
 
 impl Failure {
@@ -46,6 +48,7 @@ impl Failure {
             message: message.into(),
             mistakes: Box::default(),
             damage: None,
+            identities: Box::default(),
         }
     }
 
@@ -85,7 +88,8 @@ impl IntoResponses for Failure {
     fn responses() -> BTreeMap<String, RefOr<utoipa::openapi::Response>> {
         let answer = Ref::from_schema_name(FailureAnswer::name());
         let response = ResponseBuilder::new()
-            .description("Error: 400 for an invalid request, 404 if not found, 409, 422 or 507 for a rejected request, 500 \
+            .description("Error: 400 for an invalid request, 403 without access or against the company policy, 404 if not found, \
+                409, 422 or 507 for a rejected request, 500 \
                 or 503 for a node error")
             .content("application/json", ContentBuilder::new().schema(Some(answer)).build());
         BTreeMap::from([("default".to_owned(), response.build().into())])
@@ -98,6 +102,7 @@ impl From<CommandError> for Failure {
             "invalid" => StatusCode::BAD_REQUEST,
             "not-found" => StatusCode::NOT_FOUND,
             "conflict" => StatusCode::CONFLICT,
+            "policy" | fieldmark_node_core::blobs::NO_ACCESS => StatusCode::FORBIDDEN,
             "storage" => StatusCode::INTERNAL_SERVER_ERROR,
             "stopping" => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::UNPROCESSABLE_ENTITY,
@@ -111,7 +116,7 @@ impl From<StoreError> for Failure {
         let failure = Self::new(StatusCode::INTERNAL_SERVER_ERROR, "storage", error.to_string());
         match error {
             StoreError::Damaged(damage) => Self {
-                damage: Some(damage),
+                damage: Some(Box::new(damage)),
                 ..failure
             },
             _ => failure,
@@ -122,9 +127,14 @@ impl From<StoreError> for Failure {
 impl From<ResolveError> for Failure {
     fn from(error: ResolveError) -> Self {
         match error {
-            ResolveError::NotFound { .. } => Self::not_found(error.to_string()),
+            ResolveError::NotFound { .. } | ResolveError::NoIdentity { .. } => {
+                Self::not_found(error.to_string())
+            }
             ResolveError::Store(error) => error.into(),
-            _ => Self::new(StatusCode::CONFLICT, "ambiguous", error.to_string()),
+            _ => Self {
+                identities: error.identities().into(),
+                ..Self::new(StatusCode::CONFLICT, "ambiguous", error.to_string())
+            },
         }
     }
 }

@@ -36,13 +36,8 @@ pub(super) async fn invite(
         None => None,
     };
     let invite = Invite {
-        network: handle.home.config.network.clone(),
-        inviter: Named {
-            identity: handle.home.identity.public(),
-            name: handle.home.config.name.clone(),
-        },
-        addresses,
         challenge,
+        ..to_network(&handle, addresses)
     };
     let line = invite.line(&handle.home.identity);
     let line = line.map_err(|error| Failure::invalid(error.to_string()))?;
@@ -51,6 +46,24 @@ pub(super) async fn invite(
         reachable_from: status.reachable_from,
         contents: contents(&invite),
     }))
+}
+
+/// An invite to the network, if this node has an address that others can reach.
+pub(super) fn line(handle: &NodeHandle) -> Option<String> {
+    let addresses = Some(to_join_through(&handle.status()?)).filter(|all| !all.is_empty())?;
+    to_network(handle, addresses).line(&handle.home.identity).ok()
+}
+
+fn to_network(handle: &NodeHandle, addresses: Vec<String>) -> Invite {
+    Invite {
+        network: handle.home.config.network.clone(),
+        inviter: Named {
+            identity: handle.home.identity.public(),
+            name: handle.home.config.name.clone(),
+        },
+        addresses,
+        challenge: None,
+    }
 }
 
 /// Where somebody elsewhere joins: at this node's addresses on the internet, and at peers that are there and know it.

@@ -56,9 +56,13 @@ pub(super) async fn show(
 /// `GET /models/{id}/issues.json` of the public pages.
 pub(super) async fn public_list(
     state: State<NodeHandle>,
-    reference: Path<String>,
+    Path(reference): Path<String>,
 ) -> Result<Json<IssueRows>, Failure> {
-    list(state, reference).await
+    let id = super::read(&state, move |store| {
+        super::models::resolve_public(store, &reference)
+    })
+    .await?;
+    list(state, Path(id.to_string())).await
 }
 
 /// `GET /issues/{id}/issue.json` of the public pages.
@@ -151,7 +155,7 @@ fn release(store: &dyn Read, reference: &str) -> Result<ReleaseView, Failure> {
     view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))
 }
 
-fn row(view: IssueView) -> IssueRow {
+pub(super) fn row(view: IssueView) -> IssueRow {
     let changed = view.state.change.map(|change| IssueChange {
         comment: change.comment,
         by: change.by,

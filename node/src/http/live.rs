@@ -10,7 +10,6 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::sse::{Event as Message, KeepAlive, Sse};
-use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::Event;
 use futures::stream::{self, Stream};
 use tokio::sync::Semaphore;
@@ -29,7 +28,8 @@ const READERS_MAX: usize = 128;
 /// Their slots.
 static READERS: Semaphore = Semaphore::const_new(READERS_MAX);
 /// Kinds of records that a model's pages show something of.
-const OF_MODELS: [&str; 7] = [
+const OF_MODELS: [&str; 8] = [
+    "restricted-release",
     "release",
     "withdrawal",
     "issue",
@@ -70,7 +70,7 @@ pub(super) async fn model(
     State(handle): State<NodeHandle>,
     Path(id): Path<String>,
 ) -> Result<Messages, Failure> {
-    super::read(&handle, move |store| Ok(catalogue::resolve(store, &id)?)).await?;
+    super::read(&handle, move |store| super::models::resolve_public(store, &id)).await?;
     changes(handle.subscribe(), &OF_MODELS)
 }
 

@@ -1,26 +1,27 @@
-//! Releases: search and details. How their files come here is [`exchange`]'s, how they go is [`super::held`]'s.
+//! Releases: rows and details. How their files come here is [`exchange`]'s, how they go is [`super::held`]'s.
 
 pub(super) mod exchange;
-
-use std::sync::PoisonError;
+mod plan;
 
 use axum::extract::State;
-use fieldmark_api::releases::{
-    ArtifactRow, ReleaseDetail, ReleaseRow, Releases, Search, TensorRow, WhichRelease,
-};
+use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow, WhichRelease};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_ledger::names;
+use fieldmark_ledger::store::Overlay;
 use fieldmark_node_core::blobs::is_complete;
 use fieldmark_node_core::campaigns;
 use fieldmark_node_core::io::Reply;
+use fieldmark_node_core::marketplace::texts;
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::card::{self, CARD_BYTES_MAX, Card};
-use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_BYTES_MAX, MANIFEST_FILE};
+use fieldmark_protocol::card::{self, Card};
+use fieldmark_protocol::machine::{Batch, Read, StoreError};
+use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE};
 use fieldmark_protocol::release::{Artifact, Release};
 use fieldmark_store::{BlobHash, BlobStore};
 
 use super::extract::{Json, Path, Query};
 use super::failure::Failure;
+use crate::cards::{self, Audience};
 use crate::handle::NodeHandle;
 
 /// Bytes of a group, the unit in which downloads make progress.
@@ -28,46 +29,6 @@ const GROUP_BYTES: u64 = 64 * 1024;
 
 /// Most bytes of a card's text that are told.
 const CARD_SHOWN_BYTES: usize = 64 * 1024;
-
-/// A search, as the catalogue takes it.
-pub(super) fn query(search: &Search) -> catalogue::Query {
-    let tag = Some(search.tag.clone()).filter(|tag| !tag.is_empty());
-    let every = catalogue::Query::default();
-    catalogue::Query {
-        text: search.text.clone(),
-        tag,
-        limit: search.limit.unwrap_or(every.limit),
-        ..every
-    }
-}
-
-/// Searches releases.
-#[utoipa::path(get, path = "/releases", params(Search), responses((status = OK, body = Releases), Failure))]
-pub(super) async fn list(
-    State(handle): State<NodeHandle>,
-    Query(search): Query<Search>,
-) -> Result<Json<Releases>, Failure> {
-    let blobs = handle.blobs.clone();
-    let peers = peers(&handle);
-    super::read(&handle, move |store| {
-        let mut query = query(&search);
-        let limit = query.limit;
-        query.limit = limit.saturating_add(1);
-        let views = catalogue::releases(store, &query)?;
-        let rows = views.iter().take(limit).map(|view| row(store, view, &blobs));
-        Ok(Json(Releases {
-            releases: rows.collect::<Result<_, _>>()?,
-            more: views.len() > limit,
-            peers,
-        }))
-    })
-    .await
-}
-
-fn peers(handle: &NodeHandle) -> usize {
-    let peers = handle.counters.peers.lock();
-    peers.unwrap_or_else(PoisonError::into_inner).len()
-}
 
 /// Returns a release with its files and tensors.
 #[utoipa::path(
@@ -78,15 +39,31 @@ pub(super) async fn show(
     Path(reference): Path<String>,
     Query(which): Query<WhichRelease>,
 ) -> Result<Json<ReleaseDetail>, Failure> {
-    let blobs = handle.blobs.clone();
+    let node = handle.clone();
     super::read(&handle, move |store| {
-        let id = match which.newest {
-            true => catalogue::newest(store, &reference)?,
-            false => catalogue::resolve(store, &reference)?,
-        };
-        Ok(Json(detail(store, &known(store, &id)?, &blobs)?))
+        let view = find(store, &reference, &which)?;
+        Ok(Json(detail(&node, store, &view, Audience::Owner)?))
     })
     .await
+}
+
+/// The release that a reference means here, or the newest of its model.
+pub(super) fn find(store: &dyn Read, reference: &str, which: &WhichRelease) -> Result<ReleaseView, Failure> {
+    let id = match which.newest {
+        true => catalogue::newest(store, reference)?,
+        false => catalogue::resolve(store, reference)?,
+    };
+    known(store, &id)
+}
+
+/// The release that a reference means to a visitor of the public pages. It must not depend on what this node holds.
+pub(super) fn resolve_public(store: &dyn Read, reference: &str) -> Result<RecordId, Failure> {
+    let (mut view, mut unheld) = (Overlay::new(store), Batch::new());
+    for (words, _) in names::all(store)? {
+        names::forget(&mut unheld, &words);
+    }
+    view.apply(&unheld);
+    Ok(catalogue::resolve(&view, reference)?)
 }
 
 /// A release of the catalogue.
@@ -112,7 +89,19 @@ pub(super) fn unexpected() -> Failure {
     Failure::internal("unexpected response from the node; please report this bug")
 }
 
-fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<ReleaseRow, StoreError> {
+/// The rows of releases, with their publishers and field evidence.
+pub(super) fn rows(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    views: &[ReleaseView],
+) -> Result<Vec<ReleaseRow>, Failure> {
+    let reader = handle.reader()?;
+    let mut directory = fieldmark_node_core::marketplace::Directory::new(store, &reader);
+    handle.rows(store, views, &*handle.evidence(store, &reader)?, &mut directory)
+}
+
+/// The row of a release, without its publisher and field evidence.
+pub(crate) fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<ReleaseRow, StoreError> {
     let release = &view.release;
     let held_bytes = held_bytes(release, blobs);
     Ok(ReleaseRow {
@@ -131,7 +120,10 @@ fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<Releas
         whole: held_bytes == release.size() && is_complete(store, &view.id)?,
         published_at_ms: view.created_at_ms,
         withdrawn: view.withdrawn.is_some(),
+        access: release.access(),
         origin: release.origin.clone(),
+        publisher: None,
+        evidence: Vec::new(),
     })
 }
 
@@ -149,18 +141,14 @@ fn blob_bytes(blobs: &BlobStore, hash: &[u8; 32], size: u64) -> u64 {
     if blobs.contains(&hash) {
         return size;
     }
-    match blobs.missing_groups(&hash, size) {
-        Ok(missing) => size.saturating_sub((missing.len() as u64).saturating_mul(GROUP_BYTES)),
-        Err(_) => 0,
-    }
-}
-
-/// A text of the package, if it is here and not too long.
-fn file(view: &ReleaseView, blobs: &BlobStore, path: &str, bytes_max: usize) -> Option<String> {
-    let artifact = view.release.artifacts.iter().find(|a| a.path == path)?;
-    let hash = BlobHash(*artifact.blake3.as_bytes());
-    let bytes = blobs.read(&hash, bytes_max as u64).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into_owned())
+    let present = blobs
+        .present(&hash)
+        .ok()
+        .flatten()
+        .filter(|present| present.size == size);
+    let runs = present.iter().flat_map(|present| &present.runs);
+    let end = |group: u32| (u64::from(group) * GROUP_BYTES).min(size);
+    runs.map(|run| end(run.end) - end(run.start)).sum()
 }
 
 /// What the card says below its header, cut where it is too long.
@@ -179,9 +167,16 @@ fn artifact_row(artifact: &Artifact) -> ArtifactRow {
     }
 }
 
-fn detail(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<ReleaseDetail, Failure> {
+pub(super) fn detail(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    view: &ReleaseView,
+    audience: Audience,
+) -> Result<ReleaseDetail, Failure> {
     let release = &view.release;
-    let card = file(view, blobs, CARD_FILE, CARD_BYTES_MAX);
+    let text = |file| cards::text(handle, store, view, file, audience);
+    let card = texts::card(view).and_then(text);
+    let is_manifest = |file: &&Artifact| file.path == MANIFEST_FILE && file.size <= MANIFEST_BYTES_MAX as u64;
     let newest = catalogue::current(store, &view.model())?;
     let tensors = |specs: &[fieldmark_protocol::release::TensorSpec]| {
         let row = |s: &fieldmark_protocol::release::TensorSpec| TensorRow {
@@ -192,7 +187,7 @@ fn detail(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<Rel
         specs.iter().map(row).collect()
     };
     Ok(ReleaseDetail {
-        row: row(store, view, blobs)?,
+        row: row(store, view, &handle.blobs)?,
         entry: release.entry.clone(),
         artifacts: release.artifacts.iter().map(artifact_row).collect(),
         inputs: tensors(&release.inputs),
@@ -201,7 +196,7 @@ fn detail(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<Rel
         withdrawn_reason: view.withdrawn.as_ref().map(|w| w.reason.clone()),
         author_equivocated: view.author_equivocated,
         card_text: card.as_deref().map(card_text),
-        manifest: file(view, blobs, MANIFEST_FILE, MANIFEST_BYTES_MAX),
+        manifest: release.artifacts.iter().find(is_manifest).and_then(text),
         card: card.and_then(|card| Card::parse(&card).ok()),
         reference: catalogue::shortest(store, view)?,
         newest_version: newest

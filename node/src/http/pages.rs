@@ -2,39 +2,39 @@
 
 use axum::Extension;
 use axum::extract::State;
+use axum::extract::rejection::QueryRejection;
 use axum::http::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderValue, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::boards::Weighting;
+use fieldmark_api::marketplace::Publisher;
 use fieldmark_api::releases::Search;
-use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_ledger::catalogue;
 use fieldmark_ledger::issues;
 use fieldmark_node_core::board::{self, Board};
 use fieldmark_node_core::campaigns;
 use fieldmark_node_core::io::phase_name;
+use fieldmark_node_core::marketplace::Directory;
 use fieldmark_pages as pages;
 use fieldmark_pages::{
-    Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, ModelPage, Placement,
-    ReleaseSummary, Site, StatusPage, Version,
+    Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, Identities, ModelPage, Site,
+    StatusPage,
 };
-use fieldmark_protocol::RecordId;
+use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::Read;
-use fieldmark_protocol::manifest::CARD_FILE;
 use fieldmark_protocol::trust::TrustPolicy;
-use fieldmark_store::{BlobHash, BlobStore};
 use fieldmark_supervisor::Isolation;
 
 use super::boards::{self, Format};
 use super::challenges::{self, Found};
 use super::extract::{Path, Query};
 use super::failure::Failure;
-use super::{issues as issue_views, models, trends};
+use super::{issues as issue_views, marketplace, search, trends};
+use crate::cards::Audience;
 use crate::handle::NodeHandle;
 
-/// Releases on the catalogue's page.
-const RELEASES_SHOWN: usize = 200;
-/// Challenges on a model's page, each with a board to compute.
-const PLACEMENTS_MAX: usize = 16;
+/// Most results on one page of the catalogue.
+const RESULTS_MAX: usize = 200;
 
 type Page = Result<Response, PageFailure>;
 
@@ -49,13 +49,13 @@ impl<E: Into<Failure>> From<E> for PageFailure {
 
 /// What was asked for and is not here; [`finished`] makes the page.
 #[derive(Clone)]
-struct Missing(String);
+struct Missing(Failure);
 
 impl IntoResponse for PageFailure {
     fn into_response(self) -> Response {
         match self.0.status {
             StatusCode::NOT_FOUND | StatusCode::CONFLICT => {
-                (StatusCode::NOT_FOUND, Extension(Missing(self.0.message))).into_response()
+                (StatusCode::NOT_FOUND, Extension(Missing(self.0))).into_response()
             }
             status => (
                 status,
@@ -78,8 +78,16 @@ fn site(handle: &NodeHandle) -> Site {
 
 /// The page for what is missing, and headers that keep what authors wrote from doing anything.
 pub(super) async fn finished(State(handle): State<NodeHandle>, mut response: Response) -> Response {
-    if let Some(Missing(what)) = response.extensions_mut().remove() {
-        response = (response.status(), html(pages::not_found(site(&handle), &what))).into_response();
+    if let Some(Missing(failure)) = response.extensions_mut().remove() {
+        let choices = marketplace::publishers(&handle, failure.identities.into()).await;
+        let mut choices = choices.unwrap_or_default();
+        choices.sort_by_key(Publisher::standing);
+        choices.dedup();
+        let page = match choices.len() > 1 {
+            true => pages::ambiguous(site(&handle), &choices),
+            false => pages::not_found(site(&handle), &failure.message),
+        };
+        response = (response.status(), html(page)).into_response();
     }
     let headers = response.headers_mut();
     if let Ok(policy) = HeaderValue::from_str(&pages::content_security_policy()) {
@@ -92,59 +100,117 @@ pub(super) async fn finished(State(handle): State<NodeHandle>, mut response: Res
 
 /// Any other path.
 pub(super) async fn nowhere(uri: Uri) -> PageFailure {
-    Failure::not_found(uri.path()).into()
+    Failure::not_found(format!("This node has no page at {}", uri.path())).into()
 }
 
-/// `GET /`
-pub(super) async fn catalogue(State(handle): State<NodeHandle>, Query(search): Query<Search>) -> Page {
-    let page = super::read(&handle, move |store| {
-        let query = catalogue::Query {
-            limit: catalogue::QUERY_LIMIT_MAX,
-            ..models::query(&search)
-        };
-        let found = catalogue::releases(store, &query)?;
-        let releases = found.iter().take(RELEASES_SHOWN).map(summary).collect();
-        Ok(CataloguePage {
-            text: search.text,
-            tag: search.tag,
-            releases,
-            total: found.len() as u64,
-        })
-    });
-    Ok(html(pages::catalogue(site(&handle), &page.await?)).into_response())
+/// `GET /`. An invalid search shows the form with the error.
+pub(super) async fn catalogue(
+    State(handle): State<NodeHandle>,
+    query: Result<axum::extract::Query<Search>, QueryRejection>,
+) -> Page {
+    let (search, results) = match query {
+        Ok(axum::extract::Query(mut search)) => {
+            search.limit = search.limit.map(|limit| limit.clamp(1, RESULTS_MAX));
+            let bounded = Search {
+                limit: search.limit.or(Some(CataloguePage::RESULTS_DEFAULT)),
+                ..search.clone()
+            };
+            (search, search::run(&handle, bounded).await)
+        }
+        Err(rejection) => {
+            let cause = rejection
+                .body_text()
+                .replace("Failed to deserialize query string", "invalid search");
+            (Search::default(), Err(Failure::invalid(cause)))
+        }
+    };
+    let (status, results) = match results {
+        Ok(found) => (StatusCode::OK, Ok(found)),
+        Err(failure) if failure.status.is_client_error() => (StatusCode::BAD_REQUEST, Err(failure.message)),
+        Err(failure) => return Err(failure.into()),
+    };
+    let page = pages::catalogue(site(&handle), &CataloguePage { search, results });
+    Ok((status, html(page)).into_response())
+}
+
+/// `GET /models/{author}/{name}`
+pub(super) async fn model_of_author(
+    node: State<NodeHandle>,
+    Path((author, name)): Path<(String, String)>,
+) -> Page {
+    model(node, Path(format!("{author}/{name}"))).await
 }
 
 /// `GET /models/{id}`
 pub(super) async fn model(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
-    let (blobs, trust) = (handle.blobs.clone(), handle.home.trust_now()?);
+    let overview = marketplace::model_overview(&handle, id, Audience::Public).await?;
+    let node = handle.clone();
     let page = super::read(&handle, move |store| {
-        let id = catalogue::resolve(store, &id)?;
+        let id = overview.release.row.id;
         let view = catalogue::release(store, &id)?;
-        let view = view.ok_or_else(|| Failure::not_found(format!("release {id}")))?;
-        model_page(store, view, &blobs, &trust)
+        let view = view.ok_or_else(|| Failure::not_found(format!("release {id} not found on this node")))?;
+        let mut issues = issue_views::section(store, &view)?;
+        issues.reference.clone_from(&overview.fetch.reference);
+        let authors = issues.issues.iter().map(|issue| &issue.author);
+        let authors = authors.chain(issues.hidden.iter().map(|hidden| &hidden.author));
+        let identities = identities(&node, store, authors.map(|author| author.identity))?;
+        Ok(ModelPage {
+            overview,
+            issues,
+            identities,
+        })
     });
     Ok(html(pages::model(site(&handle), &page.await?)).into_response())
 }
 
+/// `GET /tasks`
+pub(super) async fn tasks(State(handle): State<NodeHandle>) -> Page {
+    let list = marketplace::task_list(&handle).await?;
+    Ok(html(pages::tasks(site(&handle), &list)).into_response())
+}
+
+/// `GET /tasks/{task}`
+pub(super) async fn task(State(handle): State<NodeHandle>, Path(task): Path<String>) -> Page {
+    let overview = marketplace::task_overview(&handle, task).await?;
+    Ok(html(pages::task(site(&handle), &overview)).into_response())
+}
+
+/// `GET /publishers/{id}`
+pub(super) async fn publisher(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
+    let overview = marketplace::publisher_overview(&handle, id).await?;
+    Ok(html(pages::publisher(site(&handle), &overview)).into_response())
+}
+
 /// `GET /issues/{id}`
 pub(super) async fn issue(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
-    let page = super::read(&handle, move |store| {
+    let node = handle.clone();
+    let (page, identities) = super::read(&handle, move |store| {
         let id = issues::resolve(store, &id)?;
         let thread = issues::thread(store, &id)?;
-        let thread = thread.ok_or_else(|| Failure::not_found(format!("issue {id}")))?;
-        Ok(issue_views::page(thread))
-    });
-    Ok(html(pages::issue(site(&handle), &page.await?)).into_response())
+        let page = issue_views::page(
+            thread.ok_or_else(|| Failure::not_found(format!("issue {id} not found on this node")))?,
+        );
+        let authors = [&page.issue.author]
+            .into_iter()
+            .chain(page.change.iter().map(|change| &change.by))
+            .chain(page.comments.iter().map(|comment| &comment.author))
+            .chain(page.hidden.iter().map(|hidden| &hidden.author));
+        let identities = identities(&node, store, authors.map(|author| author.identity))?;
+        Ok((page, identities))
+    })
+    .await?;
+    Ok(html(pages::issue(site(&handle), &page, &identities)).into_response())
 }
 
 /// `GET /challenges`
 pub(super) async fn challenges(State(handle): State<NodeHandle>) -> Page {
-    let trust = handle.home.trust_now()?;
+    let (trust, node) = (handle.home.trust_now()?, handle.clone());
     let page = super::read(&handle, move |store| {
         let all = challenges::all(store)?;
         let summary = |found: &Found| challenge_summary(store, found, &trust);
         Ok(ChallengesPage {
             challenges: all.iter().map(summary).collect::<Result<_, _>>()?,
+            identities: identities(&node, store, all.iter().map(|found| found.challenge.author))?,
         })
     });
     Ok(html(pages::challenges(site(&handle), &page.await?)).into_response())
@@ -163,13 +229,24 @@ pub(super) async fn campaigns(State(handle): State<NodeHandle>) -> Page {
 /// `GET /campaigns/{id}`
 pub(super) async fn campaign(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
     let trust = handle.home.trust_now()?;
-    let (summary, board) = super::read(&handle, move |store| {
+    let node = handle.clone();
+    let (summary, board, identities) = super::read(&handle, move |store| {
         let summary = campaigns::summary(store, &super::campaigns::find(store, &id)?)?;
         let board = summary.comparison.map(|id| board::board(store, &id, &trust));
-        Ok((summary, board.transpose()?))
+        let board = board.transpose()?;
+        let members = summary.participants.iter().chain(&summary.committee);
+        let keys = members.map(|member| member.identity).chain([summary.author]);
+        let identities = identities(&node, store, keys.chain(board.iter().flat_map(named_on)))?;
+        Ok((summary, board, identities))
     })
     .await?;
-    Ok(html(pages::campaign(site(&handle), &summary, board.as_ref())).into_response())
+    Ok(html(pages::campaign(
+        site(&handle),
+        &summary,
+        board.as_ref(),
+        &identities,
+    ))
+    .into_response())
 }
 
 /// `GET /challenges/{id}`
@@ -180,15 +257,15 @@ pub(super) async fn challenge(
 ) -> Page {
     let trust = handle.home.trust_now()?;
     let node = handle.clone();
-    let (found, board, trend) = super::read(&handle, move |store| {
+    let (found, board, trend, speeds, identities) = super::read(&handle, move |store| {
         let found = challenges::find(store, &id)?;
         let board = boards::weighted(store, &found.challenge.id, &trust, &weighting)?;
         let trend = trends::trend_of(&node, store, &found.challenge.id, &trust)?;
-        Ok((found, board, trend))
+        let speeds = boards::shown(&boards::speeds(&node, store, &board, Audience::Public)?);
+        let identities = identities(&node, store, named_on(&board).chain([found.challenge.author]))?;
+        Ok((found, board, trend, speeds, identities))
     })
     .await?;
-    let releases: Vec<RecordId> = board.models.iter().map(|row| row.release).collect();
-    let speeds = boards::shown(&handle.speeds.held(&releases));
     let operator = Author {
         identity: found.challenge.author,
         name: found.challenge.author_name.clone(),
@@ -202,6 +279,7 @@ pub(super) async fn challenge(
             speeds: &speeds,
             slices: &found.challenge.challenge.slices,
             operator: Some(&operator),
+            identities: &identities,
             opens_at_ms: found.task.task.opens_at_ms,
             closes_at_ms: found.task.task.closes_at_ms,
             reports_expected: found.task.task.reports_expected,
@@ -219,7 +297,7 @@ pub(super) async fn board(
     format: Format,
 ) -> Page {
     let trust = handle.home.trust_now()?;
-    Ok(boards::respond(&handle, id, trust, weighting, format).await?)
+    Ok(boards::respond(&handle, id, trust, weighting, (format, Audience::Public)).await?)
 }
 
 /// `GET /challenges/{id}/trend.json`
@@ -246,10 +324,6 @@ pub(super) async fn status(State(handle): State<NodeHandle>) -> Page {
             )
         };
         let status = state.status().ok_or_else(starting)?;
-        let every = catalogue::Query {
-            limit: catalogue::QUERY_LIMIT_MAX,
-            ..catalogue::Query::default()
-        };
         Ok(StatusPage {
             node: status.name,
             network: home.config.network.clone(),
@@ -266,94 +340,28 @@ pub(super) async fn status(State(handle): State<NodeHandle>) -> Page {
             logs: status.logs,
             records: status.records,
             forks: status.forks,
-            releases: catalogue::releases(store, &every)?.len() as u64,
+            releases: catalogue::count(store)? as u64,
             challenges: fieldmark_ledger::tasks::challenges(store)?.len() as u64,
         })
     });
     Ok(html(pages::status(site(&handle), &page.await?)).into_response())
 }
 
-fn author(view: &ReleaseView) -> Author {
-    Author {
-        identity: view.author,
-        name: view.author_name.clone(),
-    }
-}
-
-fn summary(view: &ReleaseView) -> ReleaseSummary {
-    let release = &view.release;
-    ReleaseSummary {
-        id: view.id,
-        origin: release.origin.clone(),
-        name: release.name.clone(),
-        version: release.version.clone(),
-        author: author(view),
-        license: release.license.clone(),
-        tags: release.tags.clone(),
-        task: release.task.clone(),
-        summary: release.summary.clone(),
-        size_bytes: release.size(),
-        published_at_ms: view.created_at_ms,
-        withdrawn: view.withdrawn.is_some(),
-    }
-}
-
-fn model_page(
+/// What the node knows about these identities.
+fn identities(
+    handle: &NodeHandle,
     store: &dyn Read,
-    view: ReleaseView,
-    blobs: &BlobStore,
-    trust: &TrustPolicy,
-) -> Result<ModelPage, Failure> {
-    let hash = |h: &fieldmark_protocol::id::ContentHash| BlobHash(*h.as_bytes());
-    let card = view.release.artifacts.iter().find(|a| a.path == CARD_FILE);
-    let card = card.and_then(|card| blobs.read(&hash(&card.blake3), pages::CARD_BYTES_MAX as u64).ok());
-    let others = catalogue::by_author(store, &view.author)?;
-    let other = |o: &&ReleaseView| o.release.name == view.release.name && o.id != view.id;
-    let version = |o: &ReleaseView| Version {
-        id: o.id,
-        version: o.release.version.clone(),
-        withdrawn: o.withdrawn.is_some(),
-    };
-    Ok(ModelPage {
-        id: view.id,
-        author: author(&view),
-        published_at_ms: view.created_at_ms,
-        withdrawn: view.withdrawn.is_some(),
-        held: view
-            .release
-            .artifacts
-            .iter()
-            .all(|a| blobs.contains(&hash(&a.blake3))),
-        card: card.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
-        origin: campaigns::origin(store, &view)?,
-        versions: others.iter().filter(other).map(version).collect(),
-        placements: placements(store, &view.id, trust)?,
-        issues: issue_views::section(store, &view)?,
-        release: view.release,
-    })
+    keys: impl Iterator<Item = PublicKey>,
+) -> Result<Identities, Failure> {
+    let reader = handle.reader()?;
+    let mut directory = Directory::new(store, &reader);
+    keys.map(|key| Ok(directory.publisher(&key)?)).collect()
 }
 
-fn placements(store: &dyn Read, release: &RecordId, trust: &TrustPolicy) -> Result<Vec<Placement>, Failure> {
-    let entered = |found: &&Found| found.task.task.statistics.releases.contains(release);
-    let mut placements = Vec::new();
-    for found in challenges::all(store)?
-        .iter()
-        .filter(entered)
-        .take(PLACEMENTS_MAX)
-    {
-        let board = board::board(store, &found.challenge.id, trust)?;
-        let row = board.models.iter().find(|row| row.release == *release);
-        let scored = row.filter(|row| row.field.score.is_some());
-        placements.push(Placement {
-            challenge: found.challenge.id,
-            name: board.name.clone(),
-            phase: board.phase.to_owned(),
-            rank: scored.map(|row| row.rank),
-            models: board.models.len() as u64,
-            field: scored.map(|row| row.field.clone()),
-        });
-    }
-    Ok(placements)
+/// The committee of a leaderboard and the publishers of its models.
+fn named_on(board: &Board) -> impl Iterator<Item = PublicKey> {
+    let publishers = board.models.iter().filter_map(|row| row.author);
+    publishers.chain(board.committee.iter().map(|seat| seat.identity))
 }
 
 fn challenge_summary(
@@ -363,13 +371,18 @@ fn challenge_summary(
 ) -> Result<ChallengeSummary, Failure> {
     let phase = phase_name(&found.batch.phase);
     let board: Option<Board> = match phase {
-        "released" => Some(board::board(store, &found.challenge.id, trust)?),
+        "released" => Some(pages::with_distinct_names(&board::board(
+            store,
+            &found.challenge.id,
+            trust,
+        )?)),
         _ => None,
     };
     let row = challenges::row(found);
     Ok(ChallengeSummary {
         id: row.id,
         name: row.name,
+        operator: row.operator,
         scenario: row.scenario,
         stage: row.stage,
         phase: phase.to_owned(),

@@ -166,7 +166,8 @@ pub(super) async fn all(
     State(handle): State<NodeHandle>,
     Path(reference): Path<String>,
 ) -> Result<Json<ModelNews>, Failure> {
-    let (_, items) = of_model(&handle, reference).await?;
+    let id = resolve(&handle, reference).await?;
+    let (_, items) = of_model(&handle, id.to_string()).await?;
     Ok(Json(ModelNews { news: items }))
 }
 
@@ -206,13 +207,14 @@ fn is_authority(host: &str) -> bool {
     !host.is_empty() && host.len() <= 255 && host.chars().all(fits)
 }
 
+/// The news of a model, with the reference resolved as for the public pages.
 async fn of_model(
     handle: &NodeHandle,
     reference: String,
 ) -> Result<(catalogue::ReleaseView, Vec<News>), Failure> {
     let trust = handle.home.trust_now()?;
     super::read(handle, move |store| {
-        let id = catalogue::resolve(store, &reference)?;
+        let id = super::models::resolve_public(store, &reference)?;
         let view = catalogue::release(store, &id)?;
         let view =
             view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))?;

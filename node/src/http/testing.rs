@@ -1,21 +1,63 @@
-//! What the routes do, for tests of other modules.
+//! A node without a network, and what the routes do, for tests of other modules.
 
+use std::cell::RefCell;
 use std::path::Path;
+use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use axum::extract::State;
 use fieldmark_api::releases::Publish;
-use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::io::{Dataset, Input, Output};
 use fieldmark_node_data::DatasetFile;
 use fieldmark_protocol::RecordId;
+use tokio::sync::mpsc;
 
 use super::extract::Json;
 use crate::handle::NodeHandle;
+use crate::home::Home;
+use crate::{RunOptions, core_thread, run};
+
+/// Joins a core thread when the test's thread ends, because RocksDB aborts if it is closed while the process exits.
+struct CoreThread(mpsc::Sender<Input>, Option<JoinHandle<()>>);
+
+impl Drop for CoreThread {
+    fn drop(&mut self) {
+        // The test's runtime has ended, so the next output has no receiver, which ends the thread.
+        let _ = self.0.try_send(Input::Timer);
+        self.0 = mpsc::channel(1).0;
+        let _ = self.1.take().map(JoinHandle::join);
+    }
+}
+
+thread_local! {
+    static CORE_THREADS: RefCell<Vec<CoreThread>> = RefCell::default();
+}
+
+/// Runs the state machines of a data directory.
+pub(crate) fn start(home: &Arc<Home>) -> NodeHandle {
+    let (store, core) = (home.open_ledger().unwrap(), run::core(home).unwrap());
+    let ((inputs, queue), (outputs, mut replies)) = (mpsc::channel(16), mpsc::channel(1024));
+    let node = run::handle(home, &RunOptions::default(), &store, inputs.clone()).unwrap();
+    let thread = std::thread::spawn(move || drop(core_thread::run(core, store, queue, &outputs)));
+    CORE_THREADS.with_borrow_mut(|all| all.push(CoreThread(inputs, Some(thread))));
+    let replying = node.clone();
+    tokio::spawn(async move {
+        while let Some(output) = replies.recv().await {
+            if let Output::Reply { id, result } = output {
+                replying.reply(id, result);
+            }
+        }
+    });
+    node
+}
 
 /// Publishes a package directory.
 pub(crate) async fn publish(node: &NodeHandle, package: &Path) -> RecordId {
     let body = Json(Publish {
         package: package.to_owned(),
         confirm_redistribution: false,
+        access: None,
+        mirrors: None,
     });
     let published = Box::pin(super::models::exchange::publish(State(node.clone()), body)).await;
     published.unwrap().0.release

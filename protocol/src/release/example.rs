@@ -39,6 +39,8 @@ impl Release {
             trained: None,
             measured_from: 0,
             origin: None,
+            restriction: None,
+            languages: Vec::new(),
         }
     }
 

@@ -422,3 +422,94 @@ fn a_charge_given_back_after_a_share_is_seen() {
         set_filter(company, &filter.encode());
     });
 }
+
+#[test]
+fn an_audit_log_that_lacks_an_entry_is_seen() {
+    let run = evidence(SCENARIO);
+    for (role, action, words) in [
+        (Role::Company(0), "report", "left and has 0 entries"),
+        (Role::Aggregator(0), "transcript", "was signed and has no entry"),
+    ] {
+        let mut evidence = run.clone();
+        let node = witness(&mut evidence, role);
+        let entries = node.store.scan_all(Column::Meta, b"audit/entry/").unwrap();
+        let action = format!("\"action\":\"{action}\"");
+        let at = entries
+            .iter()
+            .position(|(_, line)| String::from_utf8_lossy(line).contains(&action));
+        delete(node, Column::Meta, &entries[at.unwrap()].0);
+        let found = check(&evidence).join("\n");
+        assert!(found.contains(words) && found.contains("is broken"), "{found}");
+    }
+}
+
+#[test]
+fn leaked_weights_lost_decisions_and_revealed_customers_are_found() {
+    let sound = evidence(include_str!("../../scenarios/access.toml"));
+    assert_eq!(check(&sound), Vec::<String>::new());
+    let finds = |phrase: &str, plant: &dyn Fn(&mut Evidence)| {
+        let mut evidence = sound.clone();
+        plant(&mut evidence);
+        let found = check(&evidence);
+        assert!(
+            found.iter().any(|one| one.contains(phrase)),
+            "{phrase}: {found:#?}"
+        );
+    };
+    let dealings = &sound.dealings;
+    let mut permits = dealings.permits.iter();
+    let (&(model, customer), _) = permits
+        .find(|(_, permit)| permit.promised_ms.is_some() && permit.revoked_ms.is_none())
+        .unwrap();
+    let (publisher, stranger) = (dealings.products[&model].publisher, PublicKey::new([1; 32]));
+    let offer = |evidence: &mut Evidence, from, to| {
+        evidence.dealings.offers.insert((model, from, to), [u64::MAX; 2]);
+    };
+    let revoke = |evidence: &mut Evidence| {
+        evidence
+            .dealings
+            .permits
+            .get_mut(&(model, customer))
+            .unwrap()
+            .revoked_ms = Some(0);
+    };
+    finds("without a grant", &|evidence| {
+        offer(evidence, publisher, stranger)
+    });
+    finds("after its grant ended", &|evidence| {
+        offer(evidence, publisher, customer)
+    });
+    finds("neither publisher nor mirror", &|evidence| {
+        offer(evidence, customer, publisher)
+    });
+    finds("after a revocation", &revoke);
+    finds("the revocation of", &revoke);
+
+    let cases = witness(&mut sound.clone(), Role::Researcher(0))
+        .store
+        .scan_all(Column::Meta, b"access/case/")
+        .unwrap();
+    finds("the grant of", &|evidence| {
+        let mut batch = Batch::new();
+        cases
+            .iter()
+            .for_each(|(key, _)| batch.delete(Column::Meta, key.clone()));
+        witness(evidence, Role::Researcher(0))
+            .store
+            .commit(&batch)
+            .unwrap();
+    });
+    finds("operator holds statements", &|evidence| {
+        put(
+            witness(evidence, Role::Operator),
+            Column::Meta,
+            &cases[0].0,
+            cases[0].1.clone(),
+        );
+    });
+    // The challenge lists the companies, as a publisher's record of its customers would.
+    finds("reveals a customer", &|evidence| {
+        let company = witness(evidence, Role::Company(0)).identity;
+        evidence.dealings.customers.push(company);
+    });
+}

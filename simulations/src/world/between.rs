@@ -11,6 +11,7 @@ use fieldmark_protocol::{PublicKey, RecordId, ReportId, decode, wire};
 
 use super::World;
 use crate::adversaries::{Adversary, Scene};
+use crate::checkers::audit;
 use crate::participant::HostId;
 use crate::secrecy;
 
@@ -100,6 +101,14 @@ impl World {
                 PublicKey::from_slice(&metadata.contributor),
             );
             if let (Ok(id), Ok(contributor)) = ids {
+                let host = self.host(at);
+                if host.participant.honest() && !audit::is_logged(host.disk(), &id) {
+                    let violation = format!(
+                        "{} n{at}: report {id} leaves before it is in the audit log",
+                        self.now
+                    );
+                    self.violations.push(violation);
+                }
                 self.uploads.insert(id, contributor);
                 if let Ok(batch) = BatchId::from_wire(&metadata.task, metadata.window) {
                     self.reported.insert((batch, contributor));

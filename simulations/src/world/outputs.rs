@@ -3,12 +3,14 @@
 use fieldmark_node_core::blobs::{FetchFailure, Provider};
 use fieldmark_node_core::compute::{Job, JobResult};
 use fieldmark_node_core::io::{Command, Event, Input, JobId, Output};
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 
 use super::{Happening, World};
 use crate::equivocator;
 use crate::participant::HostId;
 use crate::scenario::When;
+use crate::workload::market;
 
 impl World {
     /// Does what a step of a host asked for, in order.
@@ -104,7 +106,16 @@ impl World {
     pub(super) fn work_done(&mut self, at: HostId, job: JobId, work: &Job) {
         let identity = self.host(at).participant.identity();
         let result = match work {
-            Job::Fetch { blob, providers, .. } => Some(JobResult::Fetched(self.fetch(at, blob, providers))),
+            Job::Fetch {
+                blob,
+                providers,
+                route,
+                ..
+            } => Some(JobResult::Fetched(self.fetch(
+                at,
+                (blob, route.release),
+                providers,
+            ))),
             _ => self.ports.run(at, identity, work),
         };
         let Some(result) = result else { return };
@@ -117,8 +128,14 @@ impl World {
         self.input(at, Input::Done { job, result });
     }
 
-    /// A blob comes whole from any provider that has it. Transfers of parts are simulated in `tests/simulation/swarm.rs`.
-    fn fetch(&mut self, at: HostId, blob: &ContentHash, providers: &[Provider]) -> Result<(), FetchFailure> {
+    /// A blob comes whole from any provider that has it and may serve it. Transfers of parts are simulated in
+    /// `tests/simulation/swarm.rs`.
+    fn fetch(
+        &mut self,
+        at: HostId,
+        (blob, release): (&ContentHash, Option<RecordId>),
+        providers: &[Provider],
+    ) -> Result<(), FetchFailure> {
         let gives = |provider: &Provider| {
             self.by_node_key.get(&provider.node).is_some_and(|from| {
                 let host = self.host(*from);
@@ -126,7 +143,9 @@ impl World {
                 // Over the connection between the two, or at an address that can be dialled.
                 let may_ask = host.peers.contains_key(&self.host(at).participant.node_key())
                     || (!host.participant.hidden && !provider.addresses.is_empty());
-                is_there && may_ask && host.blobs.contains(blob)
+                let serves =
+                    || market::serves(host, self.now, self.host(at), (blob, release)).unwrap_or(false);
+                is_there && may_ask && host.blobs.contains(blob) && serves()
             })
         };
         if providers.iter().any(gives) {

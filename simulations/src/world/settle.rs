@@ -34,6 +34,9 @@ impl World {
         if !self.workload.is_over() {
             return no("users are still waiting");
         }
+        if let Some(reason) = self.workload.market.unsettled(&self.hosts)? {
+            return no(&reason);
+        }
         if !self.faults.are_over(self.now) || self.hosts.iter().any(|host| !host.is_up() && !host.gone) {
             return no("injected faults are still pending");
         }
@@ -145,6 +148,7 @@ impl World {
             receipts: self.receipts,
             truth: self.ports.truth,
             posed: self.workload.posed,
+            dealings: self.workload.market.dealings,
             epsilon_max: self.scenario.challenge.budget_epsilon,
             trust: self.trust,
             expect: self.scenario.challenge.expect,

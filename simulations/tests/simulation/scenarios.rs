@@ -77,6 +77,17 @@ fn everyone_may_stop_once() {
 }
 
 #[test]
+fn restricted_weights_need_a_grant_and_grants_survive_crashes() {
+    let reports = pass("access", 1..=6);
+    assert!(reports.iter().all(|report| report.crashes == 5));
+    let released = reports
+        .iter()
+        .filter(|report| report.outcome == "released")
+        .count();
+    assert!(released >= 4, "contributors got their grants in {released} runs");
+}
+
+#[test]
 fn a_failure_names_its_seed_and_ends_with_its_events() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("wrong.toml");

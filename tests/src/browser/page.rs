@@ -308,6 +308,34 @@ impl<'b> Page<'b> {
         wider.as_i64().context("a width")
     }
 
+    /// Checks that the page does not scroll sideways at 390 and 1280 pixels, with all its sections expanded.
+    ///
+    /// # Errors
+    /// When it does, or the browser fails.
+    pub fn ensure_fits(&mut self) -> Result<()> {
+        self.eval("document.querySelectorAll('details').forEach(details => details.open = true)")?;
+        for width in [390, 1280] {
+            self.resize(width, 900)?;
+            let wider = self.overflow()?;
+            ensure!(
+                wider <= 0,
+                "{} is {wider} px wider than {width} px",
+                self.address()?
+            );
+        }
+        Ok(())
+    }
+
+    /// Enforces or ignores the content security policy of pages, from the next load on.
+    ///
+    /// # Errors
+    /// When the browser fails.
+    pub fn content_security_policy(&mut self, is_enforced: bool) -> Result<()> {
+        self.ask("Page.enable", &json!({}))?;
+        self.ask("Page.setBypassCSP", &json!({ "enabled": !is_enforced }))?;
+        Ok(())
+    }
+
     /// Writes what is seen to a PNG file.
     ///
     /// # Errors

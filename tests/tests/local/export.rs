@@ -220,7 +220,7 @@ fn a_release_answers_its_sample_and_a_drawing_without_a_network() -> Result<()> 
     author.edit(
         "model/README.md",
         "## Limits",
-        "<img src=x onerror=alert(1)>\n\n## Limits",
+        "<img src=x onerror=alert(1)>\n\n<script>alert(2)</script>\n\n## Limits",
     )?;
     fs::write(author.path("model/NOTICE"), "Made by <Acme>")?;
     let owner = Participant::init(&author.programs, author.folder.path(), "data", &["provider"])?;
@@ -252,7 +252,8 @@ fn a_release_answers_its_sample_and_a_drawing_without_a_network() -> Result<()> 
         .to_string();
     for expected in [
         "Trained on clean",
-        "<img src=x",
+        "[image not loaded]",
+        "<script>alert(2)",
         "apache-2.0",
         "Made by <Acme>",
         "Microsoft Corporation",

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{Node, NodeOptions, Participant, Programs, answer, torchscript, until};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, answer, audit_log, torchscript, until};
 use serde_json::Value;
 
 const CHALLENGE: &str = "signs-in-the-field";
@@ -277,6 +277,7 @@ fn a_lost_laptop_costs_no_identity_and_leaves_no_node_key_valid() -> Result<()> 
         "FIELDMARK_PASSPHRASE",
     )?;
     laptop.ask(&with_secret("backup"))?;
+    let backed_up = audit_log(&laptop)?;
     ensure!(
         fs::metadata(&backup)?.permissions().mode() & 0o777 == 0o600,
         "others can read it"
@@ -322,8 +323,23 @@ fn a_lost_laptop_costs_no_identity_and_leaves_no_node_key_valid() -> Result<()> 
     }
     let status = bob.ask(&["status"])?;
     ensure!(status["forks"] == 0, "{status}");
+    check_restored_log(&desktop, &backed_up)?;
     desktop_node.stop()?;
     bob_node.stop()
+}
+
+/// The log continues the one in the backup.
+fn check_restored_log(desktop: &Participant, backed_up: &[Value]) -> Result<()> {
+    let log = audit_log(desktop)?;
+    let later = log
+        .strip_prefix(backed_up)
+        .context("the backup's entries are missing")?;
+    let actions = Vec::from_iter(later.iter().filter_map(|entry| entry["action"].as_str()));
+    ensure!(
+        actions == ["restore", "node-certificate", "release", "node-revocation"],
+        "{actions:?}"
+    );
+    Ok(())
 }
 
 #[test]

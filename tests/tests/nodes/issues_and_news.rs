@@ -24,9 +24,9 @@ const MODEL: &str = "digits-logistic";
 
 /// One message that a webhook got.
 #[derive(Debug, Clone)]
-struct Message {
+pub(crate) struct Message {
     head: String,
-    body: String,
+    pub(crate) body: String,
 }
 
 impl Message {
@@ -46,14 +46,14 @@ impl Message {
 
 /// A webhook's receiver: takes every message, or refuses every one.
 #[derive(Debug, Clone)]
-struct Receiver {
-    url: String,
+pub(crate) struct Receiver {
+    pub(crate) url: String,
     got: Arc<Mutex<Vec<Message>>>,
     refuses: Arc<Mutex<bool>>,
 }
 
 impl Receiver {
-    fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let port = listener.local_addr()?.port();
         let receiver = Self {
@@ -109,7 +109,7 @@ impl Receiver {
         locked(&self.got).clone()
     }
 
-    fn wait_for(&self, title: &str) -> Result<Message> {
+    pub(crate) fn wait_for(&self, title: &str) -> Result<Message> {
         until(&format!("a message on '{title}'"), LIMIT, || {
             Ok(self.messages().into_iter().find(|m| m.body.contains(title)))
         })

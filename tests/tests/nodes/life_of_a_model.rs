@@ -107,7 +107,7 @@ fn a_name_means_what_is_held_whatever_others_publish() -> Result<()> {
     }
     // Nobody guesses, and what to write is told.
     let refused = acme.run(&["pull", "times"])?;
-    let exact = format!("{}/times@1.0.0", &ada.identity[..10]);
+    let exact = format!("{}/times@1.0.0", &ada.identity[..20]);
     ensure!(refused.code == Some(1), "{refused:?}");
     ensure!(refused.stderr.contains(&exact), "{}", refused.stderr);
     acme.ask(&["pull", &exact])?;

@@ -1,5 +1,7 @@
 //! End-to-end tests of nodes: their commands, pages and API, alone and in networks.
 
+mod access;
+mod audit;
 mod browser;
 mod feedback;
 mod gguf_in_use;
@@ -11,10 +13,14 @@ mod labelling_in_a_browser;
 mod life_of_a_model;
 mod live_page_in_a_browser;
 mod many_labels;
+mod marketplace_in_a_browser;
 mod modes;
+mod overviews;
 mod pages_in_a_browser;
 mod python;
 mod released;
+mod restricted;
+mod search;
 #[expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

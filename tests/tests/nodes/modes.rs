@@ -14,6 +14,7 @@ use serde_json::Value;
 mod choice;
 mod kills;
 mod language;
+mod policy;
 pub(crate) mod relay;
 mod scores;
 
@@ -38,7 +39,7 @@ fn write_tickets(network: &Consortium, example: &str) -> Result<()> {
 }
 
 /// A network in which the companies have tickets, and the ONNX classifier `keywords` is published.
-fn with_classifier() -> Result<Consortium> {
+pub(crate) fn with_classifier() -> Result<Consortium> {
     let network = Consortium::start()?;
     write_tickets(&network, EXAMPLE)?;
     network.publish("keywords", &Path::new(FIXTURES).join("tickets"))?;
@@ -46,7 +47,7 @@ fn with_classifier() -> Result<Consortium> {
 }
 
 /// The command with which a company joins with its tickets.
-fn join(company: &str, challenge: &str, options: &str) -> String {
+pub(crate) fn join(company: &str, challenge: &str, options: &str) -> String {
     format!("challenge join {challenge} --dataset {company}.csv {options}")
 }
 

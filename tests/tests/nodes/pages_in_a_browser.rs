@@ -67,6 +67,7 @@ fn a_reader_follows_a_challenge_and_a_model_in_a_browser() -> Result<()> {
     subscribe_to_it(&mut page)?;
     time_the_models(&mut page, &people, &site)?;
     go_to_the_next_window(&mut page, &people, &site)?;
+    choose_by_field_results(&mut page, &site)?;
     drop(browser);
     nodes.stop()
 }
@@ -403,5 +404,28 @@ fn go_to_the_next_window(page: &mut Page<'_>, people: &People, site: &str) -> Re
     page.goto(&format!("{site}/challenges/{CHALLENGE}"))?;
     let rows = page.texts("table.field tbody th.name")?.join(" ");
     ensure!(rows.contains("logistic") && !rows.contains("mlp"), "{rows}");
+    Ok(())
+}
+
+/// The catalogue, the task's page and a model's page agree with the latest window's leaderboard.
+fn choose_by_field_results(page: &mut Page<'_>, site: &str) -> Result<()> {
+    page.goto(&format!("{site}/challenges/{CHALLENGE}-w1"))?;
+    let ranking = page.texts("table.field tbody th.name > a")?;
+    ensure!(ranking.len() == 2, "{ranking:?}");
+    page.goto(&format!("{site}/?sort=field"))?;
+    page.ensure_fits()?;
+    let listed = page.texts("section.group:first-of-type li.release h3")?;
+    ensure!(listed.starts_with(&ranking), "{listed:?} is not {ranking:?}");
+    ensure!(page.text("div.evidence")?.contains("Worst slice: "));
+
+    page.click("li.release a[href^='/tasks/']")?;
+    page.wait_for("ul.forest")?;
+    page.ensure_fits()?;
+    ensure!(page.texts("ul.forest strong > a")?.starts_with(&ranking));
+
+    page.goto(&format!("{site}/models/digits-cnn@1.0.0"))?;
+    page.ensure_fits()?;
+    ensure!(page.count("ul.forest div.what")? == 1 + SLICES.len() as u64);
+    ensure!(page.count("div.history circle.dot")? == 2);
     Ok(())
 }

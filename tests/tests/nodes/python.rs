@@ -20,7 +20,7 @@ fn here(path: &str) -> PathBuf {
 }
 
 /// Python with the module as the wheel lays it out, in `folder`: its files, and beside them the programs in `bin`.
-fn python(programs: &Programs, folder: &Path, packages: &Path) -> Result<Command> {
+pub(crate) fn python(programs: &Programs, folder: &Path, packages: &Path) -> Result<Command> {
     let module = folder.join("site/fieldmark");
     fs::create_dir_all(&module)?;
     symlink(programs.path(""), module.join("bin"))?;

@@ -70,7 +70,7 @@ const ASKED: [(&str, &str); 6] = [
     ("feedback show", "feedback"),
     ("issue list digits-cnn", "issues"),
     ("subscriptions", "subscriptions"),
-    ("search", "search"),
+    ("search --sort newest", "search"),
 ];
 
 /// Sentences for people inside JSON, as released versions wrote them and as they read now.
@@ -83,7 +83,7 @@ const REWORDED: [(&str, &str); 3] = [
     ),
     (
         "Who took part is visible; what was sent is not.",
-        "The list of contributors is public; their reports are not.",
+        "The aggregators see who contributed, and everyone sees how many did. Nobody sees a report.",
     ),
     (
         "Anyone may contribute, so the minimum batch protects nobody.",

@@ -77,7 +77,7 @@ impl Fixture {
     }
 }
 
-fn agent() -> ureq::Agent {
+pub(crate) fn agent() -> ureq::Agent {
     let config = ureq::Agent::config_builder()
         .proxy(None)
         .http_status_as_error(false);
@@ -204,6 +204,14 @@ fn commands_that_take_a_package_take_a_name() -> Result<()> {
     let refused = fixture.ada.run(&plan)?;
     ensure!(refused.stderr.contains("TorchScript"), "{refused:?}");
     ensure!(fixture.hub.downloads()?.is_empty());
+
+    let policy = fixture.ada.data.join("policy.toml");
+    fs::write(&policy, "publishers = ['hf:other']")?;
+    for words in [&["evaluate", DIGITS, "--dataset", &data][..], &["infer", DIGITS]] {
+        let refused = fixture.ada.run(words)?;
+        ensure!(refused.stderr.contains("`publishers`"), "{refused:?}");
+    }
+    fs::remove_file(policy)?;
 
     for (name, code) in [("hf:acme/missing", 3), ("hf:digits", 2)] {
         for words in [

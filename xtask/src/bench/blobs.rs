@@ -1,8 +1,9 @@
 //! The suite of blobs: how fast one moves from node to node, beside a bare QUIC stream with the same settings; over a
-//! long line that loses packets, beside `curl`; and from several providers and to several downloaders on limited links.
+//! long line that loses packets, beside `curl`; from several providers and to several downloaders on limited links; and of a
+//! restricted release beside a public one.
 //!
 //! The first bench program belongs to the blobs' package (`node/network/blobs/benches/blobs.rs`), the others to the tests
-//! (`tests/benches/line.rs`, `swarm.rs`), for they need hosts of their own and their programs. They are built with the features of
+//! (`tests/benches/line.rs`, `swarm.rs`, `restricted.rs`), for they need hosts or the programs. They are built with the features of
 //! the whole workspace, so that nothing is compiled for them alone.
 
 use std::path::PathBuf;
@@ -29,6 +30,9 @@ pub(crate) struct Options {
     /// Folder for both nodes' stores, with room for three copies
     #[arg(long)]
     dir: Option<PathBuf>,
+    /// Only compare the pull of a restricted release with that of a public one
+    #[arg(long, conflicts_with = "dir")]
+    restricted: bool,
 }
 
 /// Builds and runs the programs; what they print is their own.
@@ -36,15 +40,23 @@ pub(crate) struct Options {
 /// # Errors
 /// When cargo cannot be started.
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
-    let mut near = bench(workspace, "blobs", options.json);
-    near.args(["--size-mib", &options.size_mib.to_string()])
-        .args(["--runs", &options.runs.to_string()]);
+    let [mut near, restricted] = ["blobs", "restricted"].map(|name| {
+        let mut command = bench(workspace, name, options.json);
+        command
+            .args(["--size-mib", &options.size_mib.to_string()])
+            .args(["--runs", &options.runs.to_string()]);
+        command
+    });
     if let Some(dir) = &options.dir {
         near.arg("--dir").arg(dir);
     }
     workspace.build(PROGRAMS)?;
-    let on_hosts = ["line", "swarm"].map(|name| bench(workspace, name, options.json));
-    for mut command in std::iter::once(near).chain(on_hosts) {
+    let [line, swarm] = ["line", "swarm"].map(|name| bench(workspace, name, options.json));
+    let commands = match options.restricted {
+        true => vec![restricted],
+        false => vec![near, restricted, line, swarm],
+    };
+    for mut command in commands {
         if !process::status(&mut command)?.success() {
             return Ok(ExitCode::FAILURE);
         }

@@ -30,6 +30,8 @@ const TRUSTED: Program = Program { bench: "trusted" };
 pub(super) const TRAINING: Program = Program { bench: "training" };
 /// Rankings and boards.
 pub(super) const RANKING: Program = Program { bench: "ranking" };
+/// The search index.
+const SEARCH: Program = Program { bench: "search" };
 
 /// A server under load.
 pub(super) const SERVING: Program = Program { bench: "serving" };
@@ -90,6 +92,12 @@ pub(super) fn private(workspace: &Workspace, options: &PrivateOptions) -> Result
     } else {
         isolated
     })
+}
+
+/// Builds the launcher, without which a node's handle cannot be made, and measures searches.
+pub(super) fn search(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
+    workspace.build_programs(&["fieldmark-launcher"])?;
+    run(workspace, &SEARCH, options)
 }
 
 fn bench(workspace: &Workspace, program: &Program) -> Command {

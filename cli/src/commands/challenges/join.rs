@@ -18,6 +18,7 @@ use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::challenges::Join;
 use crate::client::{Client, encoded};
+use crate::commands::audit::events;
 use crate::commands::{host, releases};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -188,6 +189,12 @@ impl<'a> Joining<'a> {
             dataset,
             request: &request,
         };
+        events::data_transfer(
+            self.global,
+            "challenge join",
+            &servers.send_data_to,
+            Some(&dataset.name),
+        )?;
         trusted.score(&host::new(self.global, &args.runner, self.out))
     }
 

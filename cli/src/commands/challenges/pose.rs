@@ -19,6 +19,7 @@ use crate::commands::feedback::series;
 use crate::commands::releases;
 use crate::commands::spec_files::Written;
 use crate::output::Output;
+use crate::text;
 
 /// Everything for which the node would not sign the challenge.
 pub(in crate::commands) fn refusals(client: &Client, spec: &ChallengeSpec) -> anyhow::Result<Vec<Mistake>> {
@@ -106,13 +107,13 @@ pub(in crate::commands) fn announce(
     }
     out.result(&value, || {
         format!(
-            "challenge '{}' is {} for {} s\nchallenge  {}\ntask       {}{series}",
+            "challenge '{}' is {} for {}\nchallenge  {}\ntask       {}{series}",
             spec.name,
             match spec.opens_in_seconds {
                 0 => "open".to_owned(),
-                wait => format!("registered, opens in {wait} s and is open"),
+                wait => format!("registered, opens in {} and is open", text::duration(wait)),
             },
-            spec.window_seconds,
+            text::duration(spec.window_seconds),
             created.challenge,
             created.task
         )

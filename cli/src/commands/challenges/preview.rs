@@ -332,7 +332,7 @@ mod tests {
             "As long as one aggregator you trust",
             "88.1% accuracy",
             "at most 7.39,",
-            "net@1.0.0  ada     onnx",
+            "net@1.0.0  ada (dddddddddddddddddddd)  onnx",
             "25.0% of the budget of data source 'wards' (ε = 4): 100.0% remaining before, 75.0% after",
         ] {
             assert!(text.contains(part), "{part:?} is missing from\n{text}");

@@ -14,6 +14,22 @@ fn version_of(dir: &Path, format: &Format) -> u32 {
 }
 
 #[test]
+fn a_store_with_restricted_files_opens_here_and_looks_newer_to_released_versions() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut batch = Batch::new();
+    batch.put(
+        Column::Meta,
+        fieldmark_protocol::machine::RESTRICTED_FILES_KEY,
+        [],
+    );
+    let mut store = RocksStore::open(dir.path()).unwrap();
+    store.commit(&batch).unwrap();
+    RocksStore::read_only(dir.path()).unwrap();
+    drop(store);
+    assert_eq!(version_of(dir.path(), &CURRENT), 65_537);
+}
+
+#[test]
 fn a_new_folder_gets_the_newest_version() {
     let dir = tempfile::tempdir().unwrap();
     assert_eq!(

@@ -54,9 +54,10 @@ impl Downloaders {
 }
 
 impl Download {
-    /// Whether peers are told of it. One for other nodes is not: they wait for all of it, and keep it going by asking.
+    /// Whether peers are told of it. One for other nodes is not: they wait for all of it, and keep it going by asking. Nor is
+    /// that of a restricted release.
     pub(super) fn is_shared(&self) -> bool {
-        self.lent_at.is_none()
+        self.lent_at.is_none() && self.providers.is_none()
     }
 
     /// A peer named other downloaders.

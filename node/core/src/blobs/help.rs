@@ -133,8 +133,8 @@ impl Blobs {
     /// Asks for help with each download of this node that reaches nobody.
     pub(super) fn ask_for_help(&mut self, ctx: &mut Context<'_>) {
         for (release, download) in &mut self.downloads {
+            let is_idle = download.asking.is_none() && download.is_shared();
             let help = &mut download.help;
-            let is_idle = download.asking.is_none() && download.lent_at.is_none();
             let has_tried = download.ways.rounds >= ROUNDS_BEFORE_REPLY;
             let is_stuck = has_tried && ctx.now.abs_diff(download.moved_at) >= FIRST_MS;
             // The first question does not wait for the next look, or the user might be told before that nobody helps.

@@ -1,6 +1,6 @@
 //! Who holds a release whole or is downloading it: asking the connected peers, for downloads and for users, and answering them.
 //!
-//! Only peers that know digests know this question.
+//! Only peers that know digests know this question. A download of a restricted release asks nobody: its record names the providers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use fieldmark_protocol::{PublicKey, RecordId, wire};
 
-use super::{Blobs, Download, is_complete};
+use super::{Blobs, Download, restricted};
 use crate::context::{Context, Purpose};
 use crate::io::{CommandError, CommandId, InboundId, Reply};
 use crate::rpc::RefusalCode;
@@ -102,7 +102,7 @@ impl Blobs {
     ) -> Result<(), StoreError> {
         let (mut held, mut missing) = (Vec::new(), Vec::new());
         for release in from_wire(&question.releases) {
-            let list = if is_complete(&ctx.view, &release)? {
+            let list = if restricted::is_offered(ctx, &release)? {
                 &mut held
             } else {
                 &mut missing
@@ -118,7 +118,12 @@ impl Blobs {
         }
         let downloading = self.shared_of(&missing);
         let in_common = |release: &RecordId| held.contains(release) || downloading.contains(release);
-        let common: Vec<RecordId> = from_wire(&question.downloading).filter(in_common).collect();
+        let mut common = Vec::new();
+        for release in from_wire(&question.downloading).filter(in_common) {
+            if !restricted::is_restricted(&ctx.view, &release)? {
+                common.push(release);
+            }
+        }
         for release in &common {
             if let Some(download) = self.downloads.get_mut(release) {
                 download.ways.downloads(peer);
@@ -152,7 +157,8 @@ impl Blobs {
         for peer in peers(ctx) {
             let mut releases = Vec::new();
             for (release, download) in &mut self.downloads {
-                if releases.len() < RELEASES_MAX && download.ways.asked.insert(peer) {
+                let is_public = download.providers.is_none();
+                if is_public && releases.len() < RELEASES_MAX && download.ways.asked.insert(peer) {
                     releases.push(*release);
                 }
             }
@@ -171,15 +177,20 @@ impl Blobs {
     }
 
     /// A user asks which connected peers hold a release.
-    pub(crate) fn holders(&mut self, ctx: &mut Context<'_>, command: CommandId, release: RecordId) {
+    pub(crate) fn holders(
+        &mut self,
+        ctx: &mut Context<'_>,
+        command: CommandId,
+        release: RecordId,
+    ) -> Result<(), StoreError> {
         if self.questions.of_users.len() >= QUESTIONS_MAX {
             let message = "too many holder lookups are in progress; try again in a moment";
             ctx.reply(command, Err(CommandError::new("conflict", message)));
-            return;
+            return Ok(());
         }
         let question = Question {
             since: ctx.now,
-            waits_for: peers(ctx),
+            waits_for: restricted::confidants(&ctx.view, &release, peers(ctx))?,
             holders: BTreeSet::new(),
         };
         for peer in &question.waits_for {
@@ -187,6 +198,7 @@ impl Blobs {
         }
         self.questions.of_users.insert(command, question);
         self.answer(ctx, command);
+        Ok(())
     }
 
     /// A peer said which releases it holds, or did not answer.
@@ -218,7 +230,8 @@ impl Blobs {
         let held = from_wire(&answer.releases).map(|release| (release, true));
         for (release, is_whole) in held.chain(from_wire(&answer.downloading).map(|release| (release, false)))
         {
-            let Some(download) = self.downloads.get_mut(&release) else {
+            let download = self.downloads.get_mut(&release);
+            let Some(download) = download.filter(|download| download.providers.is_none()) else {
                 continue;
             };
             if is_whole {

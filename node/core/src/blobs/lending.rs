@@ -12,7 +12,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Batch, Column, Read as _, StoreError};
 
-use super::{Blobs, Download};
+use super::{Blobs, Download, restricted};
 use crate::context::Context;
 use crate::held;
 
@@ -68,6 +68,11 @@ impl Blobs {
         ctx: &mut Context<'_>,
         id: RecordId,
     ) -> Result<Result<(), String>, StoreError> {
+        if restricted::is_restricted(&ctx.view, &id)? {
+            return Ok(Err(
+                "restricted releases are not fetched for other nodes".to_owned()
+            ));
+        }
         let Some(download) = self.downloads.get_mut(&id) else {
             if let Err(cause) = self.has_room(ctx, &id)? {
                 return Ok(Err(cause));
@@ -102,6 +107,9 @@ impl Blobs {
         let Some(view) = catalogue::release(&ctx.view, id)? else {
             return Ok(Err("it does not know the release yet".to_owned()));
         };
+        if crate::company_policy::release(ctx, id)?.is_err() {
+            return Ok(Err("its policy does not allow the release".to_owned()));
+        }
         if self.lent().count() >= RELEASES_MAX {
             return Ok(Err(format!(
                 "it is already fetching {RELEASES_MAX} other releases"

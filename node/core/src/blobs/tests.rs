@@ -1,6 +1,7 @@
 //! Tests of `blobs`: a node that wants a release of somebody else, as time goes by.
 
 mod helping;
+mod restrictions;
 mod sharing;
 
 use fieldmark_fl::seal;
@@ -29,6 +30,8 @@ struct Node {
     /// All providers that each fetch began with, and those that were added.
     providers: BTreeMap<JobId, Vec<PublicKey>>,
     added: Vec<(JobId, PublicKey)>,
+    /// The blob of each fetch, and how it is fetched.
+    routes: BTreeMap<JobId, (ContentHash, Route)>,
     dialled: Vec<PublicKey>,
     cancelled: Vec<JobId>,
     asked: Vec<(u64, PublicKey)>,
@@ -93,6 +96,10 @@ impl Node {
             announce(&mut store, 11, blobs);
         }
         announce(&mut store, STRANGER, "192.0.2.9:4601");
+        Self::on(store, release)
+    }
+
+    fn on(store: MemoryStore, release: RecordId) -> Self {
         let mut node = Self {
             driver: Driver::new(core(), store),
             release,
@@ -100,6 +107,7 @@ impl Node {
             jobs: Vec::new(),
             providers: BTreeMap::new(),
             added: Vec::new(),
+            routes: BTreeMap::new(),
             dialled: Vec::new(),
             cancelled: Vec::new(),
             asked: Vec::new(),
@@ -115,7 +123,14 @@ impl Node {
         for output in self.driver.step([(self.now, input)]).unwrap() {
             match output {
                 Output::Compute { job, work } => {
-                    if let Job::Fetch { providers, .. } = *work {
+                    if let Job::Fetch {
+                        providers,
+                        blob,
+                        route,
+                        ..
+                    } = *work
+                    {
+                        self.routes.insert(job, (blob, route));
                         self.jobs
                             .push((job, providers[0].node, providers[0].addresses.clone()));
                         self.providers

@@ -107,25 +107,34 @@ impl Ways {
         self.has_news = true;
     }
 
-    /// Whom to ask next; nobody when a round is over, because everyone who can be reached failed in it.
+    /// Whom to ask next; nobody when a round is over, because everyone who can be reached failed in it. A restricted release is
+    /// looked for `only` at the nodes of these identities.
     pub(super) fn next(
         &mut self,
         ctx: &mut Context<'_>,
         author: &PublicKey,
+        only: Option<&[PublicKey]>,
     ) -> Result<Vec<Provider>, StoreError> {
-        for certified in identity::nodes_of(&ctx.view, author)?
-            .into_iter()
-            .take(AUTHORS_MAX)
-        {
-            let node = certified.certificate.node_key;
-            if node != ctx.node_key() {
-                self.add(node, Reason::Author);
-                // Over a connection it can be asked whatever address it announced.
-                ctx.reach(&node)?;
+        for owner in only.unwrap_or(std::slice::from_ref(author)) {
+            let reason = if owner == author {
+                Reason::Author
+            } else {
+                Reason::Holder
+            };
+            for certified in identity::nodes_of(&ctx.view, owner)?
+                .into_iter()
+                .take(AUTHORS_MAX)
+            {
+                let node = certified.certificate.node_key;
+                if node != ctx.node_key() {
+                    self.add(node, reason);
+                    // Over a connection it can be asked whatever address it announced.
+                    ctx.reach(&node)?;
+                }
             }
         }
         let mut providers = self.open(ctx, &[])?;
-        if providers.is_empty() && !std::mem::replace(&mut self.has_drawn, true) {
+        if providers.is_empty() && only.is_none() && !std::mem::replace(&mut self.has_drawn, true) {
             self.draw_providers(ctx)?;
             providers = self.open(ctx, &[])?;
         }
@@ -266,7 +275,7 @@ impl Ways {
 
 /// Where a node's blob plane may be reached, best first: the announced address, then its port at every other host that
 /// the node names. What only the node's own machine reaches comes last.
-pub(super) fn sockets(address: &NodeAddress) -> Vec<String> {
+pub(crate) fn sockets(address: &NodeAddress) -> Vec<String> {
     let Some((host, port)) = address.blobs.as_deref().and_then(|blobs| blobs.rsplit_once(':')) else {
         return Vec::new();
     };

@@ -116,6 +116,9 @@ fn model(spec: &CampaignSpec, store: &dyn Read) -> Result<Result<(RecordId, Rele
             ..Mistake::new("model", message)
         }));
     };
+    if let Some(message) = crate::access::earned::challenges::untrainable(&view) {
+        return Ok(Err(Mistake::new("model", message)));
+    }
     if !view.release.runtime.has_gradients() {
         let message = format!(
             "{} uses the runtime '{}'; only TorchScript models can be trained",

@@ -14,6 +14,7 @@ use fieldmark_protocol::{Kind, RecordId};
 use serde::{Deserialize, Serialize};
 
 use super::course::{self, Cost, Stage};
+use crate::audit::{self, Action, Entry};
 use crate::author::{self, Signer};
 use crate::context::{CommandResult, Context, refuse};
 use crate::contributor::{affordable, charge_id, suited};
@@ -125,6 +126,16 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
     let json = serde_json::to_vec(wish).unwrap_or_default();
     writes.put(Column::Contributions, key(&wish.campaign), json);
     ctx.persist(writes);
+    let round = &view.campaign.round;
+    let what = format!("agreed to report to every round of campaign '{name}', up to this epsilon in total");
+    let entry = Entry::new(Action::ConsentGiven, what)
+        .consent(audit::campaign_consent(&wish.campaign))
+        .id(wish.campaign)
+        .to(round.committee.iter().map(|seat| seat.identity))
+        .dataset(&wish.dataset, "")
+        .privacy(wish.epsilon_max, round.privacy.delta())
+        .mode(Mode::Isolated);
+    ctx.audit(entry);
     Ok(Ok(Reply::Joined))
 }
 
@@ -186,6 +197,9 @@ pub(super) fn leave(ctx: &mut Context<'_>, campaign: &RecordId) -> CommandResult
     let mut writes = Batch::new();
     writes.delete(Column::Contributions, key(campaign));
     ctx.persist(writes);
+    let consent = audit::campaign_consent(campaign);
+    let entry = Entry::new(Action::ConsentEnded, format!("stopped reporting to {consent}"));
+    ctx.audit(entry.consent(consent).id(campaign));
     let word = Participation {
         campaign: *campaign,
         leaves: true,

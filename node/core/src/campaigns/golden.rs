@@ -71,3 +71,18 @@ fn a_campaign_has_at_least_the_task_version_of_its_base() {
         assert_eq!(campaign.round.version, version, "{model}");
     }
 }
+
+#[test]
+fn a_restricted_release_is_not_trained() {
+    let mut node = Node::new();
+    let access = fieldmark_protocol::release::Access::Request;
+    let release = testing::release("1.0.0")
+        .with_name("closed", "1.0.0")
+        .with_access(access, Vec::new());
+    testing::Signer::identity(30).say(&mut node.store, release.kind(), release.encode());
+    let mistakes = told(&node, &SOUND.replace("model = \"digits", "model = \"closed"));
+    assert!(
+        mistakes.concat().contains("closed@1.0.0 is restricted"),
+        "{mistakes:?}"
+    );
+}

@@ -12,6 +12,7 @@ use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, RecordId};
 
 use super::{Cost, PUBLISH_RETRY_MS, Stage, course, finished};
+use crate::access::earned::challenges::untrainable;
 use crate::author::{self, Signer};
 use crate::compute::Job;
 use crate::context::{CommandResult, Context, Work, refuse};
@@ -35,6 +36,9 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
             "the campaign's base release was not found on this node",
         );
     };
+    if let Some(message) = untrainable(&base) {
+        return refuse("refused", message);
+    }
     if !base.release.runtime.has_gradients() {
         let message = format!(
             "{} uses the runtime '{}'; gradients can only be computed for TorchScript models",

@@ -103,23 +103,32 @@ pub(crate) fn suited(
     if let Err(error) = fits.and_then(|()| fitting(&view.task, &data, mode)) {
         return Ok(Err(error));
     }
-    Ok(admitted(ctx, &view.task, mode)?.map(|()| data))
+    Ok(admitted(ctx, view, mode)?.map(|()| data))
 }
 
 /// Whether this node may report to the windows of a series in this mode.
-pub(crate) fn reportable(ctx: &Context<'_>, task: &Task, mode: Mode) -> Result<Verdict<()>, StoreError> {
+pub(crate) fn reportable(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()>, StoreError> {
+    let task = &view.task;
     let fits = takes_unlabelled(task).and_then(|()| allowed(ctx, task));
     match fits.and_then(|()| supports_window(task, mode)) {
-        Ok(()) => admitted(ctx, task, mode),
+        Ok(()) => admitted(ctx, view, mode),
         refused => Ok(refused),
     }
 }
 
-/// Whether the task admits this identity, and this mode its models.
-fn admitted(ctx: &Context<'_>, task: &Task, mode: Mode) -> Result<Verdict<()>, StoreError> {
-    match eligible(ctx, task)? {
-        Ok(()) if mode == Mode::Isolated => checkable(ctx, task),
-        verdict => Ok(verdict),
+/// Whether the company policy allows the task, the task admits this identity, and its models can be obtained and run in this mode.
+fn admitted(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()>, StoreError> {
+    let task = &view.task;
+    if let Err(error) = crate::company_policy::task(ctx, task, mode)? {
+        return Ok(Err(error));
+    }
+    if let Err(error) = eligible(ctx, task)? {
+        return Ok(Err(error));
+    }
+    match crate::access::earned::challenges::refusal(ctx, view)? {
+        Some(error) => Ok(Err(error)),
+        None if mode == Mode::Isolated => checkable(ctx, task),
+        None => Ok(Ok(())),
     }
 }
 

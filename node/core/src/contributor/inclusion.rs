@@ -4,11 +4,15 @@
 //! The leader is asked first and then the others in turn: any aggregator can prove it. A report with a
 //! receipt that no aggregator finds among the accepted ones was dropped by the leader, and the receipt shows
 //! that. Whoever knows a report's id may ask: ids are random, and known to the contributor and the committee.
+//!
+//! Neither a receipt nor a path names the contributor. A report's id is therefore a hash of its contributor's identity and a
+//! random opening, which the contributor reveals to prove that the report is its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use fieldmark_api::challenges::{Included, Proof};
 use fieldmark_ledger::batch::BatchView;
+use fieldmark_protocol::access::ReportProof;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
@@ -24,6 +28,7 @@ use crate::rpc::RefusalCode;
 
 const RECEIPT: u8 = b'r';
 const INCLUSION: u8 = b'i';
+const OPENING: u8 = b'n';
 
 /// Questions between two doublings of the wait, which grows up to 64 times [`RETRY_MS`]: a committee may be
 /// away for long, and asking never ends, because what is not known is not a failure.
@@ -56,6 +61,35 @@ pub(super) enum Found {
     Open,
 }
 
+/// The id of a contributor's report with this opening.
+pub(crate) fn report_id(contributor: &PublicKey, opening: &[u8; 16]) -> ReportId {
+    let domain = b"fieldmark/v1/report-id\0".as_slice();
+    let hash = ContentHash::of(&[domain, contributor.as_bytes(), opening].concat());
+    ReportId::new(hash.as_bytes().first_chunk().copied().unwrap_or_default())
+}
+
+/// Draws the id of this node's report to a batch, and stores its opening.
+pub(super) fn draw_report_id(ctx: &mut Context<'_>, batch: BatchId) -> ReportId {
+    let (opening, mut writes) = (ctx.random::<16>(), Batch::new());
+    writes.put(Column::Contributions, key(batch, OPENING), opening);
+    ctx.persist(writes);
+    report_id(&ctx.identity(), &opening)
+}
+
+/// The proof that this node's own report was counted in a batch. Reports of earlier versions have no opening, and so no proof.
+pub(crate) fn report_proof(store: &dyn Read, batch: BatchId) -> Result<Option<ReportProof>, StoreError> {
+    let [receipt, inclusion, opening] =
+        [RECEIPT, INCLUSION, OPENING].map(|tag| store.get(Column::Contributions, &key(batch, tag)));
+    let stored = receipt?.zip(inclusion?).zip(opening?);
+    Ok(stored.and_then(|((receipt, inclusion), opening)| {
+        Some(ReportProof {
+            receipt: wire::Receipt::decode(receipt.as_slice()).ok()?,
+            inclusion: wire::Inclusion::decode(inclusion.as_slice()).ok()?,
+            opening: opening.try_into().ok()?,
+        })
+    }))
+}
+
 /// Keeps the leader's receipt.
 pub(super) fn keep_receipt(writes: &mut Batch, receipt: &Receipt) {
     let bytes = receipt.to_wire().encode_to_vec();
@@ -72,7 +106,7 @@ fn receipt(store: &dyn Read, batch: BatchId, leader: PublicKey) -> Result<Option
 }
 
 /// The path in `inclusion`, if it leads from the report to the root that the committee agreed on.
-fn verified(
+pub(crate) fn verified(
     task: &Task,
     view: &BatchView,
     report: &ReportId,

@@ -41,6 +41,15 @@ impl Contributor {
         contribution: &Contribution,
     ) -> Result<(), StoreError> {
         let (batch, task) = (contribution.batch(), &view.task);
+        // The policy may have changed, or a release arrived, since the task was joined.
+        if let Err(error) = crate::company_policy::task(ctx, task, contribution.mode)? {
+            self.fail(ctx, batch, error.message);
+            return Ok(());
+        }
+        if let Some(error) = crate::access::earned::challenges::refusal(ctx, view)? {
+            self.fail(ctx, batch, error.message);
+            return Ok(());
+        }
         let mut complete = true;
         for release in &task.statistics.releases {
             if !blobs::is_complete(&ctx.view, release)? {

@@ -86,6 +86,9 @@ impl Contributor {
             );
         }
         self.end(ctx, contribution, state, detail, Batch::new());
+        if found == Found::Counted {
+            crate::access::earned::counted(ctx, view)?;
+        }
         Ok(true)
     }
 

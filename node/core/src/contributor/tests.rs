@@ -406,3 +406,37 @@ fn leaving_refunds_a_report_only_until_it_is_sent() {
         }
     }
 }
+
+#[test]
+fn a_report_is_in_the_audit_log_before_it_leaves_and_only_once() {
+    let reports = |taking: &Taking| {
+        let log = audit::Reader::new(taking.node.store(), 0)
+            .unwrap()
+            .map(|read| read.unwrap().0);
+        Vec::from_iter(log.filter(|entry| entry.action == "report"))
+    };
+    let mut taking = Taking::part(200, &Ok(vec![40, 40]));
+    assert_eq!(taking.sends(OPENS_AT_MS + 10_000), None);
+    assert_eq!(reports(&taking), [], "it has not left");
+    taking.connect();
+    taking.sends(CLOSES_AT_MS).unwrap();
+    let logged = reports(&taking);
+    let [entry] = logged.as_slice() else {
+        panic!("{logged:?}")
+    };
+    assert_eq!(
+        entry.to,
+        Vec::from_iter(committee().iter().map(|seat| seat.identity.to_string()))
+    );
+    assert_eq!(
+        (entry.dataset.as_deref(), entry.version.as_deref()),
+        (Some("july"), Some("1"))
+    );
+    assert_eq!((entry.mode, entry.cause.as_str()), (Some(Mode::Isolated), "user"));
+    assert_eq!(entry.epsilon, Some(Task::example().privacy.epsilon()));
+
+    taking.node = taking.node.restart();
+    taking.connect();
+    taking.sends(CLOSES_AT_MS).unwrap();
+    assert_eq!(reports(&taking), logged);
+}

@@ -16,10 +16,12 @@ use crate::params;
 /// The most new releases of one model that enter a window.
 const NEW_MAX: usize = 2;
 
-/// Whether a release can take the place of another: it is the same model, and reads and predicts the same things.
+/// Whether a release can take the place of another: it is the same model, reads and predicts the same things, and is
+/// restricted only if the other is.
 fn succeeds(new: &ReleaseView, old: &ReleaseView) -> bool {
     let (ours, theirs) = (&new.release, &old.release);
     new.model() == old.model()
+        && (ours.restriction.is_none() || theirs.restriction.is_some())
         && (&ours.runtime, &ours.inputs, &ours.labels) == (&theirs.runtime, &theirs.inputs, &theirs.labels)
 }
 

@@ -335,6 +335,8 @@ fn inputs_that_moved_away_from_the_author_s_data_are_drift() {
         trained: None,
         measured_from: 0,
         origin: None,
+        restriction: None,
+        languages: Vec::new(),
         ..release(version)
     };
     let payload = declared("1.0.0").encode();

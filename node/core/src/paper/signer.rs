@@ -12,7 +12,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, SecretKey};
 
 /// A key with the end of its log.
 #[derive(Debug)]
-pub(crate) struct Signer {
+pub struct Signer {
     pub(crate) key: SecretKey,
     pub(crate) author: PublicKey,
     last: Option<(u64, RecordId)>,
@@ -20,13 +20,24 @@ pub(crate) struct Signer {
 }
 
 impl Signer {
-    pub(crate) fn identity(seed: u8) -> Self {
-        let key = SecretKey::from_seed(&[seed; 32]);
+    /// An identity whose key is made of one repeated byte.
+    #[must_use]
+    pub fn identity(seed: u8) -> Self {
+        Self {
+            clock: u64::from(seed) * 1000,
+            ..Self::from_seed(&[seed; 32])
+        }
+    }
+
+    /// An identity with an empty log.
+    #[must_use]
+    pub fn from_seed(seed: &[u8; 32]) -> Self {
+        let key = SecretKey::from_seed(seed);
         Self {
             author: key.public(),
             key,
             last: None,
-            clock: u64::from(seed) * 1000,
+            clock: 0,
         }
     }
 
@@ -38,7 +49,7 @@ impl Signer {
     }
 
     /// An aggregator's node with an identity of its own, which certifies it.
-    pub(crate) fn aggregator(seed: u8, store: &mut MemoryStore) -> Self {
+    pub fn aggregator(seed: u8, store: &mut MemoryStore) -> Self {
         let mut identity = Self::identity(seed);
         let node = Self::node(seed + 10, &identity);
         identity.certify(store, &node);
@@ -52,7 +63,7 @@ impl Signer {
     }
 
     /// The node's seat in a committee.
-    pub(crate) fn seat(&self) -> Aggregator {
+    pub fn seat(&self) -> Aggregator {
         Aggregator {
             identity: self.author,
             node_key: self.key.public(),
@@ -66,7 +77,7 @@ impl Signer {
     }
 
     /// Signs the next record and puts it into the store.
-    pub(crate) fn say(&mut self, store: &mut MemoryStore, kind: Kind, payload: Vec<u8>) -> RecordId {
+    pub fn say(&mut self, store: &mut MemoryStore, kind: Kind, payload: Vec<u8>) -> RecordId {
         self.clock += 1;
         let record = Record::sign(&self.key, self.author, self.last, kind, payload, self.clock);
         self.last = Some((record.header().seq, record.id()));
@@ -80,7 +91,7 @@ impl Signer {
 }
 
 /// The committee publishes the sum of a task's batch, of one replicate group after the other; all of it is in the first share.
-pub(crate) fn publish(
+pub fn publish(
     store: &mut MemoryStore,
     committee: &mut [Signer],
     (id, task): (RecordId, &Task),
@@ -96,6 +107,17 @@ pub(crate) fn publish(
         group_seed: task.has_groups().then(|| ContentHash::of(b"seed")),
         rejections: vec![],
     };
+    conclude(store, committee, &transcript, sum);
+}
+
+/// The committee signs a transcript, and publishes the sum.
+pub(crate) fn conclude(
+    store: &mut MemoryStore,
+    committee: &mut [Signer],
+    transcript: &Transcript,
+    sum: &[i128],
+) {
+    let batch = transcript.batch;
     for node in &mut *committee {
         node.say(store, Kind::Transcript, transcript.encode());
     }

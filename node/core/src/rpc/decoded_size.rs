@@ -24,6 +24,7 @@ pub(super) enum Shape {
     Records,
     Proofs,
     Outcomes,
+    Access,
     /// Nothing in it repeats.
     Plain,
 }
@@ -53,6 +54,8 @@ fn field(shape: Shape, number: u32) -> Option<FieldSize<Shape>> {
         (S::Request, 7) => holds::<()>(S::Init),
         (S::Request, 8) => holds::<()>(S::Finish),
         (S::Request, 9) => holds::<()>(S::Conclusion),
+        (S::Request, 24) => holds::<()>(S::Access),
+        (S::Access, 1) => holds::<wire::SignedAccessStatement>(S::Plain),
         (S::Response, 2) => holds::<()>(S::Records),
         (S::Response, 3) => holds::<()>(S::Proofs),
         (S::Response, 6) => holds::<()>(S::Outcomes),

@@ -490,8 +490,7 @@ fn a_new_address_costs_the_same_reads_whatever_is_subscribed_to() {
         let mut net = Net::new(vec![store]);
         net.command(0, Command::Publish(Release::example()));
         net.run(1_000);
-        let release =
-            catalogue::releases(net.nodes[0].driver.store(), &catalogue::Query::default()).unwrap()[0].id;
+        let release = catalogue::all(net.nodes[0].driver.store()).unwrap()[0].id;
         if subscribes {
             let subscribe = Command::Subscribe {
                 release,

@@ -1,4 +1,5 @@
 //! Several state machines that exchange messages.
 
+mod access;
 mod committee_of_many;
 mod exchange;

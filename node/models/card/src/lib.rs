@@ -1,179 +1,172 @@
-//! Model cards: Markdown from strangers. Raw HTML is shown as text, images are not loaded, links go
-//! only to http, https or relative addresses and carry `rel="nofollow noopener"`.
+//! Renders untrusted Markdown, such as model cards, as HTML that loads nothing and runs nothing.
+//!
+//! No markup of the source is copied. Markdown and the common HTML tags of Hugging Face cards are translated into a closed set of
+//! elements (`writer`), and other tags are shown as text. Images are named but not loaded. Links go only to absolute http or https
+//! addresses, because a relative one would point into the site that shows the card.
+
+mod tags;
+#[cfg(test)]
+mod tests;
+mod writer;
 
 use fieldmark_protocol::card::{self, Card};
+use fieldmark_protocol::text::is_obeyed;
 use maud::{Markup, PreEscaped, html};
-use pulldown_cmark::{Alignment, CowStr, Event, HeadingLevel, Options, Parser, Tag, TagEnd};
+use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
-/// Most bytes of a card that are shown (64 KiB).
+use writer::{Element, Writer};
+
+/// Maximum number of bytes of a card that are shown (64 KiB).
 pub const CARD_BYTES_MAX: usize = 64 << 10;
 
-/// Renders a card below the page's own headings: what its header says, then its text.
+/// Renders a card below the page's own headings: the metadata in its header, then its text.
 #[must_use]
-pub fn card(markdown: &str) -> Markup {
-    let text = start_of(card::body(markdown));
+pub fn card(source: &str) -> Markup {
     html! {
-        @if let Ok(card) = Card::parse(markdown) { (header(&card)) }
-        (body(text))
-        @if markdown.len() >= CARD_BYTES_MAX { p.note { "The model card is truncated here." } }
+        @if let Ok(card) = Card::parse(source) { (metadata(&card)) }
+        (markdown(card::body(source)))
     }
 }
 
-/// What the header says and the release does not.
-fn header(card: &Card) -> Markup {
+/// The metadata of a card's header that a release does not repeat.
+#[must_use]
+pub fn metadata(card: &Card) -> Markup {
+    /// Values of one list that are shown.
+    const VALUES_MAX: usize = 12;
     let lists = [
         ("Base models", &card.base_models),
         ("Languages", &card.languages),
         ("Trained on", &card.datasets),
         ("Metrics", &card.metrics),
     ];
+    let plain = |text: &str| text.replace(is_obeyed, "");
     html! {
         dl.facts {
-            @if !card.library.is_empty() { div { dt { "Library" } dd { (card.library) } } }
-            @if !card.license_link.is_empty() { div { dt { "Licence text" } dd { (card.license_link) } } }
+            @if !card.library.is_empty() { div { dt { "Library" } dd { (plain(&card.library)) } } }
+            @if !card.license_link.is_empty() { div { dt { "Licence text" } dd { (plain(&card.license_link)) } } }
             @for (what, list) in lists {
-                @if !list.is_empty() { div { dt { (what) } dd { (list.join(", ")) } } }
+                @if !list.is_empty() {
+                    div {
+                        dt { (what) }
+                        dd {
+                            (plain(&list.get(..VALUES_MAX).unwrap_or(list).join(", ")))
+                            @if list.len() > VALUES_MAX { " and " (list.len() - VALUES_MAX) " more" }
+                        }
+                    }
+                }
             }
         }
     }
 }
 
-fn body(shown: &str) -> Markup {
-    let parser = Parser::new_ext(shown, Options::ENABLE_TABLES | Options::ENABLE_STRIKETHROUGH);
-    let mut open_links = Vec::new();
-    let events = parser.flat_map(|event| defused(event, &mut open_links));
-    let mut body = String::with_capacity(shown.len() * 2);
-    pulldown_cmark::html::push_html(&mut body, events);
-    html! { div.card { (PreEscaped(body)) } }
-}
-
-fn start_of(markdown: &str) -> &str {
-    let end = (0..=CARD_BYTES_MAX.min(markdown.len()))
-        .rev()
-        .find(|at| markdown.is_char_boundary(*at));
-    markdown.get(..end.unwrap_or(0)).unwrap_or_default()
-}
-
-/// Replaces what could act by what only shows. `open_links` remembers which links were kept.
-fn defused<'a>(event: Event<'a>, open_links: &mut Vec<bool>) -> Option<Event<'a>> {
-    Some(match event {
-        Event::Html(raw) | Event::InlineHtml(raw) => Event::Text(raw),
-        Event::Start(Tag::Link { dest_url, .. }) => {
-            let start = link_start(&dest_url);
-            open_links.push(start.is_some());
-            Event::InlineHtml(start?)
-        }
-        Event::End(TagEnd::Link) => {
-            let kept = open_links.pop().unwrap_or(false);
-            return kept.then_some(Event::InlineHtml("</a>".into()));
-        }
-        Event::Start(Tag::Image { .. }) => Event::Text("[image not loaded: ".into()),
-        Event::End(TagEnd::Image) => Event::Text("]".into()),
-        Event::Start(Tag::HtmlBlock) => Event::Start(Tag::Paragraph),
-        Event::End(TagEnd::HtmlBlock) => Event::End(TagEnd::Paragraph),
-        // Alignment would come as an inline style, which the pages' policy forbids.
-        Event::Start(Tag::Table(columns)) => {
-            Event::Start(Tag::Table(columns.iter().map(|_| Alignment::None).collect()))
-        }
-        Event::Start(Tag::Heading { level, .. }) => Event::Start(Tag::Heading {
-            level: below(level),
-            id: None,
-            classes: vec![],
-            attrs: vec![],
-        }),
-        Event::End(TagEnd::Heading(level)) => Event::End(TagEnd::Heading(below(level))),
-        other => other,
-    })
-}
-
-/// The page has its own first and second level.
-fn below(level: HeadingLevel) -> HeadingLevel {
-    match level {
-        HeadingLevel::H1 => HeadingLevel::H3,
-        HeadingLevel::H2 => HeadingLevel::H4,
-        HeadingLevel::H3 => HeadingLevel::H5,
-        _ => HeadingLevel::H6,
+/// Renders Markdown without a header. Its headings start at the third level.
+#[must_use]
+pub fn markdown(source: &str) -> Markup {
+    let shown = source.get(..source.floor_char_boundary(CARD_BYTES_MAX));
+    let options = Options::ENABLE_TABLES
+        | Options::ENABLE_STRIKETHROUGH
+        | Options::ENABLE_TASKLISTS
+        | Options::ENABLE_FOOTNOTES
+        | Options::ENABLE_GFM;
+    let mut translator = Translator::default();
+    for event in Parser::new_ext(shown.unwrap_or_default(), options) {
+        translator.handle(event);
+    }
+    // The caller may have cut the source at a character boundary just below the limit.
+    let is_truncated = translator.writer.is_full() || source.len() + 4 > CARD_BYTES_MAX;
+    html! {
+        div.card { (PreEscaped(translator.writer.finish())) }
+        @if is_truncated { p.note { "The text is truncated here." } }
     }
 }
 
-fn link_start(address: &str) -> Option<CowStr<'static>> {
-    let address = allowed(address)?;
-    let escaped = html! { (address) }.into_string();
-    Some(format!("<a href=\"{escaped}\" rel=\"nofollow noopener\">").into())
+/// The text of a paragraph of Markdown, without markup and images. It is not escaped. A list, which at the start of a card is
+/// usually a table of contents, ends it.
+#[must_use]
+pub fn plain_text(source: &str) -> String {
+    let (mut text, mut images) = (String::new(), 0_usize);
+    for event in Parser::new(source) {
+        match event {
+            Event::Start(Tag::List(_)) => break,
+            Event::Start(Tag::Image { .. }) => images += 1,
+            Event::End(TagEnd::Image) => images = images.saturating_sub(1),
+            Event::Text(part) | Event::Code(part) if images == 0 => text.push_str(&part),
+            Event::SoftBreak | Event::HardBreak => text.push(' '),
+            _ => {}
+        }
+    }
+    text
 }
 
-/// The address without the characters that browsers skip, if it is http, https or relative.
-fn allowed(address: &str) -> Option<String> {
-    let address: String = address
-        .chars()
-        .filter(|c| !c.is_control() && !c.is_whitespace())
-        .collect();
-    let end = address.find([':', '/', '?', '#']);
-    let scheme = end.filter(|at| address.get(*at..).is_some_and(|rest| rest.starts_with(':')));
-    let scheme = scheme
-        .and_then(|at| address.get(..at))
-        .map(str::to_ascii_lowercase);
-    scheme
-        .is_none_or(|s| s == "http" || s == "https")
-        .then_some(address)
+/// Turns the events of the Markdown parser into calls of the writer.
+#[derive(Default)]
+struct Translator {
+    writer: Writer,
+    /// For each open Markdown tag, the element that its end closes.
+    open: Vec<Option<Element>>,
+    /// The lines of the current HTML block, because a tag may span several.
+    html_block: String,
+    is_in_table_head: bool,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn rendered(markdown: &str) -> String {
-        card(markdown).into_string()
-    }
-
-    #[test]
-    fn raw_html_is_text() {
-        let page = rendered("<script>alert(1)</script>\n\ntext <img src=x onerror=alert(1)> end");
-        assert!(!page.contains("<script") && !page.contains("<img"), "{page}");
-        assert!(
-            page.contains("&lt;script&gt;") && page.contains("&lt;img"),
-            "{page}"
-        );
-    }
-
-    #[test]
-    fn links_go_only_where_a_link_should() {
-        for bad in [
-            "[x](javascript:alert(1))",
-            "[x](JaVaScRiPt:alert(1))",
-            "[x](<java\tscript:alert(1)>)",
-            "[x](javascript&colon;alert(1))",
-            "[x](data:text/html,hi)",
-            "<vbscript:x>",
-        ] {
-            assert!(!rendered(bad).contains("<a "), "{bad} became {}", rendered(bad));
+impl Translator {
+    fn handle(&mut self, event: Event<'_>) {
+        match event {
+            Event::Start(tag) => {
+                let element = self.start(&tag);
+                self.open.push(element);
+            }
+            Event::End(_) => {
+                tags::translate(&std::mem::take(&mut self.html_block), &mut self.writer);
+                if let Some(element) = self.open.pop().flatten() {
+                    self.writer.close(element);
+                }
+            }
+            Event::Text(text) | Event::InlineMath(text) | Event::DisplayMath(text) => self.writer.text(&text),
+            Event::Code(text) => self.writer.enclosed(Element::Code, &text),
+            Event::Html(line) => self.html_block.push_str(&line),
+            Event::InlineHtml(tag) => tags::translate(&tag, &mut self.writer),
+            Event::FootnoteReference(label) => {
+                self.writer.enclosed(Element::Superscript, &format!("[{label}]"))
+            }
+            Event::SoftBreak => self.writer.text("\n"),
+            Event::HardBreak => self.writer.line_break(),
+            Event::Rule => self.writer.rule(),
+            Event::TaskListMarker(is_done) => self.writer.text(if is_done { "☑ " } else { "☐ " }),
         }
-        for good in [
-            "[x](https://example.org/a?b=\"c\")",
-            "[x](docs/use.md)",
-            "[x](#part:two)",
-            "<http://e.org>",
-        ] {
-            let page = rendered(good);
-            assert!(
-                page.contains("rel=\"nofollow noopener\"") && page.contains("</a>"),
-                "{page}"
-            );
-        }
-        assert!(!rendered("[x](https://e.org/\"onmouseover=\"alert)").contains("\"onmouseover"));
     }
 
-    #[test]
-    fn images_are_named_but_not_loaded() {
-        let page = rendered("![a plot](https://tracker.example/pixel.png)");
-        assert!(!page.contains("tracker.example"), "{page}");
-        assert!(page.contains("[image not loaded: a plot]"), "{page}");
-    }
-
-    #[test]
-    fn headings_go_below_the_pages_own_and_a_long_card_is_cut() {
-        assert!(rendered("# Title").contains("<h3>Title</h3>"));
-        let page = rendered(&"é".repeat(CARD_BYTES_MAX));
-        assert!(page.contains("truncated here") && page.len() < CARD_BYTES_MAX + 200);
+    fn start(&mut self, tag: &Tag<'_>) -> Option<Element> {
+        let element = match tag {
+            Tag::Link { dest_url, .. } => return self.writer.link(dest_url).then_some(Element::Link),
+            Tag::List(Some(first)) => {
+                return self.writer.numbered_list(*first).then_some(Element::NumberedList);
+            }
+            Tag::FootnoteDefinition(label) => {
+                self.writer.open(Element::Quote);
+                self.writer.text(&format!("[{label}]"));
+                return Some(Element::Quote);
+            }
+            Tag::Paragraph | Tag::HtmlBlock => Element::Paragraph,
+            Tag::Heading { level, .. } => Element::heading(*level as u8),
+            Tag::BlockQuote(_) => Element::Quote,
+            Tag::CodeBlock(_) => Element::Preformatted,
+            Tag::List(None) => Element::List,
+            Tag::Item => Element::Item,
+            Tag::Table(_) => Element::Table,
+            Tag::TableHead | Tag::TableRow => {
+                self.is_in_table_head = *tag == Tag::TableHead;
+                Element::Row
+            }
+            Tag::TableCell if self.is_in_table_head => Element::HeaderCell,
+            Tag::TableCell => Element::Cell,
+            Tag::Emphasis => Element::Emphasis,
+            Tag::Strong => Element::Strong,
+            Tag::Strikethrough => Element::Deleted,
+            Tag::Image { .. } => Element::Image,
+            _ => return None,
+        };
+        // An HTML block may continue a table that a blank line interrupted, so its text opens the paragraph.
+        (*tag == Tag::HtmlBlock || self.writer.open(element)).then_some(element)
     }
 }

@@ -22,6 +22,7 @@ mod pickle;
 pub mod place;
 mod progress;
 pub mod python;
+mod restrict;
 mod sample;
 pub mod starter;
 pub mod transformers;

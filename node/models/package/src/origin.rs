@@ -18,12 +18,6 @@ pub const ORIGIN_FILE: &str = "fieldmark-origin.json";
 /// Maximum length of a summary, in characters.
 const SUMMARY_CHARS_MAX: usize = 240;
 
-/// Licences that allow anyone to redistribute a model for any purpose, by their identifiers on the Hugging Face Hub.
-const OPEN_LICENSES: &str = "afl-3.0 agpl-3.0 apache-2.0 artistic-2.0 bsd bsd-2-clause bsd-3-clause bsd-3-clause-clear bsl-1.0 \
-    cc-by-2.0 cc-by-2.5 cc-by-3.0 cc-by-4.0 cc-by-sa-3.0 cc-by-sa-4.0 cc0-1.0 cdla-permissive-1.0 cdla-permissive-2.0 \
-    cdla-sharing-1.0 ecl-2.0 epl-1.0 epl-2.0 eupl-1.1 eupl-1.2 gpl gpl-2.0 gpl-3.0 isc lgpl lgpl-2.1 lgpl-3.0 mit mpl-2.0 ms-pl \
-    ncsa odbl odc-by openmdw-1.0 osl-3.0 pddl postgresql unlicense wtfpl zlib";
-
 /// Who can download a model from its source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -84,11 +78,6 @@ impl Origin {
     #[must_use]
     pub fn restriction(&self) -> Option<String> {
         let Self { source, license, .. } = self;
-        let is_open = |name: &str| {
-            OPEN_LICENSES
-                .split(' ')
-                .any(|open| open.eq_ignore_ascii_case(name))
-        };
         Some(match self.access {
             Access::Private => format!("{source} is a private repository"),
             Access::Gated => {
@@ -97,7 +86,7 @@ impl Origin {
             _ if license == UNSTATED => {
                 format!("{source} states no licence, so it may not be redistributable")
             }
-            _ if !license.split(" AND ").all(is_open) => {
+            _ if !card::is_open_license(license) => {
                 format!("{source} has the licence '{license}', which may restrict or forbid redistribution")
             }
             Access::Unknown => {

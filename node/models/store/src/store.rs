@@ -200,6 +200,12 @@ impl BlobStore {
             .collect()
     }
 
+    /// The hashes of the incomplete blobs.
+    #[must_use]
+    pub fn partials(&self) -> Vec<BlobHash> {
+        self.index().partial.keys().copied().collect()
+    }
+
     /// What the store holds.
     #[must_use]
     pub fn usage(&self) -> Usage {

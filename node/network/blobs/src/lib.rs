@@ -16,5 +16,5 @@ mod wire;
 pub use error::{FetchError, PlaneError, Tried, Unfinished};
 #[doc(hidden)]
 pub use plane::endpoint;
-pub use plane::{Access, BlobEndpoint, BlobServer, FetchReport, PlaneLimits, Progress};
+pub use plane::{Access, BlobEndpoint, BlobServer, FetchReport, PlaneLimits, Progress, Wanted};
 pub use provider::{Carrier, Provider};

@@ -43,9 +43,17 @@ pub use quic::endpoint;
 use reach::Deaf;
 use server::Server;
 
-/// Who may have which blob: called for each request with the key that the peer has proved. It should be
-/// quick, for it runs on the network's threads.
-pub type Access = Arc<dyn Fn(&NodeKey, &BlobHash) -> bool + Send + Sync>;
+/// What a peer asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Wanted {
+    pub hash: BlobHash,
+    /// The ID of the restricted release that it claims access to; `None` for a public blob.
+    pub release: Option<[u8; 32]>,
+}
+
+/// Who may have which blob: called for each request and inquiry with the key that the peer has proved, and again while
+/// the answer is sent. It may read from disk.
+pub type Access = Arc<dyn Fn(&NodeKey, &Wanted) -> bool + Send + Sync>;
 
 /// Starts the plane.
 #[derive(Debug)]

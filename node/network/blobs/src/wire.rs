@@ -12,9 +12,12 @@
 //! inquiry   version 2 | hash 32 | size 8                                          (41 bytes, then end)
 //! answer    status 5, then for each range of groups that the provider has: first group 4 | count of groups 4
 //!           or status 1 to 4 as above
+//!
+//! scoped    version 3 | release 32 | a request or an inquiry                      (82 or 74 bytes, then end)
 //! ```
 //!
-//! Nodes up to `1143b00` answer an inquiry with "malformed". They serve only complete blobs.
+//! A file of a restricted release is asked for with the ID of that release. Nodes up to `1143b00` answer this and an inquiry with
+//! "malformed". They serve only complete blobs.
 //!
 //! Each group carries its whole path (1.5% at 1 GiB), so that groups verify one by one, in any order,
 //! from any provider.
@@ -32,6 +35,10 @@ use fieldmark_store::{BLOB_BYTES_MAX, BlobHash, GROUP_BYTES, groups};
 const VERSION: u8 = 1;
 /// The first byte of an inquiry.
 const INQUIRY: u8 = 2;
+/// The first byte of a request or inquiry that names a release.
+const SCOPED: u8 = 3;
+/// Bytes of the longest request, which names a release.
+pub(crate) const SCOPED_BYTES_MAX: usize = 33 + REQUEST_BYTES;
 /// Most ranges in the answer to an inquiry; a provider with more lists its longest.
 const RUNS_MAX: usize = 4096;
 /// Most bytes of that answer.
@@ -91,6 +98,22 @@ pub(crate) enum RequestError {
     Version(u8),
     #[error("the group range is empty, too large or out of bounds")]
     Groups,
+}
+
+/// A request or an inquiry, preceded by the release that it is for, if any.
+pub(crate) fn scoped(release: Option<&[u8; 32]>, request: Vec<u8>) -> Vec<u8> {
+    match release {
+        Some(release) => [&[SCOPED][..], release, &request].concat(),
+        None => request,
+    }
+}
+
+/// The release that a request or an inquiry names, and the rest of it.
+pub(crate) fn unscoped(bytes: &[u8]) -> (Option<[u8; 32]>, &[u8]) {
+    match bytes.strip_prefix(&[SCOPED]).and_then(<[u8]>::split_first_chunk) {
+        Some((release, rest)) => (Some(*release), rest),
+        None => (None, bytes),
+    }
 }
 
 impl Request {

@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .map(PathBuf::from)
         .ok_or("usage: gallery FOLDER")?;
     std::fs::create_dir_all(&folder)?;
-    for (name, html) in all() {
+    for (name, html) in all().into_iter().chain(marketplace()) {
         std::fs::write(folder.join(name), html)?;
     }
     Ok(())
@@ -44,12 +44,6 @@ fn all() -> Vec<(&'static str, String)> {
             pages::simulation(&sample::simulation(&sample::board(), &sample::trend())),
         ),
         (
-            "catalogue.html",
-            pages::catalogue(SITE, &sample::catalogue()).into_string(),
-        ),
-        ("model.html", pages::model(SITE, &sample::model()).into_string()),
-        ("issue.html", pages::issue(SITE, &sample::issue()).into_string()),
-        (
             "challenges.html",
             pages::challenges(SITE, &sample::challenges()).into_string(),
         ),
@@ -59,11 +53,17 @@ fn all() -> Vec<(&'static str, String)> {
         ),
         (
             "campaign.html",
-            pages::campaign(SITE, &sample::campaign(12), None).into_string(),
+            pages::campaign(SITE, &sample::campaign(12), None, &sample::identities()).into_string(),
         ),
         (
             "campaign-over.html",
-            pages::campaign(SITE, &sample::campaign(30), Some(&sample::board())).into_string(),
+            pages::campaign(
+                SITE,
+                &sample::campaign(30),
+                Some(&sample::board()),
+                &sample::identities(),
+            )
+            .into_string(),
         ),
         (
             "status.html",
@@ -79,6 +79,21 @@ fn all() -> Vec<(&'static str, String)> {
             pages::not_found(SITE, "digits@9.0.0").into_string(),
         ),
     ]
+}
+
+fn marketplace() -> [(&'static str, String); 6] {
+    [
+        ("catalogue.html", pages::catalogue(SITE, &sample::catalogue())),
+        ("model.html", pages::model(SITE, &sample::model())),
+        (
+            "issue.html",
+            pages::issue(SITE, &sample::issue(), &sample::identities()),
+        ),
+        ("tasks.html", pages::tasks(SITE, &sample::tasks())),
+        ("task.html", pages::task(SITE, &sample::task())),
+        ("publisher.html", pages::publisher(SITE, &sample::publisher())),
+    ]
+    .map(|(name, page)| (name, page.into_string()))
 }
 
 fn with_trend() -> String {

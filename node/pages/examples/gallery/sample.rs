@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use fieldmark_node_core::board::{Board, Cell, Estimate, Expectation, Fixed, MetricCell, ModelRow, Seat};
 use fieldmark_node_core::lifecycle::Stage;
-use fieldmark_pages::{Author, ChallengePage, ChallengeSummary, ChallengesPage, SpeedView, StatusPage};
+use fieldmark_pages::{
+    Author, ChallengePage, ChallengeSummary, ChallengesPage, Identities, SpeedView, StatusPage,
+};
 use fieldmark_protocol::challenge::Slice;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
@@ -24,7 +26,7 @@ pub(crate) use sample_boards::{
     close_board, grouped_board, in_phase, in_use_board, pairs_board, too_few, trend,
 };
 pub(crate) use sample_campaign::campaign;
-pub(crate) use sample_models::{catalogue, issue, model};
+pub(crate) use sample_models::{catalogue, identities, issue, model, publisher, task, tasks};
 pub(crate) use sample_server::server;
 pub(crate) use sample_simulation::simulation;
 
@@ -279,6 +281,7 @@ pub(crate) fn challenge_page(board: &Board) -> ChallengePage<'_> {
         speeds: speeds(),
         slices: slices(),
         operator: None,
+        identities: Identities::NONE,
         opens_at_ms: MARCH,
         closes_at_ms: MARCH + 7_200_000,
         reports_expected: 12,
@@ -314,6 +317,7 @@ pub(crate) fn challenges() -> ChallengesPage {
     let summary = |name: &str, phase: &str, leader: Option<&str>| ChallengeSummary {
         id: id(name),
         name: name.into(),
+        operator: key("North University"),
         scenario: board().scenario,
         stage: stage_of(phase),
         phase: phase.into(),
@@ -332,6 +336,7 @@ pub(crate) fn challenges() -> ChallengesPage {
             summary("digits-in-the-field", "released", Some("digits-augmented@2.0.0")),
             summary("digits-in-winter", "aborted", None),
         ],
+        identities: identities(),
     }
 }
 

@@ -1,90 +1,263 @@
-//! Invented catalogue, model and issue pages. No number here was measured.
+//! Invented marketplace and issue pages. No number here was measured.
 
+use fieldmark_api::boards::{Direction, Estimate};
+use fieldmark_api::marketplace::{
+    AccessTerms, CardStatus, ConditionScore, Endorser, FetchInstructions, FetchStep, FieldEvidence,
+    FieldResult, HistoryPoint, LeaderboardEntry, LeaderboardSummary, ModelOverview, Publisher,
+    PublisherOverview, TaskLeaderboard, TaskList, TaskOverview, TaskSummary, UntrustedLeaderboards,
+    VersionRow, WorstSlice,
+};
+use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, Releases, Search, TensorRow};
 use fieldmark_pages::{
-    CataloguePage, ChangeEntry, CommentEntry, Hidden, IssueEntry, IssueList, IssuePage, ModelPage, Placement,
-    ReleaseSummary, Version,
+    CataloguePage, ChangeEntry, CommentEntry, Hidden, Identities, IssueEntry, IssueList, IssuePage, ModelPage,
 };
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::issue::Environment;
-use fieldmark_protocol::release::{Artifact, Release, TensorSpec};
+use fieldmark_protocol::release::Access;
 
-use super::{MARCH, author, cell, id};
+use super::{MARCH, author, cell, fixed, id, key};
 
-pub(crate) fn catalogue() -> CataloguePage {
-    let summary = |name: &str, version: &str, summary: &str, withdrawn| ReleaseSummary {
-        id: id(name),
+const DAY_MS: u64 = 86_400_000;
+const TASK: &str = "image-classification";
+
+/// A trusted publisher, or a newcomer with the same name that a stranger endorses.
+fn north(is_trusted: bool) -> Publisher {
+    let identity = key(if is_trusted {
+        "North University"
+    } else {
+        "impostor"
+    });
+    Publisher {
+        trusted: is_trusted,
+        first_seen_ms: Some(if is_trusted { MARCH - 400 * DAY_MS } else { MARCH }),
+        name_is_shared: true,
+        endorsed_by: vec![endorser("Very Eager", false)],
+        ..Publisher::unknown(identity, Some("North University".into()))
+    }
+}
+
+fn endorser(name: &str, trusted: bool) -> Endorser {
+    Endorser {
+        identity: key(name),
+        name: Some(name.into()),
+        is_you: false,
+        trusted,
+        role: "contributor".into(),
+    }
+}
+
+pub(crate) fn identities() -> Identities {
+    let atlas = Publisher {
+        endorsed_by: vec![endorser("North University", true)],
+        ..Publisher::unknown(key("Atlas Retail"), Some("Atlas Retail".into()))
+    };
+    [north(true), north(false), atlas].into_iter().collect()
+}
+
+fn estimate(score: f64) -> Estimate {
+    let [value, lo, hi] = [score, score - 0.02, score + 0.02].map(fixed);
+    Estimate { value, lo, hi }
+}
+
+fn evidence(rank: u16, score: f64) -> FieldEvidence {
+    FieldEvidence {
+        leaderboard: LeaderboardSummary {
+            id: id("challenge"),
+            name: "digits-in-the-field".into(),
+            operator: north(true),
+            metric: "accuracy".into(),
+            metric_label: "Accuracy".into(),
+            models: 6,
+            contributors: 12,
+            open_to_anyone: false,
+            in_production: false,
+            released_at_ms: MARCH,
+            window: 3,
+            windows: 3,
+        },
+        rank: rank.into(),
+        rank_set: [rank, rank + 1],
+        score: estimate(score),
+        worst_slice: Some(WorstSlice {
+            name: "blur".into(),
+            score: estimate(score - 0.1),
+        }),
         origin: None,
+    }
+}
+
+fn row(name: &str, publisher: Publisher, evidence: Vec<FieldEvidence>) -> ReleaseRow {
+    ReleaseRow {
+        id: id(name),
         name: name.into(),
-        version: version.into(),
-        author: author("North University"),
+        version: "2.0.0".into(),
+        author: publisher.identity,
+        author_name: publisher.name.clone(),
         license: "Apache-2.0".into(),
         tags: vec!["digits".into(), "vision".into(), "8x8".into()],
-        task: "image-classification".into(),
-        summary: summary.into(),
+        task: TASK.into(),
+        summary: "A small network trained with the corruptions it will meet.".into(),
+        runtime: "torchscript".into(),
         size_bytes: 182_311,
+        held_bytes: 0,
+        whole: false,
         published_at_ms: MARCH,
-        withdrawn,
-    };
+        withdrawn: false,
+        access: Access::Request,
+        origin: None,
+        publisher: Some(publisher),
+        evidence,
+    }
+}
+
+fn rows() -> Vec<ReleaseRow> {
+    vec![
+        row("digits-augmented", north(true), vec![evidence(1, 0.89)]),
+        row("digits-vit-tiny", north(true), vec![evidence(3, 0.81)]),
+        row("digits-linear", north(false), Vec::new()),
+    ]
+}
+
+pub(crate) fn catalogue() -> CataloguePage {
     CataloguePage {
-        text: "digits".into(),
-        tag: String::new(),
-        releases: vec![
-            summary(
-                "digits-augmented",
-                "2.0.0",
-                "A small network trained with the corruptions it will meet.",
-                false,
-            ),
-            summary(
-                "digits-vit-tiny",
-                "0.3.0",
-                "Sixteen patches, two layers, more patience than data.",
-                false,
-            ),
-            summary(
-                "digits-linear",
-                "0.9.1",
-                "Logistic regression: the baseline to beat.",
-                true,
-            ),
+        search: Search {
+            text: "digits".into(),
+            ..Search::default()
+        },
+        results: Ok(Releases {
+            releases: rows(),
+            more: true,
+            peers: 7,
+            total: 14,
+            groups: Vec::new(),
+            notes: Vec::new(),
+            untrusted: UntrustedLeaderboards::default(),
+        }),
+    }
+}
+
+pub(crate) fn tasks() -> TaskList {
+    let tasks = vec![TaskSummary {
+        task: TASK.into(),
+        releases: 14,
+        leaderboards: 1,
+        open_challenges: 0,
+    }];
+    TaskList { tasks, more: false }
+}
+
+pub(crate) fn task() -> TaskOverview {
+    let entry = |row: ReleaseRow| {
+        Some(LeaderboardEntry {
+            release: row.id,
+            name: format!("{}@{}", row.name, row.version),
+            publisher: row.publisher,
+            withdrawn: false,
+            evidence: row.evidence.into_iter().next()?,
+        })
+    };
+    TaskOverview {
+        task: TASK.into(),
+        releases: 14,
+        leaderboards: vec![TaskLeaderboard {
+            leaderboard: evidence(1, 0.89).leaderboard,
+            scenario: "Digits on parcels.".into(),
+            entries: rows().into_iter().filter_map(entry).collect(),
+        }],
+        untrusted: UntrustedLeaderboards::default(),
+        open_challenges: Vec::new(),
+        more: false,
+    }
+}
+
+pub(crate) fn publisher() -> PublisherOverview {
+    PublisherOverview {
+        publisher: north(true),
+        about: "The vision group.".into(),
+        namesakes: vec![north(false)],
+        models: rows().into_iter().take(2).collect(),
+        model_count: 2,
+        release_count: 5,
+    }
+}
+
+fn result() -> FieldResult {
+    let condition = |(slice, score): (&str, f64)| ConditionScore {
+        slice: slice.into(),
+        description: String::new(),
+        is_clean: slice == "clean",
+        score: cell(score, 0.03),
+    };
+    let point = |(window, score): (u64, f64)| HistoryPoint {
+        challenge: id(&window.to_string()),
+        name: format!("digits-in-the-field-w{window}"),
+        opens_at_ms: MARCH + 7 * window * DAY_MS,
+        contributors: 12,
+        score: estimate(score),
+        rank_set: [1, 2],
+        change: (window == 1).then_some(Direction::Fell),
+    };
+    FieldResult {
+        evidence: evidence(1, 0.89),
+        scenario: "Digits on parcels.".into(),
+        conditions: [("clean", 0.96), ("low-light", 0.92), ("blur", 0.79)]
+            .map(condition)
+            .into(),
+        history: [(0, 0.95), (1, 0.88), (2, 0.89)].map(point).into(),
+    }
+}
+
+fn overview() -> ModelOverview {
+    let version = |release: &str, version: &str, is_latest: bool| VersionRow {
+        id: id(release),
+        version: version.into(),
+        variant_of: None,
+        runtime: "torchscript".into(),
+        size_bytes: 182_311,
+        access: Access::Request,
+        published_at_ms: MARCH,
+        withdrawn: !is_latest,
+        is_latest,
+    };
+    let reference = format!("{}/digits-augmented@2.0.0", north(true).fingerprint);
+    ModelOverview {
+        release: release(),
+        publisher: north(true),
+        card_status: CardStatus::Present,
+        terms: AccessTerms {
+            access: Access::Request,
+            description: "The publisher decides who may download the weights.".into(),
+            mirrors: Vec::new(),
+            license_hash: Some(ContentHash::of(b"licence")),
+            license_file: Some("LICENSE".into()),
+            license_text: Some("For evaluation only.".into()),
+            standing: None,
+        },
+        results: vec![result()],
+        untrusted: UntrustedLeaderboards::default(),
+        open_challenges: Vec::new(),
+        versions: vec![
+            version("digits-augmented", "2.0.0", true),
+            version("1.0", "1.0.0", false),
         ],
-        total: 14,
+        open_issues: Vec::new(),
+        closed_issues: 1,
+        fetch: FetchInstructions {
+            steps: vec![FetchStep {
+                kind: "pull".into(),
+                title: "Fieldmark".into(),
+                lines: vec![format!("fieldmark pull {reference}")],
+            }],
+            reference,
+            invite: None,
+        },
     }
 }
 
 pub(crate) fn model() -> ModelPage {
     ModelPage {
-        id: id("digits-augmented@2.0.0"),
-        author: author("North University"),
-        release: release(),
-        published_at_ms: MARCH,
-        withdrawn: false,
-        held: true,
-        card: Some(CARD.into()),
-        versions: vec![Version {
-            id: id("1.0"),
-            version: "1.0.0".into(),
-            withdrawn: true,
-        }],
-        origin: None,
-        placements: vec![
-            Placement {
-                challenge: id("challenge"),
-                name: "digits-in-the-field".into(),
-                phase: "released".into(),
-                rank: Some([1, 2]),
-                models: 6,
-                field: Some(cell(0.888, 0.021)),
-            },
-            Placement {
-                challenge: id("next"),
-                name: "digits-at-night".into(),
-                phase: "open".into(),
-                rank: None,
-                models: 4,
-                field: None,
-            },
-        ],
+        overview: overview(),
+        identities: identities(),
         issues: IssueList {
             reference: "North University/digits-augmented".into(),
             issues: vec![
@@ -143,41 +316,34 @@ pub(crate) fn issue() -> IssuePage {
     }
 }
 
-fn release() -> Release {
-    let artifact = |path: &str, size| Artifact {
+fn release() -> ReleaseDetail {
+    let artifact = |path: &str, size| ArtifactRow {
         path: path.into(),
-        blake3: ContentHash::of(path.as_bytes()),
-        sha256: ContentHash::of(b"sha"),
+        blake3: ContentHash::of(path.as_bytes()).to_string(),
+        sha256: ContentHash::of(b"sha").to_string(),
         size,
     };
-    Release {
-        name: "digits-augmented".into(),
-        version: "2.0.0".into(),
-        runtime: "torchscript".into(),
-        artifacts: vec![artifact("README.md", 2_048), artifact("model.pt", 180_263)],
+    let tensor = |name: &str, size| TensorRow {
+        name: name.into(),
+        datatype: "FP32".into(),
+        shape: vec![-1, size],
+    };
+    ReleaseDetail {
+        row: row("digits-augmented", north(true), Vec::new()),
         entry: "model.pt".into(),
-        inputs: vec![TensorSpec {
-            name: "image".into(),
-            datatype: "FP32".into(),
-            shape: vec![-1, 64],
-        }],
-        outputs: vec![TensorSpec {
-            name: "logits".into(),
-            datatype: "FP32".into(),
-            shape: vec![-1, 10],
-        }],
+        artifacts: vec![artifact("README.md", 2_048), artifact("model.pt", 180_263)],
+        inputs: vec![tensor("image", 64)],
+        outputs: vec![tensor("logits", 10)],
         labels: (0..10).map(|digit| digit.to_string()).collect(),
-        license: "Apache-2.0".into(),
-        tags: vec!["digits".into(), "vision".into()],
-        task: "image-classification".into(),
-        summary: "A small network trained with the corruptions it will meet.".into(),
+        withdrawn_reason: None,
+        author_equivocated: false,
+        card: None,
+        card_text: Some(CARD.into()),
+        manifest: None,
+        reference: "digits-augmented".into(),
+        newest_version: None,
         parent: Some(id("1.0")),
-        reference: Vec::new(),
-        input_reference: Vec::new(),
-        described: false,
-        trained: None,
-        measured_from: 0,
-        origin: None,
+        campaign: None,
     }
 }
 

@@ -3,8 +3,10 @@
 use fieldmark_node_core::board::{Board, Seat};
 use maud::{Markup, html};
 
+use crate::identity::{self, Identities};
+
 /// The committee, leader first.
-pub(super) fn section(board: &Board) -> Markup {
+pub(super) fn section(board: &Board, identities: &Identities) -> Markup {
     let trusted = board.committee.iter().filter(|seat| seat.trusted).count();
     html! {
         section aria-labelledby="committee" {
@@ -13,16 +15,20 @@ pub(super) fn section(board: &Board) -> Markup {
                 "Your trust policy includes " (trusted) " of " (board.committee.len()) " aggregators. \
                  A leaderboard is accepted only if the policy includes all of them."
             }
-            ul.committee { @for (at, seat) in board.committee.iter().enumerate() { (member(at, seat)) } }
+            ul.committee { @for (at, seat) in board.committee.iter().enumerate() { (member(at, seat, identities)) } }
         }
     }
 }
 
-fn member(at: usize, seat: &Seat) -> Markup {
+fn member(at: usize, seat: &Seat, identities: &Identities) -> Markup {
     html! {
         li {
             div.who {
-                @match &seat.name { Some(name) => bdi { (name) }, None => span.none { "no published name" } }
+                @match (identities.get(&seat.identity), &seat.name) {
+                    (Some(publisher), _) => (identity::byline(publisher)),
+                    (None, Some(name)) => bdi { (name) },
+                    (None, None) => span.none { "no published name" },
+                }
                 @if at == 0 { " " span.badge { "leader" } }
             }
             div.marks {

@@ -76,7 +76,7 @@ fn heads(scale: &Scale, lab: bool) -> Markup {
 }
 
 /// Labels of the grid lines.
-pub(super) fn axis(scale: &Scale) -> Markup {
+pub(crate) fn axis(scale: &Scale) -> Markup {
     html! {
         svg.axis width="100%" height="20" aria-hidden="true" {
             @for tick in scale.ticks() {
@@ -91,7 +91,7 @@ impl Table<'_> {
         html! {
             tr role="row" {
                 td.rank role="cell" { (rank(self.board, row)) }
-                th.name role="rowheader" scope="row" { (self.setting.model(row)) (marks(row)) }
+                th.name role="rowheader" scope="row" { (self.setting.model(row)) (marks(row)) (self.setting.publisher(row)) }
                 td.plot role="cell" { (self.plot(at, row)) }
                 td.number.score role="cell" { (field(&row.field, self.digits)) }
                 @if self.board.in_use.is_none() { (self.against_the_lab(row)) }
@@ -150,7 +150,6 @@ fn marks(row: &ModelRow) -> Markup {
         @if row.field.bound {
             " " abbr.badge title="The interval is clipped at 0 or 1, so its coverage may exceed 95%." { "clipped" }
         }
-        @if let Some(author) = row.author { span.by { "by " code title=(author) { (author.short()) } } }
     }
 }
 
@@ -183,7 +182,7 @@ fn rank(board: &Board, row: &ModelRow) -> Markup {
 
 /// A cell's marks at a height: thin line for the full interval, thick bar for noise alone, a dot for the
 /// estimate.
-pub(super) fn interval(scale: &Scale, cell: &Cell, y: u32, thickness: u32) -> Markup {
+pub(crate) fn interval(scale: &Scale, cell: &Cell, y: u32, thickness: u32) -> Markup {
     let half = thickness / 2;
     html! {
         @if let (Some(lo), Some(hi)) = (cell.lo, cell.hi) {

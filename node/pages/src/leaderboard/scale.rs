@@ -62,7 +62,7 @@ impl Scale {
     }
 
     /// Place of a score, as `12.50%`.
-    pub(super) fn at(&self, score: Fixed) -> String {
+    pub(crate) fn at(&self, score: Fixed) -> String {
         percent(self.place(score))
     }
 
@@ -89,7 +89,7 @@ impl Scale {
     }
 
     /// A grid line's label.
-    pub(super) fn label(&self, tick: Fixed) -> String {
+    pub(crate) fn label(&self, tick: Fixed) -> String {
         let digits = match self.step {
             step if step % 100_000 == 0 => 1,
             step if step % 10_000 == 0 => 2,
@@ -106,7 +106,7 @@ impl Scale {
 }
 
 /// Every end and estimate of a cell.
-pub(super) fn values(cell: &Cell) -> impl Iterator<Item = Fixed> {
+pub(crate) fn values(cell: &Cell) -> impl Iterator<Item = Fixed> {
     [cell.score, cell.lo, cell.hi, cell.noise_lo, cell.noise_hi]
         .into_iter()
         .flatten()

@@ -2,6 +2,10 @@
 
 use std::fs;
 
+use fieldmark_api::audit::AuditEvent;
+use fieldmark_ledger::store::MemoryStore;
+use fieldmark_protocol::machine::{Column, Read};
+
 use super::*;
 use crate::home::InitOptions;
 
@@ -20,6 +24,7 @@ fn backup() -> Backup {
         roles: vec![Role::Provider],
         join: vec!["/ip4/203.0.113.5/udp/4600/quic-v1".into()],
         records: 12,
+        state: None,
         spent: vec![Spent {
             source: "ward-7".into(),
             epsilon: 2.5,
@@ -78,23 +83,23 @@ fn only_the_passphrase_opens_it_and_only_as_it_was_written() {
 fn a_restored_folder_has_the_identity_a_new_node_key_and_waits_for_its_log() {
     let dir = tempfile::tempdir().unwrap();
     let (one, other) = (dir.path().join("one"), dir.path().join("other"));
-    let home = Home::restore(&one, &backup()).unwrap();
+    let home = Home::restore(&one, &backup(), &mut io::empty(), "ada").unwrap();
     assert_eq!(home.identity.public(), backup().identity.public());
     assert_eq!(
         (home.trust.clone(), home.config.name.as_str()),
         (backup().trust, "Ada's Lab")
     );
     assert_eq!(home.joined().unwrap(), backup().join);
-    let again = Home::restore(&other, &backup()).unwrap();
+    let again = Home::restore(&other, &backup(), &mut io::empty(), "ada").unwrap();
     assert_ne!(home.node_key.public(), again.node_key.public());
     let store = home.open_ledger().unwrap();
     assert_eq!(own_log::awaited(&store).unwrap(), Some(12));
     drop(store);
     assert!(matches!(
-        Home::restore(&one, &backup()),
+        Home::restore(&one, &backup(), &mut io::empty(), "ada"),
         Err(RestoreError::Home(HomeError::Exists { .. }))
     ));
-    home.put_back(true).unwrap();
+    home.put_back(true, "ada").unwrap();
     assert_eq!(own_log::awaited(&home.open_ledger().unwrap()).unwrap(), None);
 }
 
@@ -111,4 +116,107 @@ fn a_ledger_that_was_moved_away_is_learned_again_before_anything_is_signed() {
     fs::rename(home.ledger_dir(), dir.path().join("damaged")).unwrap();
     assert_eq!(awaited(&home), Some(0));
     assert_eq!(awaited(&home), Some(0), "until it is learned");
+}
+
+/// The actions of a log that verifies.
+fn actions(store: &dyn Read) -> Vec<String> {
+    let mut reader = audit::Reader::new(store, 0).unwrap();
+    let actions = reader.by_ref().map(|read| read.unwrap().0.action).collect();
+    assert_eq!(reader.finish().unwrap().broken, None);
+    actions
+}
+
+/// A backup file whose state has several chunks.
+fn with_state() -> String {
+    let (mut store, key) = (MemoryStore::new(), StateKey::generate().unwrap());
+    let backup = Backup {
+        state: Some(key.clone()),
+        ..backup()
+    };
+    for _ in 0..500 {
+        let entry = Entry::new(Action::Budget, "x".repeat(900));
+        let writes = audit::append(&store, 1, &backup.identity.public(), entry).unwrap();
+        store.commit(&writes).unwrap();
+    }
+    let mut writes = Batch::new();
+    for key in ["access/case/a", "access/delivered/a", "names/a"] {
+        writes.put(Column::Meta, key, "value");
+    }
+    store.commit(&writes).unwrap();
+    let mut file = backup.seal(PASSPHRASE).unwrap().into_bytes();
+    key.write(&store, Some(b"trusted_mode = false".as_slice()), &mut file)
+        .unwrap();
+    String::from_utf8(file).unwrap()
+}
+
+#[test]
+fn a_backup_carries_the_audit_log_the_grants_and_the_policy_or_fails_without_a_trace() {
+    let (dir, file) = (tempfile::tempdir().unwrap(), with_state());
+    let (text, _) = Backup::split(file.as_bytes()).unwrap();
+    let opened = Backup::open(&text, PASSPHRASE).unwrap();
+    let restore = |file: &str| {
+        let (_, mut state) = Backup::split(file.as_bytes()).unwrap();
+        Home::restore(dir.path(), &opened, &mut state, "ada")
+    };
+    let chunks: Vec<&str> = file[text.len()..].split_inclusive('\n').collect();
+    assert_eq!(chunks.len(), 4);
+    let changed = chunks[1].replace('A', "B");
+    for damaged in [
+        vec![],
+        chunks[..3].to_vec(),
+        vec![chunks[0], chunks[2], chunks[3]],
+        vec![chunks[1], chunks[0], chunks[2], chunks[3]],
+        vec![chunks[0], &changed, chunks[2], chunks[3]],
+    ] {
+        let error = restore(&format!("{text}{}", damaged.concat())).unwrap_err();
+        assert!(
+            matches!(error, RestoreError::Backup(BackupError::State)),
+            "{error}"
+        );
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    let home = restore(&file.replace('\n', "\r\n")).unwrap();
+    assert_eq!(home.settings().policy.unwrap(), b"trusted_mode = false");
+    let store = home.open_ledger().unwrap();
+    let actions = actions(&store);
+    assert_eq!((actions.len(), actions[501].as_str()), (502, "restore"));
+    let has = |key: &str| store.get(Column::Meta, key.as_bytes()).unwrap().is_some();
+    assert_eq!(
+        ["access/case/a", "access/delivered/a", "names/a"].map(has),
+        [true, false, false]
+    );
+}
+
+#[test]
+fn a_backup_of_an_earlier_version_starts_a_new_audit_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let (text, mut state) = Backup::split(include_bytes!("identity.backup").as_slice()).unwrap();
+    let home = Home::restore(
+        dir.path(),
+        &Backup::open(&text, PASSPHRASE).unwrap(),
+        &mut state,
+        "ada",
+    )
+    .unwrap();
+    home.put_back(false, "ada").unwrap();
+    assert_eq!(
+        actions(&home.open_ledger().unwrap()),
+        ["log-start", "restore", "restore"]
+    );
+}
+
+#[test]
+fn logging_without_a_node_does_not_hide_a_lost_ledger() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = Home::create(dir.path(), InitOptions::default()).unwrap();
+    fs::create_dir(home.blobs_dir()).unwrap();
+    std::thread::scope(|scope| {
+        for _ in 0..3 {
+            scope.spawn(|| home.log(AuditEvent::Backup, "ada").unwrap());
+        }
+    });
+    let store = home.open_ledger().unwrap();
+    assert_eq!(own_log::awaited(&store).unwrap(), Some(0));
+    assert_eq!(actions(&store), ["log-start", "backup", "backup", "backup"]);
 }

@@ -76,8 +76,8 @@ pub(in crate::http) async fn collect(handle: &NodeHandle, at_once: bool) -> Resu
     sweep(handle, at_once).await
 }
 
-/// Sees to it that a release can be fetched: that there is room for what is missing of it, and that nobody takes it for
-/// complete when files of it were lost.
+/// Sees to it that a release can be fetched: that this identity has access, that there is room for what is missing of it,
+/// and that nobody takes it for complete when files of it were lost.
 pub(in crate::http) async fn prepare(handle: &NodeHandle, view: &ReleaseView) -> Result<(), Failure> {
     let missing = view
         .release
@@ -88,6 +88,10 @@ pub(in crate::http) async fn prepare(handle: &NodeHandle, view: &ReleaseView) ->
     }
     if blobs::is_complete(&handle.store, &view.id)? {
         handle.command(Command::Lost { release: view.id }).await?;
+    }
+    let (now, me) = (crate::core_thread::now_ms(), handle.home.identity.public());
+    if let Some(refusal) = blobs::refusal(&handle.store, now, &me, &view.id)? {
+        return Err(refusal.into());
     }
     let _files = handle.runners.tidying().await;
     if make_room(handle, view, false).await?.is_err() {

@@ -14,6 +14,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_node_core::blobs::provenance;
 use fieldmark_node_core::io::Command;
 use fieldmark_package::inspect::gguf;
 use fieldmark_protocol::RecordId;
@@ -138,10 +139,14 @@ impl File {
         let bytes_max = usize::try_from((range.end - offset).min(CHUNK_BYTES)).unwrap_or(usize::MAX);
         let (started, mut attempt, mut refetches) = (Instant::now(), None, 0);
         loop {
-            let blobs = self.hub.node.blobs.clone();
+            let (node, view) = (self.hub.node.clone(), Arc::clone(&self.view));
             let read = blocking(move || {
-                let read = blobs.read_range(&hash, offset, bytes_max);
-                read.map_err(|error| Failure::internal(error.to_string()))
+                let read = node.blobs.read_range(&hash, offset, bytes_max);
+                let bytes = read.map_err(|error| Failure::internal(error.to_string()))?;
+                // Bytes that are here for another publisher's restricted release count as absent. They were claimed before
+                // they arrived, so this is checked after reading.
+                let belongs = provenance::belongs_to(&node.store, &ContentHash::new(hash.0), &view)?;
+                Ok(if belongs { bytes } else { Vec::new() })
             });
             let bytes = read.await?;
             if !bytes.is_empty() {

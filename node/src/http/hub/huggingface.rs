@@ -203,7 +203,9 @@ pub(super) fn error(failure: &Failure) -> Response {
         NO_REVISION => (failure.status, Some("RevisionNotFound")),
         NO_ENTRY => (failure.status, Some("EntryNotFound")),
         // For any other code, transformers reports that it could not connect.
-        "ambiguous" | "unauthorized" | "host" => (StatusCode::FORBIDDEN, Some("GatedRepo")),
+        "ambiguous" | "unauthorized" | "host" | fieldmark_node_core::blobs::NO_ACCESS => {
+            (StatusCode::FORBIDDEN, Some("GatedRepo"))
+        }
         _ => (failure.status, None),
     };
     let message = one_line(&failure.message);

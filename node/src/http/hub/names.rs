@@ -66,7 +66,9 @@ impl Repo {
             let found = crate::http::read(node, move |store| repo.find(store, revision.as_deref())).await;
             let is_missing = matches!(&found, Err(failure) if failure.status == StatusCode::NOT_FOUND);
             if !is_missing || !node.counters.is_catching_up() || Instant::now() >= deadline {
-                return found.map(Arc::new);
+                let view = found?;
+                node.home.policy_gate().check(&view)?;
+                return Ok(Arc::new(view));
             }
             tokio::time::sleep(CATCH_UP_POLL).await;
         }

@@ -138,7 +138,7 @@ async fn locate(
     digest: ContentHash,
     pinned: Option<RecordId>,
 ) -> Result<Option<(RecordId, File)>, Failure> {
-    let repo = repo.clone();
+    let (repo, policy) = (repo.clone(), hub.node.home.policy_gate());
     let found = crate::http::read(&hub.node, move |store| {
         let ids = match pinned {
             Some(id) => vec![id],
@@ -151,6 +151,7 @@ async fn locate(
             if let Some(view) = catalogue::release(store, &id)?.filter(|view| repo.contains(view))
                 && let Some(file) = view.release.artifacts.iter().find(|file| file.sha256 == digest)
             {
+                policy.check(&view)?;
                 return Ok(Some((file.path.clone(), Arc::new(view))));
             }
         }

@@ -2,7 +2,7 @@
 
 use axum::body::{Body, to_bytes};
 use axum::http::HeaderMap;
-use fieldmark_node_core::io::{Command, Output};
+use fieldmark_node_core::io::Command;
 use fieldmark_package::inspect::gguf::example::Example;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::release::{Artifact, Release};
@@ -10,12 +10,10 @@ use fieldmark_protocol::{RecordId, Runtime};
 use fieldmark_store::BlobHash;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use tokio::sync::mpsc;
 use tower::ServiceExt as _;
 
 use super::*;
 use crate::home::{Home, InitOptions};
-use crate::{RunOptions, core_thread, run};
 
 const TOKEN: &str = "hf_0123456789abcdefghijklmnopqrstuvwxyz";
 const QUOTA_BYTES: u64 = 1 << 20;
@@ -68,18 +66,7 @@ impl Fixture {
         let mut home = Home::create(&folder.path().join("home"), InitOptions::default()).unwrap();
         home.config.blob_bytes_max = QUOTA_BYTES;
         let home = Arc::new(home);
-        let (store, core) = (home.open_ledger().unwrap(), run::core(&home).unwrap());
-        let ((inputs, queue), (outputs, mut replies)) = (mpsc::channel(16), mpsc::channel(1024));
-        let node = run::handle(&home, &RunOptions::default(), &store, inputs).unwrap();
-        std::thread::spawn(move || core_thread::run(core, store, queue, &outputs));
-        let replying = node.clone();
-        tokio::spawn(async move {
-            while let Some(output) = replies.recv().await {
-                if let Output::Reply { id, result } = output {
-                    replying.reply(id, result);
-                }
-            }
-        });
+        let node = crate::http::testing::start(&home);
         let options = HubOptions::new("127.0.0.1:0".parse().unwrap(), token.map(str::to_owned));
         Self {
             router: router(node.clone(), &options.unwrap()),
@@ -192,6 +179,26 @@ async fn web_pages_and_writes_are_rejected() {
             assert_eq!(hub.send("GET", path, &[header]).await.status, 403, "{header:?}");
         }
         assert_eq!(hub.send("PUT", path, &[]).await.status, 405);
+    }
+}
+
+#[tokio::test]
+async fn the_company_policy_applies_to_every_route() {
+    let hub = Fixture::start(None);
+    let id = hub.publish("1", &[("m.gguf", b"GGUF")]).await;
+    let policy = hub.node.home.path().join("policy.toml");
+    for path in [
+        "/api/models/AUTHOR/m".to_owned(),
+        format!("/AUTHOR/m/resolve/{}/m.gguf", commit(id)),
+        "/v2/AUTHOR/m/manifests/1".to_owned(),
+        format!("/v2/AUTHOR/m/blobs/sha256:{}", artifact("", b"GGUF").sha256),
+    ] {
+        std::fs::write(&policy, "runtimes = ['gguf']").unwrap();
+        assert!(hub.get(&path).await.status < 400, "{path}");
+        std::fs::write(&policy, "runtimes = ['onnx']").unwrap();
+        let refused = hub.get(&path).await;
+        assert_eq!(refused.status, 403, "{path}");
+        assert!(refused.text().contains("`runtimes`"), "{}", refused.text());
     }
 }
 

@@ -2,7 +2,6 @@
 //! its own sample.
 
 use std::future::ready;
-use std::path::Path as FilePath;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -12,11 +11,13 @@ use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::author;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
-use fieldmark_package::{self as package, Package, Packed};
+use fieldmark_package::{self as package, Packed};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::release::Access;
 use fieldmark_store::BlobHash;
 
+use super::plan::Plan;
 use super::{artifact_row, known, recorded, unexpected};
 use crate::handle::NodeHandle;
 use crate::home::Role;
@@ -32,11 +33,11 @@ pub(in crate::http) async fn publish(
     State(handle): State<NodeHandle>,
     Json(publish): Json<Publish>,
 ) -> Result<Json<Published>, Failure> {
-    check_request(&publish).await?;
-    let imported = match Box::pin(import(&handle, &publish.package)).await {
+    let plan = Plan::new(&handle, publish).await?;
+    let imported = match Box::pin(import(&handle, &plan)).await {
         Err(Failure { code: room::FULL, .. }) => {
             room::collect(&handle, true).await?;
-            Box::pin(import(&handle, &publish.package)).await
+            Box::pin(import(&handle, &plan)).await
         }
         imported => imported,
     };
@@ -48,9 +49,25 @@ pub(in crate::http) async fn publish(
         version,
         size_bytes: packed.release.size(),
         served: handle.home.config.roles.contains(&Role::Provider),
+        access: packed.release.access(),
+        mirrors: packed.release.mirrors().to_vec(),
         trial: packed.trial,
         warnings: packed.advice,
     }))
+}
+
+/// Publishes a package directory as a restricted release.
+///
+/// `POST /releases` does the same, but a node of an earlier version would ignore `access` there and publish the weights.
+#[utoipa::path(post, path = "/restricted-releases", responses((status = OK, body = Published), Failure))]
+pub(in crate::http) async fn publish_restricted(
+    State(handle): State<NodeHandle>,
+    Json(request): Json<Publish>,
+) -> Result<Json<Published>, Failure> {
+    if request.access.unwrap_or_default() == Access::Public {
+        return Err(Failure::invalid("'access' must be \"request\" or \"feedback\""));
+    }
+    Box::pin(publish(State(handle), Json(request))).await
 }
 
 /// Checks and runs a package as publishing does, but stores and signs nothing.
@@ -59,15 +76,20 @@ pub(in crate::http) async fn preview(
     State(handle): State<NodeHandle>,
     Json(publish): Json<Publish>,
 ) -> Result<Json<ReleasePreview>, Failure> {
-    check_request(&publish).await?;
-    let packed = Box::pin(package::pack(&publish.package, handle.runners.builder())).await?;
+    let plan = Plan::new(&handle, publish).await?;
+    let packed = Box::pin(package::pack(plan.folder(), handle.runners.builder())).await?;
+    let packed = plan.apply(&handle, packed).await?;
     let identity = handle.home.identity.public();
     read(&handle, move |store| {
         let release = packed.release;
+        let paths = release.artifacts.iter().map(|file| file.path.clone());
         Ok(Json(ReleasePreview {
             release: author::published(store, &identity, &release)??,
             size_bytes: release.size(),
             artifacts: release.artifacts.iter().map(artifact_row).collect(),
+            access: release.access(),
+            mirrors: release.mirrors().to_vec(),
+            public_files: paths.filter(|path| !release.is_restricted_file(path)).collect(),
             name: release.name,
             version: release.version,
             license: release.license,
@@ -80,37 +102,28 @@ pub(in crate::http) async fn preview(
     .await
 }
 
-/// Refuses a relative path, and a model with restricted redistribution unless that is confirmed.
-async fn check_request(publish: &Publish) -> Result<(), Failure> {
-    if !publish.package.is_absolute() {
-        return Err(Failure::invalid("'package' must be an absolute path"));
-    }
-    if publish.confirm_redistribution {
-        return Ok(());
-    }
-    let folder = publish.package.clone();
-    let package = blocking(move || Ok(Package::read(&folder)?)).await?;
-    match package.unconfirmed() {
-        Some(message) => Err(CommandError::new("refused", message).into()),
-        None => Ok(()),
-    }
-}
-
 /// Takes a package in and signs its release. Nobody removes its files in between.
-async fn import(handle: &NodeHandle, folder: &FilePath) -> Result<(RecordId, Packed), Failure> {
+async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), Failure> {
+    plan.close_files(handle).await?;
     let _files = handle.runners.taking_in().await;
     let builder = handle.runners.builder();
-    let packed = Box::pin(package::import(folder, builder, &handle.blobs)).await;
+    let packed = Box::pin(package::import(plan.folder(), builder, &handle.blobs)).await;
     let packed = packed.map_err(room::import_failure)?;
-    let reply = handle.command(Command::Publish(packed.release.clone())).await;
-    if reply.is_err() {
+    let artifacts = packed.release.artifacts.clone();
+    let signed = async {
+        let packed = plan.apply(handle, packed).await?;
+        let reply = handle.command(Command::Publish(packed.release.clone())).await?;
+        Ok((recorded(reply)?, packed))
+    };
+    let signed = signed.await;
+    if signed.is_err() {
         // What a release that is held needs stays without a pin.
-        for artifact in &packed.release.artifacts {
+        for artifact in &artifacts {
             let unpinned = handle.blobs.unpin(&BlobHash(*artifact.blake3.as_bytes()));
             unpinned.map_err(|error| Failure::internal(error.to_string()))?;
         }
     }
-    Ok((recorded(reply?)?, packed))
+    signed
 }
 
 /// Downloads a release. Responds once every artifact has been downloaded.
@@ -125,6 +138,7 @@ pub(in crate::http) async fn pull(
         known(store, &catalogue::newest(store, &pull.release)?)
     });
     let view = view.await?;
+    handle.home.policy_gate().check(&view)?;
     room::prepare(&handle, &view).await?;
     match fetch(&handle, Command::Pull { release: view.id }).await? {
         Reply::Pulled { bytes } => Ok(Json(Pulled {

@@ -9,7 +9,7 @@ use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_protocol::aggregation::AggregateShare;
 use fieldmark_protocol::machine::{Batch, Column, Read as _, Store as _};
 use fieldmark_protocol::record::{Kind, Record};
-use fieldmark_tests::{Node, NodeOptions, Nodes, Participant, People, descendants, together, until};
+use fieldmark_tests::{Node, NodeOptions, Nodes, Participant, People, audited, descendants, together, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -101,9 +101,15 @@ fn kill_a_runner(node: u32) -> Result<()> {
     Ok(kill_process(pid, Signal::KILL)?)
 }
 
-/// Whoever reported to a released round paid for it once.
+/// Whoever reported to a released round paid for it once, and has the gradient in its audit log.
 fn check_charges(people: &People) -> Result<()> {
     let shown = together(&COMPANIES, |name| show(people.named(name)?))?;
+    let gradients = together(&COMPANIES, |name| audited(people.named(name)?, "gradient"))?.concat();
+    let comparisons = together(&COMPANIES, |name| audited(people.named(name)?, "report"))?.concat();
+    ensure!(
+        gradients.iter().all(|entry| entry["cause"] == "consent"),
+        "{gradients:?}"
+    );
     let steps = shown
         .first()
         .and_then(|campaign| campaign.get("steps")?.as_array());
@@ -119,6 +125,15 @@ fn check_charges(people: &People) -> Result<()> {
         let reports = step.get("contributors").and_then(Value::as_u64).unwrap_or(0);
         let is_right = paid.iter().all(|count| *count <= 1) && paid.iter().sum::<usize>() as u64 >= reports;
         ensure!(is_right, "charges {paid:?} for {step}");
+        let is_round = step.get("round").is_some_and(|round| !round.is_null());
+        let logged = (if is_round { &gradients } else { &comparisons })
+            .iter()
+            .filter(|entry| entry.get("task") == step.get("task"))
+            .count();
+        ensure!(
+            logged as u64 >= reports && logged <= COMPANIES.len(),
+            "{logged} audit entries for {step}"
+        );
     }
     Ok(())
 }

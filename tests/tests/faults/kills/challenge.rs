@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
-use fieldmark_tests::{MODELS, Nodes, People, Spec, together, until};
-use serde_json::Value;
+use anyhow::{Context as _, Result, bail, ensure};
+use fieldmark_tests::{MODELS, Nodes, People, Spec, audited, together, until};
+use serde_json::{Value, json};
 
 use super::victim::{Victim, kill_all_once};
 use super::{COMPANIES, HELPERS, IMAGES, LEADER, LIMIT, RESEARCHERS, add_datasets, draw, everyone, publish};
@@ -90,6 +90,7 @@ fn killed_nodes_resume_and_the_board_is_right() -> Result<()> {
     kill_all_once(&people, &mut nodes, &mut victims, reached)?;
     check_board(&people)?;
     check_budgets(&people)?;
+    check_audit_logs(&people)?;
     nodes.stop()
 }
 
@@ -165,7 +166,7 @@ fn check_board(people: &People) -> Result<()> {
 /// leaving a group out leaves the other's score.
 fn check_groups(people: &People, board: &Value) -> Result<()> {
     let sizes = board.pointer("/replicate_groups/reports");
-    ensure!(sizes == Some(&serde_json::json!([3, 2])), "{board}");
+    ensure!(sizes == Some(&json!([3, 2])), "{board}");
     let groups = together(&COMPANIES, |name| {
         let company = people.named(name)?;
         // The board is there at once; the proof comes with an answer of the committee.
@@ -220,5 +221,37 @@ fn check_budgets(people: &People) -> Result<()> {
     let spent = spent.into_iter().collect::<Result<Vec<f64>>>()?;
     let alike = spent.iter().all(|one| *one > 1.0 && Some(one) == spent.first());
     ensure!(alike, "not everybody paid the same: {spent:?}");
+    Ok(())
+}
+
+/// Every chain verifies, and has one entry for each thing that left the node.
+fn check_audit_logs(people: &People) -> Result<()> {
+    let committee = people.identities(&[LEADER, HELPERS[0], HELPERS[1]])?;
+    together(people.all(), |one| {
+        let name = one.name.as_str();
+        let action = match name {
+            _ if COMPANIES.contains(&name) => "report",
+            _ if RESEARCHERS.contains(&name) => "release",
+            _ => "aggregate-share",
+        };
+        let entries = audited(one, action)?;
+        let [entry] = entries.as_slice() else {
+            bail!("{name}: {entries:?}");
+        };
+        if action == "report" {
+            let receipt = one.ask(&["challenge", "receipt", CHALLENGE])?;
+            let id = entry["id"].as_str().context("no id")?;
+            ensure!(receipt.to_string().contains(id), "{entry} is not about {receipt}");
+            ensure!(
+                entry["to"] == json!(committee) && entry["dataset"] == "digits",
+                "{entry}"
+            );
+            ensure!(
+                entry["mode"] == "isolated" && entry["user"].is_string(),
+                "{entry}"
+            );
+        }
+        Ok(())
+    })?;
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_protocol::machine::{Column, Read as _};
-use fieldmark_tests::{COMPANIES, Consortium, Participant, Random, Server};
+use fieldmark_tests::{COMPANIES, Consortium, Participant, Random, Server, audited};
 use serde_json::{Value, json};
 
 use super::tickets::{TRIAGE, Ticket};
@@ -249,6 +249,18 @@ fn check_windows(predictions: &[Value], windows: &[Value], listed: &BTreeMap<usi
     Ok(())
 }
 
+/// The chain verifies, and no window has two reports.
+fn check_audit_log(acme: &Participant) -> Result<()> {
+    let reports = audited(acme, "feedback")?;
+    let tasks = BTreeSet::from_iter(reports.iter().map(|entry| entry["task"].as_str()));
+    ensure!(!reports.is_empty() && tasks.len() == reports.len(), "{reports:?}");
+    ensure!(
+        reports.iter().all(|entry| entry["cause"] == "consent"),
+        "{reports:?}"
+    );
+    Ok(())
+}
+
 #[test]
 fn kills_lose_no_acknowledged_label_and_put_no_request_in_two_windows() -> Result<()> {
     let seed = std::env::var(SEED).map_or(Ok(48), |seed| seed.parse())?;
@@ -275,6 +287,7 @@ fn kills_lose_no_acknowledged_label_and_put_no_request_in_two_windows() -> Resul
     acme.ask(&["label", "--list"])?;
     let listed = filled(&acme)?;
     network.nodes.kill(ACME)?;
+    check_audit_log(&acme)?;
     let store = RocksStore::read_only(&acme.data.join("ledger"))?;
     let predictions = stored(&store, b"j")?;
     check_labels(&predictions, &acknowledged)?;

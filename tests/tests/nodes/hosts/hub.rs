@@ -16,6 +16,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 
 use super::{FOUND_MAX, invite, newcomer, publish};
+use crate::modes::at;
 
 /// On a machine that runs other tests as well.
 const WORK_MAX: Duration = Duration::from_secs(300);
@@ -141,6 +142,17 @@ impl<'h> Network<'h> {
             .env("HOME", self.home())
             .env("HF_ENDPOINT", format!("http://{HUB}"));
         command
+    }
+
+    /// The line that `show` prints for a client, as a shell command.
+    fn printed_line(&self, kind: &str) -> Result<Command> {
+        let shown = self.acme.ask(&["show", "ada/tiny"])?;
+        let mut steps = at(&shown, "/fetch/steps")?.as_array().into_iter().flatten();
+        let step = steps.find(|step| step["kind"] == kind).context("no such step")?;
+        let mut shell = self.client(self.to.programs().leashed(Path::new("/bin/sh")));
+        shell.args(["-c", at(step, "/lines/0")?.as_str().context("no line")?]);
+        shell.env_remove("HF_ENDPOINT");
+        Ok(shell)
     }
 
     fn spawn(&self, name: &str, mut command: Command) -> Result<Process> {
@@ -280,7 +292,10 @@ fn transformers_loads_a_model_whose_provider_is_killed_in_the_middle() -> Result
     network
         .acme
         .ask(&["pull", "ada/tiny", "--out", &copy.to_string_lossy()])?;
-    app.succeeds()
+    app.succeeds()?;
+    let mut printed = network.printed_line("transformers")?;
+    printed.env("PYTHONPATH", &packages);
+    network.spawn("printed", printed)?.succeeds()
 }
 
 #[test]
@@ -387,6 +402,9 @@ fn ollama_finishes_a_pull_during_which_the_hub_is_killed() -> Result<()> {
     );
     network.fails(pull(&network, AMBIGUOUS), "several authors")?;
     network.fails(pull(&network, "ada/tinny"), "did you mean")?;
+    let mut printed = network.printed_line("ollama")?;
+    printed.env("PATH", format!("{}/ollama/bin:/usr/bin:/bin", folder.display()));
+    network.spawn("printed", printed)?.succeeds()?;
 
     network.restart_hub_with_token()?;
     network

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use fieldmark_tests::{COMPANIES, Consortium, OPERATOR, until};
+use fieldmark_tests::{COMPANIES, Consortium, OPERATOR, audited, until};
 
 use super::relay::joined;
 use super::{ACME, EXAMPLE, GLOBEX, join, write_tickets};
@@ -70,6 +70,13 @@ fn kills_before_and_after_the_charge_leave_one_charge_and_one_report() -> Result
             Ok((shown["contribution"]["state"] == "counted").then_some(()))
         })?;
         assert_eq!(network.charges(company)?, 1);
+        for action in ["charge", "report"] {
+            let entries = audited(network.people.named(company)?, action)?;
+            assert_eq!(
+                Vec::from_iter(entries.iter().map(|entry| &entry["mode"])),
+                ["trusted"]
+            );
+        }
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 impl Node {
     /// Connects peers that the whole world can dial.
-    fn with_open_peers(mut self, seeds: &[u8]) -> Self {
+    pub(super) fn with_open_peers(mut self, seeds: &[u8]) -> Self {
         for seed in seeds {
             let peer = key(*seed).public();
             self.step(Input::Connected { peer });
@@ -29,7 +29,7 @@ impl Node {
     }
 
     /// What this node answers a peer that wants the release.
-    fn wanted(&mut self) -> Result<wire::Holds, String> {
+    pub(super) fn wanted(&mut self) -> Result<wire::Holds, String> {
         let releases = vec![self.release.to_vec()];
         let question = wire::Holds {
             releases,
@@ -52,7 +52,7 @@ impl Node {
     }
 
     /// The same node after it was killed.
-    fn killed(self) -> Self {
+    pub(super) fn killed(self) -> Self {
         let mut after = Self {
             driver: Driver::new(core(), self.driver.into_store()),
             ..Self::new(None)

@@ -24,7 +24,7 @@ impl Node {
     }
 
     /// What this node answers a peer that asks for the release, and may say that it downloads it.
-    fn asked_by(&mut self, seed: u8, is_downloading: bool) -> wire::Holds {
+    pub(super) fn asked_by(&mut self, seed: u8, is_downloading: bool) -> wire::Holds {
         let question = wire::Holds {
             releases: vec![self.release.to_vec()],
             downloading: is_downloading

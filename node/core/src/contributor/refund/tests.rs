@@ -232,6 +232,7 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
     let contribution = Contribution {
         mode: Default::default(),
         counts: None,
+        cause: None,
         task: batch.task,
         window: batch.window,
         dataset: SOURCE.into(),

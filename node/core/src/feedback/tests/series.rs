@@ -123,6 +123,14 @@ fn a_new_release_enters_the_next_window_beside_its_predecessor() {
     };
     let second = publish("2.0.0", &["cat", "dog"]);
     publish("3.0.0", &["ship", "boat"]);
+    // The series' contributors may have no access to it.
+    let restricted = Release {
+        version: "4.0.0".to_owned(),
+        ..original
+            .clone()
+            .with_access(fieldmark_protocol::release::Access::Request, Vec::new())
+    };
+    node.command(Command::Publish(restricted)).unwrap();
     pass(&mut node, 161_000);
     let (before, view) = (window(&node, 0).task, window(&node, 1));
     assert_eq!(view.task.statistics.releases, [first, second]);

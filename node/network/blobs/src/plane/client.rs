@@ -14,10 +14,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::BlobEndpoint;
 use super::link::Link;
 use super::progress::{FetchReport, Progress};
 use super::transfer::Transfer;
+use super::{BlobEndpoint, Wanted};
 use crate::error::{FetchError, Unfinished};
 use crate::provider::Provider;
 
@@ -70,7 +70,23 @@ impl BlobEndpoint {
         size: u64,
         progress: Option<mpsc::Sender<Progress>>,
     ) -> Result<FetchReport, Unfinished> {
-        let store = &self.inner.store;
+        let wanted = Wanted { hash, release: None };
+        self.fetch_into(&self.inner.store, providers, wanted, size, progress)
+            .await
+    }
+
+    /// [`Self::fetch_from`] into any store, and for a file of a restricted release.
+    ///
+    /// # Errors
+    /// As [`Self::fetch_from`].
+    pub async fn fetch_into(
+        &self,
+        store: &BlobStore,
+        providers: watch::Receiver<Vec<Provider>>,
+        Wanted { hash, release }: Wanted,
+        size: u64,
+        progress: Option<mpsc::Sender<Progress>>,
+    ) -> Result<FetchReport, Unfinished> {
         // The semaphore is never closed.
         let _turn = match store.preferred(&hash).is_empty() {
             true => self.inner.fetches.acquire().await.ok(),
@@ -83,7 +99,7 @@ impl BlobEndpoint {
             });
         };
         let transfer = Arc::new(Transfer::new(hash, size, partial, progress));
-        let errors = self.run(&transfer, &providers).await;
+        let errors = self.run(&transfer, release, &providers).await;
         let (mut changes, last) = (transfer.changes(), Arc::clone(&transfer));
         let finished = spawn_blocking(move || last.partial.finish()).await;
         let report = transfer.tally.report();
@@ -105,6 +121,7 @@ impl BlobEndpoint {
     async fn run(
         &self,
         transfer: &Arc<Transfer>,
+        release: Option<[u8; 32]>,
         listed: &watch::Receiver<Vec<Provider>>,
     ) -> Vec<(Option<NodeKey>, FetchError)> {
         let (mut providers, mut errors) = (Vec::<Provider>::new(), BTreeMap::new());
@@ -130,6 +147,7 @@ impl BlobEndpoint {
                     transfer,
                     id,
                     provider,
+                    release,
                 };
                 links.push(async move { (id, link.run().await) }.boxed());
             }

@@ -31,6 +31,7 @@ pub(super) struct Link<'a> {
     pub(super) transfer: &'a Arc<Transfer>,
     pub(super) id: ProviderId,
     pub(super) provider: Provider,
+    pub(super) release: Option<[u8; 32]>,
 }
 
 /// Ends a connection when the fetch ends or is dropped, so that the provider stops sending at once.
@@ -139,6 +140,7 @@ impl Link<'_> {
             at,
             hash: self.transfer.hash,
             size: self.transfer.size,
+            release: self.release,
         }
     }
 

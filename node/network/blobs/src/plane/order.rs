@@ -8,7 +8,7 @@ use fieldmark_store::{BlobHash, groups};
 use fieldmark_swarm::{Capacity, Offer};
 
 use crate::error::FetchError;
-use crate::wire::{Inquiry, Request, Status, decode_offer};
+use crate::wire::{Inquiry, Request, Status, decode_offer, scoped};
 
 /// One blob at one provider.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ pub(super) struct Order {
     pub(super) at: Option<SocketAddr>,
     pub(super) hash: BlobHash,
     pub(super) size: u64,
+    /// The restricted release that the blob is asked for under.
+    pub(super) release: Option<[u8; 32]>,
 }
 
 /// A connection to a provider.
@@ -35,7 +37,7 @@ pub(super) trait Way: Sync {
 impl Order {
     pub(super) fn inquiry(&self) -> Vec<u8> {
         let (hash, size) = (self.hash, self.size);
-        Inquiry { hash, size }.encode()
+        scoped(self.release.as_ref(), Inquiry { hash, size }.encode())
     }
 
     /// What the answer to the inquiry says.
@@ -62,7 +64,7 @@ impl Order {
             first: groups.start,
             count: groups.end.saturating_sub(groups.start),
         };
-        request.encode()
+        scoped(self.release.as_ref(), request.encode())
     }
 
     /// What an answer that brings no groups means; `size` are the bytes behind its first one.

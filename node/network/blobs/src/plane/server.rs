@@ -7,17 +7,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fieldmark_libp2p::NodeKey;
-use fieldmark_store::{BlobError, BlobReader, BlobStore};
+use fieldmark_store::{BlobError, BlobStore};
 use quinn::{Connection, Incoming, RecvStream, SendStream, VarInt};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use super::answer::{Answers, log, read_ahead};
+use super::answer::{Admitted, Answers, log, read_ahead};
 use super::tls::proved_key;
 use super::{Access, PlaneLimits};
-use crate::wire::{REQUEST_BYTES, Request, Status};
+use crate::wire::{Request, SCOPED_BYTES_MAX, Status};
 
-/// Time for a request's 49 bytes.
+/// Time for a request's few bytes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a connection may ask for nothing.
@@ -127,7 +127,7 @@ impl Server {
         mut send: SendStream,
         mut receive: RecvStream,
     ) -> Result<(), ServeError> {
-        let bytes = timeout(REQUEST_TIMEOUT, receive.read_to_end(REQUEST_BYTES)).await;
+        let bytes = timeout(REQUEST_TIMEOUT, receive.read_to_end(SCOPED_BYTES_MAX)).await;
         let bytes = bytes.ok().and_then(Result::ok).unwrap_or_default();
         match self.answers.open(peer, &bytes).await {
             Ok((reader, request)) => {
@@ -153,7 +153,7 @@ impl Server {
     async fn groups(
         &self,
         send: &mut SendStream,
-        reader: BlobReader,
+        reader: Admitted,
         request: &Request,
     ) -> Result<(), ServeError> {
         let mut waiting = request.first..request.first.saturating_add(request.count);

@@ -1,5 +1,6 @@
 //! Two endpoints on loopback, one of them at times an adversary.
 
+mod access;
 mod several;
 
 use std::net::{Ipv4Addr, UdpSocket};

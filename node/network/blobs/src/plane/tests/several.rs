@@ -9,18 +9,18 @@ use super::*;
 use crate::error::Unfinished;
 use crate::wire::{Frames, Inquiry, decode_offer};
 
-const SIZE: u64 = 4 << 20;
+pub(super) const SIZE: u64 = 4 << 20;
 const GROUPS: u32 = 64;
 
 /// A node with the whole blob.
-fn author() -> (Node, BlobHash) {
+pub(super) fn author() -> (Node, BlobHash) {
     let author = node([7; 32], open_to_all());
     let hash = author.store.import_bytes(&bytes(SIZE)).unwrap().hash;
     (author, hash)
 }
 
 /// Copies groups from the author's store.
-fn give(author: &Node, hash: &BlobHash, to: &Node, groups: Range<u32>) {
+pub(super) fn give(author: &Node, hash: &BlobHash, to: &Node, groups: Range<u32>) {
     let Opened::Partial(partial) = to.store.open_partial(hash, SIZE).unwrap() else {
         panic!("complete")
     };

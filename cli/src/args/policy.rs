@@ -1,0 +1,18 @@
+//! Arguments of `policy`.
+
+use clap::Args;
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  fieldmark policy\n  fieldmark policy tumour-net",
+    after_long_help = "Examples:\n  fieldmark policy\n  fieldmark policy tumour-net\n\n\
+        The policy is policy.toml in the data directory. A rule that is absent allows everything:\n\n\
+        licenses = [\"open\", \"llama3.2\"]   # \"open\": every standard open licence\n\
+        publishers = [\"hf:Qwen\"]          # identities (64 hex digits), hf:OWNER or ollama:NAME\n\
+        runtimes = [\"onnx\", \"gguf\"]\n\
+        trusted_mode = false"
+)]
+pub(crate) struct Policy {
+    /// Release or package directory to check against the policy
+    pub(crate) model: Option<String>,
+}

@@ -1,0 +1,255 @@
+//! The marketplace sections of `show`: field results, versions, issues and download commands; and `show --task`.
+
+use fieldmark_api::access::Standing;
+use fieldmark_api::boards::{Direction, Estimate};
+use fieldmark_api::marketplace::{
+    AccessTerms, ConditionScore, FetchStep, FieldResult, HistoryPoint, LeaderboardEntry, ModelOverview,
+    OpenChallenge, OpenIssueRow, TaskLeaderboard, TaskList, TaskOverview, TaskSummary, VersionRow,
+    score_text,
+};
+use fieldmark_protocol::release::Access;
+
+use crate::args::Global;
+use crate::client::{Client, encoded};
+use crate::commands::search::heading;
+use crate::output::Output;
+use crate::text;
+
+/// Rows of a list that are printed; `--json` has the others.
+const ROWS_MAX: usize = 12;
+
+/// A table of the first rows; `None` without rows.
+fn table<T>(header: &[&str], items: &[T], row: impl Fn(&T) -> Vec<String>) -> Option<String> {
+    let rows: Vec<Vec<String>> = items.iter().take(ROWS_MAX).map(row).collect();
+    let more = match items.len() - rows.len() {
+        0 => String::new(),
+        more => format!("\n… and {more} more (see --json)"),
+    };
+    (!rows.is_empty()).then(|| text::table(header, &rows) + &more)
+}
+
+/// The terms of a restricted release, and whether this node has access.
+pub(super) fn access(terms: &AccessTerms) -> String {
+    let own = match terms.standing {
+        Some(Standing::Granted { until_ms }) => {
+            return format!("{}. Your grant ends {}.", terms.access, text::when(until_ms));
+        }
+        Some(Standing::LicenseNotAccepted { .. }) => {
+            " You have a grant, but have not accepted this licence.".to_owned()
+        }
+        Some(Standing::Requested) => " Your request is pending.".to_owned(),
+        Some(Standing::Denied) => " Your request was denied.".to_owned(),
+        Some(Standing::Ended) => " Your grant has ended.".to_owned(),
+        _ => String::new(),
+    };
+    match terms.access {
+        Access::Public => "public".to_owned(),
+        access => format!("{access}. {}{own}", terms.description),
+    }
+}
+
+/// Field results, open challenges, versions and open issues.
+pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
+    let mut parts: Vec<String> = model.results.iter().map(result).collect();
+    parts.extend(model.untrusted.note().as_deref().map(text::plain));
+    if parts.is_empty() {
+        parts.push("No field results yet.".to_owned());
+    }
+    parts.extend(challenges(&model.open_challenges));
+    let version = |row: &VersionRow| {
+        let notes = [
+            (row.id == model.release.row.id, "shown"),
+            (row.is_latest, "latest"),
+            (row.variant_of.is_some(), "variant"),
+            (row.withdrawn, "withdrawn"),
+        ];
+        let notes: Vec<&str> = notes
+            .iter()
+            .filter(|(holds, _)| *holds)
+            .map(|(_, note)| *note)
+            .collect();
+        let (size, published) = (text::bytes(row.size_bytes), text::when(row.published_at_ms));
+        vec![
+            row.version.clone(),
+            row.runtime.clone(),
+            size,
+            row.access.to_string(),
+            published,
+            notes.join(", "),
+        ]
+    };
+    let header = ["version", "runtime", "size", "access", "published", ""];
+    parts.extend(table(&header, &model.versions, version).filter(|_| model.versions.len() > 1));
+    let issue = |OpenIssueRow { issue, author }: &OpenIssueRow| {
+        let opened = text::when(issue.created_at_ms);
+        vec![
+            issue.id.short(),
+            issue.version.clone(),
+            author.label(),
+            opened,
+            issue.title.clone(),
+        ]
+    };
+    parts.extend(table(
+        &["open issue", "version", "author", "opened", "title"],
+        &model.open_issues,
+        issue,
+    ));
+    parts
+}
+
+fn result(result: &FieldResult) -> String {
+    let evidence = &result.evidence;
+    let worst = evidence.worst_slice.as_ref();
+    let worst = worst.map(|slice| format!("{} {}", slice.name, score_text(&slice.score)));
+    let facts = text::fields(&[
+        ("rank", evidence.rank_text()),
+        ("score [95% CI]", score_text(&evidence.score)),
+        ("worst slice", worst.unwrap_or_default()),
+        ("scores", evidence.origin.clone().unwrap_or_default()),
+    ]);
+    let mut parts = vec![format!(
+        "{}\n{facts}",
+        text::plain(&heading(&evidence.leaderboard))
+    )];
+    let condition = |one: &ConditionScore| {
+        let score = match (one.score.score, one.score.lo, one.score.hi) {
+            (Some(value), Some(lo), Some(hi)) => score_text(&Estimate { value, lo, hi }),
+            _ => one.score.hidden.clone().unwrap_or_default(),
+        };
+        vec![one.slice.clone(), score, one.description.clone()]
+    };
+    let conditions = table(
+        &["slice", "score [95% CI]", "description"],
+        &result.conditions,
+        condition,
+    );
+    parts.extend(conditions.filter(|_| result.conditions.len() > 1));
+    let point = |point: &&HistoryPoint| {
+        let change = match point.change {
+            Some(Direction::Rose) => "increase",
+            Some(Direction::Fell) => "decrease",
+            Some(_) => "no significant change",
+            None => "",
+        };
+        let (opened, score) = (text::when(point.opens_at_ms), score_text(&point.score));
+        vec![
+            point.name.clone(),
+            opened,
+            point.contributors.to_string(),
+            score,
+            change.to_owned(),
+        ]
+    };
+    let newest_first: Vec<_> = result.history.iter().rev().collect();
+    parts.extend(table(
+        &["window", "opened", "contributors", "score [95% CI]", "change"],
+        &newest_first,
+        point,
+    ));
+    parts.join("\n\n")
+}
+
+fn challenges(open: &[OpenChallenge]) -> Option<String> {
+    let row = |OpenChallenge {
+                   challenge,
+                   operator,
+                   trusted,
+               }: &OpenChallenge| {
+        let (closes, trusted) = (text::when(challenge.closes_at_ms), text::yes(*trusted).to_owned());
+        vec![
+            challenge.name.clone(),
+            operator.label(),
+            closes,
+            trusted,
+            challenge.id.short(),
+        ]
+    };
+    table(
+        &["open challenge", "operator", "closes", "committee trusted", "id"],
+        open,
+        row,
+    )
+}
+
+/// The download commands for a user whose node is running.
+pub(super) fn fetching(model: &ModelOverview) -> Vec<String> {
+    let step = |step: &FetchStep| {
+        let title = match step.kind.as_str() {
+            "join" | "node" => return None,
+            "request" | "pull" => step.title.clone(),
+            _ => format!("{}, from a node that runs with --hub", step.title),
+        };
+        Some(format!("{title}:\n  {}", text::plain(&step.lines.join("; "))))
+    };
+    let steps = model.fetch.steps.iter().filter_map(step);
+    steps.filter(|_| !model.release.row.withdrawn).collect()
+}
+
+/// `show --task`, for all tasks if the name is empty.
+pub(super) fn task(global: &Global, name: &str, out: &Output) -> anyhow::Result<()> {
+    let client = Client::connect(global)?;
+    if name.is_empty() {
+        let found = client.get_patiently("tasks", |found: &TaskList| found.tasks.is_empty())?;
+        let row = |task: &TaskSummary| {
+            let counts =
+                [task.releases, task.leaderboards, task.open_challenges].map(|count| count.to_string());
+            [&[task.task.clone()][..], &counts].concat()
+        };
+        let rows: Vec<Vec<String>> = found.tasks.iter().map(row).collect();
+        return out.result(&found, || match rows.is_empty() {
+            true => "no release states a task yet".to_owned(),
+            false => text::table(&["task", "releases", "leaderboards", "open challenges"], &rows),
+        });
+    }
+    let found = client.get::<TaskOverview>(&format!("tasks/{}", encoded(name)))?;
+    out.result(&found, || {
+        let mut parts = vec![format!(
+            "{}: {}",
+            text::plain(&found.task),
+            text::plural(found.releases, "release")
+        )];
+        parts.extend(found.leaderboards.iter().map(leaderboard));
+        parts.extend(found.untrusted.note().as_deref().map(text::plain));
+        if parts.len() == 1 {
+            parts.push("No leaderboards yet.".to_owned());
+        }
+        parts.extend(challenges(&found.open_challenges));
+        parts.extend(
+            found
+                .more
+                .then(|| "`fieldmark challenge list` shows the others.".to_owned()),
+        );
+        parts.join("\n\n")
+    })
+}
+
+fn leaderboard(board: &TaskLeaderboard) -> String {
+    let row = |entry: &LeaderboardEntry| {
+        let (evidence, withdrawn) = (&entry.evidence, if entry.withdrawn { " (withdrawn)" } else { "" });
+        let worst = evidence.worst_slice.as_ref();
+        let worst = worst.map(|slice| format!("{} {}", slice.name, score_text(&slice.score)));
+        let origin = evidence.origin.as_ref().map(|origin| format!(" ({origin})"));
+        vec![
+            evidence.rank_text(),
+            format!("{}{withdrawn}", entry.name),
+            entry
+                .publisher
+                .as_ref()
+                .map(|one| one.label())
+                .unwrap_or_default(),
+            score_text(&evidence.score) + &origin.unwrap_or_default(),
+            worst.unwrap_or_default(),
+        ]
+    };
+    let entries = table(
+        &["rank", "release", "author", "score [95% CI]", "worst slice"],
+        &board.entries,
+        row,
+    );
+    format!(
+        "{}\n{}",
+        text::plain(&heading(&board.leaderboard)),
+        entries.unwrap_or_default()
+    )
+}

@@ -1,0 +1,85 @@
+//! Identities in commands: fingerprints as arguments, notes about namesakes, and `show --publisher`.
+
+use std::collections::BTreeSet;
+
+use fieldmark_api::marketplace::{IdentityLookup, Publisher, PublisherOverview, Publishers};
+use fieldmark_protocol::PublicKey;
+
+use super::search;
+use crate::args::Global;
+use crate::client::{Client, encoded};
+use crate::output::Output;
+use crate::text;
+
+/// Most identities that are looked up for one command's notes.
+const NOTED_MAX: usize = 1024;
+
+/// The key that a fingerprint stands for, according to the running node. Any other text is returned unchanged.
+pub(super) fn expand(global: &Global, text: &str) -> anyhow::Result<String> {
+    if !PublicKey::is_fingerprint(text) || text.len() == 64 {
+        return Ok(text.to_owned());
+    }
+    let found = Client::connect(global)?.get::<PublisherOverview>(&format!("publishers/{text}"))?;
+    Ok(found.publisher.identity.to_string())
+}
+
+/// Prints what distinguishes those of these identities whose name is shared. The output is complete without it.
+pub(super) fn note_namesakes(client: &Client, identities: impl IntoIterator<Item = PublicKey>, out: &Output) {
+    let identities = Vec::from_iter(BTreeSet::from_iter(identities).into_iter().take(NOTED_MAX));
+    if out.is_json() || identities.is_empty() {
+        return;
+    }
+    let Ok(found) = client.post::<Publishers>("publisher-lookups", &IdentityLookup { identities }) else {
+        return;
+    };
+    let mut shared: Vec<&Publisher> = found.publishers.iter().filter(|one| one.name_is_shared).collect();
+    shared.sort_by_key(|one| one.standing());
+    for publisher in shared {
+        out.note(&text::plain(&publisher.describe(text::when)));
+    }
+}
+
+/// `show --publisher`
+pub(super) fn show(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
+    let path = format!("publishers/{}", encoded(reference));
+    let found = Client::connect(global)?.get::<PublisherOverview>(&path)?;
+    out.result(&found, || overview_text(&found))
+}
+
+fn overview_text(found: &PublisherOverview) -> String {
+    let publisher = &found.publisher;
+    let (models, releases) = (found.model_count, found.release_count);
+    let mut parts = vec![text::fields(&[
+        ("publisher", publisher.name.clone().unwrap_or_default()),
+        ("fingerprint", publisher.fingerprint.clone()),
+        ("identity", publisher.identity.to_string()),
+        ("standing", publisher.notes(text::when).join("; ")),
+        ("about", found.about.clone()),
+        (
+            "published",
+            format!(
+                "{} in {}",
+                text::plural(models, "model"),
+                text::plural(releases, "release")
+            ),
+        ),
+    ])];
+    if !found.models.is_empty() {
+        parts.extend(search::ungrouped(
+            &found.models,
+            &fieldmark_supervisor::Machine::here(),
+        ));
+    }
+    if found.models.len() < models {
+        parts.push(format!(
+            "List the others with `fieldmark search --author {}`.",
+            publisher.fingerprint
+        ));
+    }
+    if !found.namesakes.is_empty() {
+        let line = |other: &Publisher| format!("\n  {}", text::plain(&other.describe(text::when)));
+        let lines: String = found.namesakes.iter().map(line).collect();
+        parts.push(format!("Other identities with this or a similar name:{lines}"));
+    }
+    parts.join("\n\n")
+}

@@ -1,0 +1,115 @@
+//! Searching releases: the query and its results.
+
+use fieldmark_protocol::RecordId;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::ReleaseRow;
+use crate::marketplace::UntrustedLeaderboards;
+
+/// Search query for releases. An empty filter matches every release, and a comma-separated list matches any of its values.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, IntoParams)]
+pub struct Search {
+    /// Search terms, all of which must appear in a release's name, summary, task, tags, author, origin or model card.
+    #[serde(default)]
+    pub text: String,
+    /// Required tag.
+    #[serde(default)]
+    pub tag: String,
+    /// Tasks, such as `text-classification`.
+    #[serde(default)]
+    pub task: String,
+    /// Languages, such as `en,de`.
+    #[serde(default)]
+    pub language: String,
+    /// Licences, such as `apache-2.0,mit`.
+    #[serde(default)]
+    pub license: String,
+    /// Runtimes, such as `onnx,gguf`.
+    #[serde(default)]
+    pub runtime: String,
+    /// Maximum total size of a release's files, such as `500MB` or `2GiB`.
+    #[serde(default)]
+    pub size_max: String,
+    /// Access terms: `public`, `request` or `feedback`.
+    #[serde(default)]
+    pub access: String,
+    /// Publishers, by name, fingerprint or identity.
+    #[serde(default)]
+    pub author: String,
+    /// Whether to return only releases that fit the memory and the installed runtimes of the node's machine.
+    #[serde(default)]
+    pub fits: bool,
+    /// Order of the results.
+    #[serde(default)]
+    #[param(inline)]
+    pub sort: Sort,
+    /// Number of results to skip.
+    #[serde(default)]
+    pub offset: usize,
+    /// Maximum number of results to return. Default: 100.
+    pub limit: Option<usize>,
+}
+
+/// Order of search results.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Sort {
+    /// Known publishers first, then by how well the terms match and by leaderboard position.
+    #[default]
+    Relevance,
+    /// Grouped by leaderboard, best first within each; releases without field evidence last.
+    Field,
+    /// Newest first, by the publishers' clocks.
+    Newest,
+    /// Smallest first.
+    Size,
+}
+
+impl Sort {
+    /// Every order.
+    pub const ALL: [Self; 4] = [Self::Relevance, Self::Field, Self::Newest, Self::Size];
+
+    /// Its name in queries.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Relevance => "relevance",
+            Self::Field => "field",
+            Self::Newest => "newest",
+            Self::Size => "size",
+        }
+    }
+}
+
+/// One page of search results.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Releases {
+    /// Releases, in the requested order. With `sort=field`, a release is listed once for each of its leaderboards.
+    pub releases: Vec<ReleaseRow>,
+    /// Whether further results follow.
+    pub more: bool,
+    /// Number of connected peers. Without any, the node cannot learn of new releases.
+    pub peers: usize,
+    /// Number of results on all pages.
+    #[serde(default)]
+    pub total: usize,
+    /// With `sort=field`, the consecutive groups that `releases` consists of; otherwise empty.
+    #[serde(default)]
+    pub groups: Vec<ResultGroup>,
+    /// Remarks about the query, such as a filter value that no release has.
+    #[serde(default)]
+    pub notes: Vec<String>,
+    /// Leaderboards with these releases that were left out because the reader does not trust their committees.
+    #[serde(default)]
+    pub untrusted: UntrustedLeaderboards,
+}
+
+/// Consecutive results from one leaderboard. The first entry in the `evidence` of each is from that leaderboard.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ResultGroup {
+    /// ID of the leaderboard's challenge; null for the releases without field evidence.
+    pub leaderboard: Option<RecordId>,
+    /// Number of its releases on this page.
+    pub count: usize,
+}

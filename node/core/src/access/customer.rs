@@ -1,0 +1,78 @@
+//! Resolves what a publisher types to a customer's identity.
+//!
+//! Anyone can choose any name, so a name counts only for an identity that has requested the model, and for a grant only if no
+//! other known identity has it.
+
+use std::collections::BTreeSet;
+
+use fieldmark_api::marketplace::fingerprinted;
+use fieldmark_ledger::catalogue::Model;
+use fieldmark_ledger::identity;
+use fieldmark_protocol::PublicKey;
+use fieldmark_protocol::machine::{Read, StoreError};
+
+use super::{Case, Choice};
+use crate::io::CommandError;
+
+/// Most identities that an error lists.
+const CANDIDATES_MAX: usize = 10;
+
+/// The customer of a model that a name, fingerprint or key means for a decision. The inner error lists the candidates.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn customer(
+    store: &dyn Read,
+    model: &Model,
+    text: &str,
+    choice: Choice,
+) -> Result<Result<PublicKey, CommandError>, StoreError> {
+    let cases = Case::of_model(store, &model.owner, &model.name)?;
+    let customers: BTreeSet<PublicKey> = cases.iter().map(|case| case.subject.customer).collect();
+    let mut known = customers.clone();
+    known.extend(identity::identities(store)?);
+    let (text, mut found) = (text.trim(), Vec::new());
+    let (lowercase, is_key) = (text.to_lowercase(), PublicKey::is_fingerprint(text));
+    for key in known {
+        let fits = match is_key {
+            true => key.to_string().starts_with(&lowercase),
+            false => identity::name(store, &key)?.is_some_and(|name| name.to_lowercase() == lowercase),
+        };
+        found.extend(fits.then_some(key));
+    }
+    found.sort_by_key(|key| !customers.contains(key));
+    let has_customer = found.first().is_some_and(|key| customers.contains(key));
+    if has_customer && !matches!(choice, Choice::Grant { .. }) {
+        // A namesake that never asked must not delay a revocation.
+        found.retain(|key| customers.contains(key));
+    }
+    let name = &model.name;
+    let (code, problem) = match found.as_slice() {
+        [one] if is_key || has_customer => return Ok(Ok(*one)),
+        [] => {
+            let message = format!(
+                "no identity {text:?} is known to this node; use a name or fingerprint from `fieldmark access list {name}`"
+            );
+            return Ok(Err(CommandError::new("not-found", message)));
+        }
+        [_] => (
+            "not-found",
+            format!("no request for {name} has arrived from {text:?}"),
+        ),
+        _ => (
+            "ambiguous",
+            format!("{} identities are called {text:?}", found.len()),
+        ),
+    };
+    let mut candidates = Vec::new();
+    for key in found.iter().take(CANDIDATES_MAX) {
+        let label = fingerprinted(identity::name(store, key)?.as_deref(), key);
+        let state = if customers.contains(key) { "has" } else { "has not" };
+        candidates.push(format!("\n  {label} {state} requested it"));
+    }
+    let message = format!(
+        "{problem}; ask the customer for its fingerprint (`fieldmark identity show`), and use that in place of the name:{}",
+        candidates.concat()
+    );
+    Ok(Err(CommandError::new(code, message)))
+}

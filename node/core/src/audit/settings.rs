@@ -1,0 +1,89 @@
+//! Changes to the trust policy and the policy file, found by comparing them with what was logged last: `audit/trust` → the
+//! trust policy as JSON, `audit/policy` → the SHA-256 of the policy file, or nothing if there is none.
+
+use fieldmark_protocol::machine::{Column, Read, StoreError};
+use fieldmark_protocol::trust::TrustPolicy;
+
+use super::chain::{Appender, sha256};
+use super::entry::{Action, Cause, Entry};
+
+const TRUST: &[u8] = b"audit/trust";
+const POLICY: &[u8] = b"audit/policy";
+
+/// The settings files of a data directory.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Settings {
+    /// The trust policy; `None` leaves the logged one as it is, as an invalid file does.
+    pub trust: Option<TrustPolicy>,
+    /// The bytes of the policy file; `None` if there is none.
+    pub policy: Option<Vec<u8>>,
+}
+
+impl Settings {
+    /// Whether the log is up to date with them.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails.
+    pub fn are_logged(&self, store: &dyn Read) -> Result<bool, StoreError> {
+        let trust = logged_trust(store.get(Column::Meta, TRUST)?);
+        let policy = store.get(Column::Meta, POLICY)?.unwrap_or_default();
+        let is_same_trust = self.trust.as_ref().is_none_or(|now| *now == trust);
+        Ok(is_same_trust && policy == policy_hash(self.policy.as_deref()).as_bytes())
+    }
+}
+
+/// An unreadable value counts as empty, so that every trusted identity is logged again.
+fn logged_trust(value: Option<Vec<u8>>) -> TrustPolicy {
+    value
+        .and_then(|json| serde_json::from_slice(&json).ok())
+        .unwrap_or_default()
+}
+
+fn policy_hash(policy: Option<&[u8]>) -> String {
+    policy.map(sha256).unwrap_or_default()
+}
+
+pub(super) fn log_trust(log: &mut Appender<'_>, now: &TrustPolicy, cause: &Cause) -> Result<(), StoreError> {
+    let before = logged_trust(log.get(TRUST)?);
+    if before == *now {
+        return Ok(());
+    }
+    let lists = [
+        ("trusted aggregators", &before.aggregators, &now.aggregators),
+        ("trusted authors of Python models", &before.authors, &now.authors),
+        (
+            "authors whose releases run in trusted mode",
+            &before.models_by,
+            &now.models_by,
+        ),
+    ];
+    for (list, before, now) in lists {
+        for (change, identities) in [("removed from", before - now), ("added to", now - before)] {
+            if !identities.is_empty() {
+                let entry = Entry::new(Action::Trust, format!("{change} the {list}"));
+                log.append(entry.to(identities).cause(cause.clone()));
+            }
+        }
+    }
+    // Serialising plain owned data to memory has no way to fail.
+    log.set(TRUST, serde_json::to_vec(now).unwrap_or_default());
+    Ok(())
+}
+
+pub(super) fn log_policy(log: &mut Appender<'_>, policy: Option<&[u8]>) -> Result<(), StoreError> {
+    let (before, hash) = (log.get(POLICY)?.unwrap_or_default(), policy_hash(policy));
+    if before == hash.as_bytes() {
+        return Ok(());
+    }
+    let change = match policy {
+        None => "removed",
+        Some(_) if before.is_empty() => "created",
+        Some(_) => "changed",
+    };
+    let mut entry = Entry::new(Action::Policy, format!("policy.toml was {change}"));
+    entry.fields.id = policy.map(|_| hash.clone());
+    entry.fields.text = policy.map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    log.append(entry.cause(Cause::File));
+    log.set(POLICY, hash.into_bytes());
+    Ok(())
+}

@@ -1,0 +1,143 @@
+//! Field evidence as the marketplace pages show it: summaries, leaderboard headings, and interval plots.
+//!
+//! Each plot has the scores of one leaderboard or series, because scores of different leaderboards are not comparable.
+
+use fieldmark_api::boards::{Cell, Estimate};
+use fieldmark_api::marketplace::{FieldEvidence, LeaderboardSummary, OpenChallenge, UntrustedLeaderboards};
+use maud::{Markup, html};
+
+use crate::leaderboard::{Scale, axis, cell_values, interval};
+use crate::text::{self, Digits};
+use crate::{identity, phase};
+
+/// An estimate as a cell without a separate interval for the privacy noise.
+pub(crate) fn cell(estimate: &Estimate) -> Cell {
+    Cell {
+        score: Some(estimate.value),
+        lo: Some(estimate.lo),
+        hi: Some(estimate.hi),
+        noise_lo: None,
+        noise_hi: None,
+        conservative: false,
+        bound: false,
+        hidden: None,
+    }
+}
+
+/// `0.87 [0.84, 0.90]`
+fn score(cell: &Cell, digits: Digits) -> Markup {
+    html! {
+        @if let (Some(score), Some(lo), Some(hi)) = (cell.score, cell.lo, cell.hi) {
+            span.score { strong { (digits.score(score)) } " " span.interval { (digits.interval(lo, hi)) } }
+        } @else if cell.hidden.is_some() { span.none { "too few records" } }
+        @else { span.none { (digits.cell(cell)) } }
+    }
+}
+
+/// A release's result on one leaderboard. It names the leaderboard unless a heading above does.
+pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Markup {
+    let (board, field) = (&evidence.leaderboard, cell(&evidence.score));
+    let digits = Digits::for_cells([&field].into_iter());
+    html! {
+        div.evidence {
+            p {
+                strong.nobreak { "Rank " (evidence.rank_text()) }
+                @if !is_under_heading { " on " a href={ "/challenges/" (board.id) } { (board.name) } }
+            }
+            p { (board.metric_label) " " (score(&field, digits)) }
+            @if let Some(worst) = &evidence.worst_slice {
+                p.meta { "Worst slice: " bdi { (worst.name) } " " span.nobreak { (digits.cell(&cell(&worst.score))) } }
+            }
+            @if let Some(origin) = &evidence.origin { p.meta { (origin) } }
+            @if !is_under_heading { p.meta { (basis(board)) " · by " bdi { (board.operator.label()) } } }
+        }
+    }
+}
+
+/// Who contributed, and when.
+fn basis(board: &LeaderboardSummary) -> Markup {
+    html! {
+        (text::plural(board.contributors, "contributor"))
+        @if board.open_to_anyone {
+            " " abbr.badge.warn title="Anyone could contribute, so all contributors may be one party." { "open to anyone" }
+        }
+        @if board.in_production { " · production traffic" }
+        " · " (text::day(board.released_at_ms))
+    }
+}
+
+/// The lines below a leaderboard's heading.
+pub(crate) fn about(board: &LeaderboardSummary) -> Markup {
+    html! {
+        p.meta {
+            (board.metric_label) " · " (text::plural(board.models as u64, "model")) " · " (basis(board))
+            @if board.windows > 1 { " · window " (board.window) " of " (board.windows) }
+        }
+        p.meta { "Created by " (identity::byline(&board.operator)) }
+    }
+}
+
+/// Labelled scores with their confidence intervals, on a common axis.
+pub(crate) fn plot(rows: &[(Markup, Cell)]) -> Markup {
+    let cells = || rows.iter().map(|(_, cell)| cell);
+    let (scale, digits) = (
+        Scale::over(cells().flat_map(cell_values)),
+        Digits::for_cells(cells()),
+    );
+    html! {
+        ul.forest {
+            li.ruler aria-hidden="true" { div.plot { (axis(&scale)) } }
+            @for (label, cell) in rows {
+                li {
+                    div.what { (label) }
+                    div.number { (score(cell, digits)) }
+                    div.plot {
+                        svg width="100%" height="28" aria-hidden="true" {
+                            @for x in scale.ticks().into_iter().map(|tick| scale.at(tick)) {
+                                line.grid x1=(x) x2=(x) y1="0" y2="28" {}
+                            }
+                            (interval(&scale, cell, 14, 10))
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Says how many leaderboards were left out, and whose aggregators the node does not trust.
+pub(crate) fn untrusted(untrusted: &UntrustedLeaderboards) -> Markup {
+    html! {
+        @if untrusted.count > 0 {
+            aside.notices {
+                p {
+                    "Not shown: " (text::plural(untrusted.count as u64, "leaderboard"))
+                    " with aggregators that this node does not trust. See " a href="/challenges" { "all challenges" } "."
+                }
+                ul { @for aggregator in &untrusted.aggregators { li { (identity::byline(aggregator)) } } }
+                @if let Some(command) = &untrusted.command { p { "To trust them: " code.typed { (command) } } }
+            }
+        }
+    }
+}
+
+/// Challenges that accept reports now or will later.
+pub(crate) fn open_challenges(challenges: &[OpenChallenge]) -> Markup {
+    html! {
+        ul.challenges {
+            @for OpenChallenge { challenge, operator, trusted } in challenges {
+                li {
+                    a href={ "/challenges/" (challenge.id) } { (challenge.name) } " "
+                    (phase::stage(challenge.stage, &challenge.phase))
+                    @if !trusted { " " span.badge.warn { "committee not trusted" } }
+                    @if !challenge.scenario.is_empty() { p.summary { (challenge.scenario) } }
+                    p.meta {
+                        (text::plural(challenge.models as u64, "model")) " · " span.nobreak { "ε = " (challenge.epsilon) }
+                        " · " (text::time(challenge.opens_at_ms)) " to " (text::time(challenge.closes_at_ms))
+                    }
+                    p.meta { "Created by " (identity::byline(operator)) }
+                }
+            }
+        }
+    }
+}

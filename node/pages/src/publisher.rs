@@ -1,0 +1,65 @@
+//! A publisher's page: what distinguishes it from identities of the same name, and its models.
+
+use fieldmark_api::marketplace::{Publisher, PublisherOverview};
+use fieldmark_api::releases::Search;
+use maud::{Markup, html};
+
+use crate::layout::{Document, PageHost, Section};
+use crate::view::Site;
+use crate::{catalogue, identity, text};
+
+/// The page of one identity.
+#[must_use]
+pub fn publisher(site: Site, page: &PublisherOverview) -> Markup {
+    let publisher = &page.publisher;
+    let name = publisher.name.as_deref().filter(|name| !name.is_empty());
+    let releases = catalogue::address(&Search {
+        author: publisher.fingerprint.clone(),
+        ..Search::default()
+    });
+    let body = html! {
+        p.eyebrow { "Publisher" }
+        h1 { bdi { (name.unwrap_or("Unnamed identity")) } }
+        p { code { (publisher.fingerprint) } " " (identity::standing(publisher)) }
+        @if !page.about.is_empty() { blockquote.about { (page.about) } }
+        @if !page.namesakes.is_empty() {
+            div.banner.namesakes {
+                p { strong { "Other identities have the same or a similar name." } " Compare the fingerprint." }
+                ul { @for namesake in &page.namesakes { li { (identity::byline(namesake)) } } }
+            }
+        }
+        (facts(publisher))
+        section aria-labelledby="models" {
+            h2 #models { "Models" }
+            @if page.release_count == 0 { p.note { "This node knows no release by this identity." } } @else {
+                p.meta {
+                    (text::plural(page.model_count as u64, "model"))
+                    @if page.models.len() < page.model_count { ", showing " (page.models.len()) }
+                    " · " a href=(releases) { "Search its " (text::plural(page.release_count as u64, "release")) }
+                }
+            }
+            (catalogue::entries(&page.models, false))
+        }
+    };
+    Document::fixed(&publisher.label(), PageHost::Site(site, Section::Models), body)
+}
+
+fn facts(publisher: &Publisher) -> Markup {
+    html! {
+        dl.facts {
+            div { dt { "First seen by this node" } dd { (identity::first_seen(publisher)) } }
+            div.wide {
+                dt { "Endorsed by" }
+                @if publisher.endorsed_by.is_empty() { dd { "nobody" } }
+                @for endorser in &publisher.endorsed_by {
+                    dd {
+                        (identity::endorser_name(endorser)) " as " bdi { (endorser.role) } " "
+                        @if !endorser.trusted { span.badge.warn { "endorser not trusted" } }
+                        @else if !endorser.is_you { span.badge.good { "trusted by you" } }
+                    }
+                }
+            }
+            div.wide { dt { "Identity" } dd { code.hash { (publisher.identity) } } }
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Reads `policy.toml`. It is read at each use, so an edit needs no restart.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_node_core::company_policy::{CompanyPolicy, POLICY_FILE, Subject};
+use fieldmark_protocol::PublicKey;
+use fieldmark_results::CommandError;
+
+use super::{Home, HomeError, files};
+
+/// The policy of a data directory. Without the file, or the directory, everything is allowed.
+#[must_use]
+pub fn read_policy(dir: &Path) -> CompanyPolicy {
+    let path = dir.join(POLICY_FILE);
+    let shown = path.display().to_string();
+    // A link to a central policy whose target is missing must not count as "no policy".
+    if matches!(path.symlink_metadata(), Err(error) if error.kind() == ErrorKind::NotFound) {
+        return CompanyPolicy::parse(&shown, "");
+    }
+    let cause = match files::read_text(&path) {
+        Ok(text) => return CompanyPolicy::parse(&shown, &text),
+        Err(HomeError::Damaged { detail, .. }) => detail,
+        Err(HomeError::Io { source, .. }) => format!("cannot read the file: {source}"),
+        Err(_) => "cannot read the file: permission denied".to_owned(),
+    };
+    CompanyPolicy::unreadable(&shown, cause)
+}
+
+/// Checks releases against the current policy of a data directory.
+#[derive(Debug, Clone)]
+pub struct PolicyGate {
+    dir: PathBuf,
+    identity: PublicKey,
+}
+
+impl PolicyGate {
+    /// # Errors
+    /// `policy`, naming the rule that forbids the release.
+    pub fn check(&self, view: &ReleaseView) -> Result<(), CommandError> {
+        read_policy(&self.dir).allows(&Subject::release(view, &self.identity))
+    }
+}
+
+impl Home {
+    /// What checks releases against this directory's policy.
+    #[must_use]
+    pub fn policy_gate(&self) -> PolicyGate {
+        PolicyGate {
+            dir: self.path.clone(),
+            identity: self.identity.public(),
+        }
+    }
+}
