@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use fieldmark_blobs::{BlobEndpoint, BlobServer, Carrier};
 use fieldmark_fl::seal;
+use fieldmark_ledger::index;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_libp2p::{Command, Multiaddr, NetConfig, scope_of};
 use fieldmark_node_core::context::{Keys, Policy};
@@ -15,7 +16,7 @@ use fieldmark_node_core::peers::Connections;
 use fieldmark_node_core::{NodeCore, NodeOptions};
 use fieldmark_package::{Progress, RunnerBuilder};
 use fieldmark_protocol::address::Roles;
-use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::machine::{Store as _, StoreError};
 use fieldmark_store::{BlobStore, StoreConfig};
 use fieldmark_supervisor::{Isolation, SupervisorConfig};
 use tokio::net::TcpListener;
@@ -143,6 +144,10 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     let home = Arc::new(home);
     let _occupied = home.occupy()?;
     let mut store = home.open_ledger()?;
+    // After an upgrade, the indexes must be complete before the API and the search index read them.
+    for batch in index::renew(&store)? {
+        store.commit(&batch)?;
+    }
     // A node that was killed left its own.
     home.remove_api_address()?;
     let (inputs, input_queue) = mpsc::channel(core_thread::INPUTS_MAX);
