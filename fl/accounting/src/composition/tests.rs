@@ -86,6 +86,16 @@ fn parameters_out_of_range_are_refused() {
     assert!(Mechanism::<AddRemove>::discrete_laplace(1.0, 0).is_err());
 }
 
+#[test]
+fn a_loose_bound_of_discrete_noise_is_still_valid() {
+    // The exact value, from convolving the three possible losses 21 times.
+    let exact = 17.437_595;
+    let noise = Mechanism::<AddRemove>::discrete_laplace(1.0 / 0.420_522_392_660_550_4, 2).unwrap();
+    let bound = Composition::new().and(noise, 21).epsilon(delta(5e-6));
+    assert!(bound.floor.unwrap() <= exact, "{bound:?}");
+    assert!((exact..exact * 1.001).contains(&bound.epsilon), "{bound:?}");
+}
+
 /// Any mechanism under add or remove, from small numbers.
 fn any_mechanism() -> impl Strategy<Value = Mechanism<AddRemove>> {
     prop_oneof![
@@ -112,14 +122,14 @@ proptest! {
         let one = Composition::new().and(a, n);
         let other = Composition::new().and(b, m);
         let both = one.clone().and(b, m);
-        let slack = 1.0 + 3e-4;
-        let whole = both.epsilon(small).epsilon;
-        prop_assert!(one.epsilon(small).epsilon <= whole * slack + 1e-6);
+        // Upper bounds differ in tightness, so the smaller side is represented by its lower bound.
+        let (part, whole) = (one.epsilon(small), both.epsilon(small).epsilon);
+        let relaxed = both.epsilon(double).floor.unwrap();
+        prop_assert!(part.floor.unwrap() <= whole + 1e-6);
         // (ε₁, δ) and (ε₂, δ) give (ε₁ + ε₂, 2δ).
-        let sum = one.epsilon(small).epsilon + other.epsilon(small).epsilon;
-        prop_assert!(both.epsilon(double).epsilon <= sum * slack + 1e-6);
+        prop_assert!(relaxed <= part.epsilon + other.epsilon(small).epsilon + 1e-6);
         // A larger δ needs no larger ε.
-        prop_assert!(both.epsilon(double).epsilon <= whole * slack + 1e-6);
+        prop_assert!(relaxed <= whole + 1e-6);
     }
 
     #[test]
