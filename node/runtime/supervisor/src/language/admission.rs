@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::LanguageRelease;
 use super::server::{Reply, Server, Trouble};
@@ -17,6 +17,8 @@ use crate::FailureCode;
 
 /// The server's message when its context overflows.
 const OVERFLOW: &str = "Context size has been exceeded";
+/// The shortest completion request.
+const SHORTEST: &[u8] = br#"{"prompt":".","n_predict":0}"#;
 
 /// The context of one server.
 #[derive(Debug)]
@@ -36,6 +38,8 @@ pub(super) struct Demand {
     pub(super) sequences: u32,
     /// Tokens that each response can have before the context is full; at least 1.
     pub(super) room: u32,
+    /// Responses to each prompt; at least 1.
+    pub(super) choices: u32,
 }
 
 #[derive(Deserialize)]
@@ -89,6 +93,7 @@ impl Admission {
             prompt,
             sequences,
             room,
+            choices,
         })
     }
 
@@ -107,16 +112,39 @@ impl Admission {
         body: Bytes,
         tokens: u32,
     ) -> Result<Reply<'a>, Trouble> {
-        let post = |tokens: u32, body: Bytes| async move {
-            let reserved = Arc::clone(&self.free).acquire_many_owned(tokens.min(self.context));
-            let reserved = reserved.await.map_err(|_| Trouble::Broken)?;
-            server.post_reserved(path, body, Some(reserved)).await
-        };
-        match post(tokens, body.clone()).await {
+        let reserved = self.reserve(tokens).await?;
+        match server.post_reserved(path, body.clone(), Some(reserved)).await {
             // A slot keeps its previous prompt until it starts on the next one, which no reservation covers.
-            Err(Trouble::Refused(_, why)) if why.starts_with(OVERFLOW) => post(self.context, body).await,
+            Err(Trouble::Refused(_, why)) if why.starts_with(OVERFLOW) => {
+                self.post_alone(server, path, body).await
+            }
             outcome => outcome,
         }
+    }
+
+    /// Waits until the whole context is free, empties the slots, and posts the request.
+    ///
+    /// A request for several choices needs this. Its additional slots keep their previous prompts until its own has been
+    /// processed. If the server then has to split a batch, it copies an incomplete prompt to them and fails every running request.
+    pub(super) async fn post_alone<'a>(
+        &self,
+        server: &'a Server,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Reply<'a>, Trouble> {
+        let reserved = self.reserve(self.context).await?;
+        // Starting any completion moves the prompts of idle slots to the server's cache. An embedding model rejects it.
+        match server.post("/completion", Bytes::from_static(SHORTEST)).await {
+            Ok(mut reply) => drop(reply.whole().await?),
+            Err(Trouble::Refused(..)) => {}
+            Err(trouble) => return Err(trouble),
+        }
+        server.post_reserved(path, body, Some(reserved)).await
+    }
+
+    async fn reserve(&self, tokens: u32) -> Result<OwnedSemaphorePermit, Trouble> {
+        let reserved = Arc::clone(&self.free).acquire_many_owned(tokens.min(self.context));
+        reserved.await.map_err(|_| Trouble::Broken)
     }
 }
 

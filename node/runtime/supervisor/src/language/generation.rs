@@ -207,7 +207,10 @@ impl Generation<'_> {
         // `n_predict` overrides `max_tokens` and `max_completion_tokens`.
         let body = with_fields(body, [("n_predict", limit.into())]);
         let (path, tokens) = (self.endpoint.path(), demand.tokens(limit));
-        let reply = self.admission.post(self.server, path, body, tokens).await?;
+        let reply = match demand.choices {
+            1 => self.admission.post(self.server, path, body, tokens).await?,
+            _ => self.admission.post_alone(self.server, path, body).await?,
+        };
         Ok(Reading::new(reply, self.status))
     }
 

@@ -139,6 +139,22 @@ async fn requests_that_together_exceed_the_context_wait_and_one_that_never_fits_
 }
 
 #[tokio::test]
+async fn several_choices_fit_although_every_slot_holds_an_earlier_prompt() {
+    let Some(fixture) = Fixture::start().await else {
+        return;
+    };
+    let prompts: Vec<_> = (0..SLOTS).map(|slot| vec![100 + slot; 52]).collect();
+    let earlier = json!({ "prompt": prompts, "max_tokens": 7, "ignore_eos": true });
+    fixture.request(&earlier).await.unwrap();
+    let body = chat(150, json!({ "max_tokens": 7, "n": SLOTS, "stream": true }));
+    let events = fixture.request(&body).await.unwrap();
+    assert_eq!(
+        strings(&events, "/choices/0/finish_reason").collect::<Vec<_>>(),
+        ["length"; SLOTS as usize]
+    );
+}
+
+#[tokio::test]
 async fn concurrent_responses_without_a_limit_may_each_fill_the_context() {
     let Some(fixture) = Fixture::start().await else {
         return;
