@@ -13,70 +13,38 @@
 
 mod audit;
 mod case;
+mod commands;
 mod customer;
 pub(crate) mod earned;
 mod inbox;
+mod machine;
 mod outbox;
 pub mod view;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 pub use fieldmark_api::access::Standing;
-use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::catalogue::{self, Model, ReleaseView};
 use fieldmark_ledger::identity;
+use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::access::{Acceptance, Body, Content, Decision, Statement};
 pub use fieldmark_protocol::access::{Basis, Claim, Outcome, ReportProof, Request, Subject};
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
-use fieldmark_protocol::{PublicKey, Record, RecordId, wire};
 
 use crate::context::{CommandResult, Context, refuse};
-use crate::io::{CommandError, InboundId, Reply};
+use crate::io::Reply;
 use crate::own_log;
 
 pub use case::{Case, LICENSES_MAX};
+pub(crate) use commands::command;
+pub use commands::{Choice, Command, undecidable};
 pub use customer::customer;
 pub use earned::challenges::operator_role;
 pub use inbox::{
     CLAIMS_MAX, CUSTOMERS_MAX, PENDING_MAX, PENDING_MS, REQUESTS_MAX, REQUESTS_WINDOW_MS, STATEMENTS_MAX,
 };
-
-/// Time between two polls of this identity's own cases and of deferred decisions, in milliseconds.
-pub const POLL_MS: u64 = 1_000;
-/// Most automatic denials in [`REQUESTS_WINDOW_MS`]. Each enters the audit log; further requests wait for theirs.
-pub const DENIALS_MAX: u32 = 200;
-/// Most deferred decisions that are tried again in one poll.
-const RETRIES_MAX: usize = 32;
-
-/// A user's command.
-#[derive(Debug, Clone)]
-pub enum Command {
-    /// Accept a release's licence and request access to its model.
-    Request {
-        release: RecordId,
-        message: String,
-        /// The task of a challenge that names the model, for access until its window closes.
-        challenge: Option<RecordId>,
-    },
-    /// Grant, deny or revoke a customer's access to a release's model.
-    Decide {
-        release: RecordId,
-        customer: PublicKey,
-        choice: Choice,
-        reason: String,
-    },
-}
-
-/// A publisher's manual decision.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Choice {
-    /// Grant access for this many milliseconds from now, in place of any earlier grant.
-    Grant {
-        duration_ms: u64,
-    },
-    Deny,
-    Revoke,
-}
+pub(crate) use machine::Grants;
+pub use machine::{DENIALS_MAX, POLL_MS};
 
 /// The automatic decision on a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -276,287 +244,4 @@ fn save(ctx: &mut Context<'_>, case: &Case) {
     // Subscribers have news.
     ctx.shared.ledger_revision += 1;
     ctx.shared.access_changed.insert(case.subject.clone());
-}
-
-/// Carries out a user's command.
-pub(crate) fn command(ctx: &mut Context<'_>, command: Command) -> CommandResult {
-    let (Command::Request { release, .. } | Command::Decide { release, .. }) = command;
-    let Some(view) = catalogue::release(&ctx.view, &release)? else {
-        return refuse(
-            "not-found",
-            format!("release {} not found on this node", release.short()),
-        );
-    };
-    if let Some(why) = own_log::silence(ctx)? {
-        return refuse("refused", why);
-    }
-    match command {
-        Command::Request {
-            message, challenge, ..
-        } => request_by_user(ctx, &view, &message, challenge),
-        Command::Decide {
-            customer,
-            choice,
-            reason,
-            ..
-        } => match undecidable(&ctx.view, &ctx.identity(), &view)? {
-            Some(error) => Ok(Err(error)),
-            None => decide_by_user(ctx, &subject(&view, customer), choice, &reason),
-        },
-    }
-}
-
-fn request_by_user(
-    ctx: &mut Context<'_>,
-    view: &ReleaseView,
-    message: &str,
-    challenge: Option<RecordId>,
-) -> CommandResult {
-    let label = view.label();
-    let is_granted = match standing(&ctx.view, ctx.now, &ctx.identity(), view)? {
-        Standing::Public | Standing::Mirror | Standing::Publisher => {
-            let message = format!("you need no grant for {label}; download it with `fieldmark pull {label}`");
-            return refuse("conflict", message);
-        }
-        Standing::Granted { .. } | Standing::LicenseNotAccepted { .. } => true,
-        _ => false,
-    };
-    let limit = fieldmark_protocol::access::MESSAGE_BYTES_MAX;
-    if let Err(error) = fieldmark_protocol::text::free("the message", message, limit) {
-        return refuse("invalid", error.to_string());
-    }
-    if let Some(task) = challenge {
-        return earned::challenges::request(ctx, view, message, task);
-    }
-    if let Err(error) = accept_license(ctx, view)? {
-        return Ok(Err(error));
-    }
-    let case = Case::load(&ctx.view, &subject(view, ctx.identity()))?;
-    let is_repeated = |(_, known): (_, &Request)| known.claim.is_none() && known.message == message;
-    // With a grant, only a new message asks for something, such as an extension.
-    if is_granted && (message.is_empty() || case.requests().any(is_repeated)) {
-        return Ok(Ok(done()));
-    }
-    request(ctx, view, message, None)
-}
-
-/// Why the identity `me` cannot decide who has access to a release's model, if it cannot.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn undecidable(
-    store: &dyn Read,
-    me: &PublicKey,
-    view: &ReleaseView,
-) -> Result<Option<CommandError>, StoreError> {
-    let name = &view.release.name;
-    Ok(if view.author != *me {
-        let owner = fingerprinted(view.author_name.as_deref(), &view.author);
-        let message = format!("only the publisher of {name}, {owner}, decides who has access to it");
-        Some(CommandError::new("refused", message))
-    } else if releases(store, &subject(view, *me))?.is_empty() {
-        let message =
-            format!("{name} is public; to restrict a new version, publish it with --access request");
-        Some(CommandError::new("conflict", message))
-    } else {
-        None
-    })
-}
-
-fn decide_by_user(ctx: &mut Context<'_>, subject: &Subject, choice: Choice, reason: &str) -> CommandResult {
-    let (name, customer) = (&subject.model, subject.customer.fingerprint());
-    if subject.customer == subject.owner {
-        return refuse("invalid", format!("your own nodes always have access to {name}"));
-    }
-    let case = Case::load(&ctx.view, subject)?;
-    let outcome = match choice {
-        Choice::Grant { duration_ms } => Outcome::Grant {
-            until_ms: ctx.now.saturating_add(duration_ms),
-        },
-        // Signed even without a known grant: this node may not have heard of one.
-        Choice::Revoke => Outcome::Revocation,
-        Choice::Deny if case.is_pending() => Outcome::Denial,
-        Choice::Deny if case.is_blocked() => return Ok(Ok(done())),
-        Choice::Deny => {
-            let message = format!(
-                "{customer} has no pending request for {name}; end a grant with `fieldmark access revoke {name} {customer}`"
-            );
-            return refuse("conflict", message);
-        }
-    };
-    decide(ctx, case, (outcome, Basis::Manual), reason)
-}
-
-/// What the state machine keeps in memory of a case.
-#[derive(Debug, Clone, Copy, Default)]
-struct Summary {
-    is_pending: bool,
-    /// Whether this identity signed nothing in it but automatic denials.
-    is_unsolicited: bool,
-    /// When it last changed, or the node started.
-    changed_at: u64,
-    /// Start of the current window of [`REQUESTS_WINDOW_MS`], and the new requests received in it without and with a claim.
-    requests: (u64, [u32; 2]),
-}
-
-/// The state machine.
-#[derive(Debug, Default)]
-pub(crate) struct Grants {
-    cases: BTreeMap<Subject, Summary>,
-    /// Cases in which this identity is the customer.
-    own: BTreeSet<Subject>,
-    /// Cases whose automatic decision is deferred.
-    deferred: BTreeSet<Subject>,
-    /// The last of them that was tried again.
-    retried: Option<Subject>,
-    /// Start of the current window of [`REQUESTS_WINDOW_MS`], and the automatic denials signed in it.
-    denials: (u64, u32),
-    outbox: outbox::Outbox,
-    polled_at: u64,
-}
-
-impl Grants {
-    pub(crate) fn start(ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        let cases = Case::all(&ctx.view)?;
-        ctx.shared.access_changed = cases.into_iter().map(|case| case.subject).collect();
-        Ok(())
-    }
-
-    pub(crate) fn connected(&mut self, peer: PublicKey) {
-        self.outbox.connected(peer);
-    }
-
-    pub(crate) fn stored(&mut self, record: &Record) {
-        self.outbox.stored(record);
-    }
-
-    pub(crate) fn received(
-        &mut self,
-        ctx: &mut Context<'_>,
-        (peer, inbound): (PublicKey, InboundId),
-        statements: wire::AccessStatements,
-    ) -> Result<(), StoreError> {
-        inbox::receive(ctx, &mut self.cases, (peer, inbound), statements)
-    }
-
-    pub(crate) fn responded(
-        &mut self,
-        ctx: &mut Context<'_>,
-        (peer, serial): (PublicKey, u64),
-        body: Option<wire::rpc_response::Body>,
-    ) -> Result<(), StoreError> {
-        self.outbox.responded(ctx, (peer, serial), body)
-    }
-
-    pub(crate) fn tick(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        if self.cases.is_empty() && ctx.shared.access_changed.is_empty() {
-            return Ok(());
-        }
-        if ctx.now.abs_diff(self.polled_at) >= POLL_MS {
-            self.polled_at = ctx.now;
-            if own_log::silence(ctx)?.is_none() {
-                self.poll(ctx)?;
-            }
-        }
-        while let Some(subject) = ctx.shared.access_changed.pop_first() {
-            let case = Case::load(&ctx.view, &subject)?;
-            if case.statements().is_empty() {
-                self.deferred.remove(&subject);
-                self.outbox.forget(|_, evicted| *evicted == subject);
-                continue;
-            }
-            summarise(ctx, self.cases.entry(subject.clone()).or_default(), &case);
-            if subject.customer == ctx.identity() {
-                self.own.insert(subject);
-            }
-            self.outbox.plan(ctx, &case)?;
-            self.answer(ctx, &case)?;
-        }
-        self.outbox.tick(ctx)
-    }
-
-    fn poll(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
-        let (later, earlier): (Vec<_>, Vec<_>) = self
-            .deferred
-            .iter()
-            .partition(|it| Some(*it) > self.retried.as_ref());
-        let due: Vec<Subject> = later
-            .into_iter()
-            .chain(earlier)
-            .take(RETRIES_MAX)
-            .cloned()
-            .collect();
-        self.retried = due.last().cloned();
-        for subject in due {
-            self.deferred.remove(&subject);
-            let case = Case::load(&ctx.view, &subject)?;
-            self.answer(ctx, &case)?;
-        }
-        for subject in &self.own {
-            let case = Case::load(&ctx.view, subject)?;
-            if case.is_pending() {
-                // The publisher may be unable to dial this node with its decision.
-                outbox::reach_any(ctx, &subject.owner)?;
-            }
-        }
-        self.outbox.dial(ctx)
-    }
-
-    /// On a publisher's node, makes the first automatic decision that is due. That changes the case, which brings it here again.
-    fn answer(&mut self, ctx: &mut Context<'_>, case: &Case) -> Result<(), StoreError> {
-        if case.subject.owner != ctx.identity() {
-            return Ok(());
-        }
-        if ctx.now.abs_diff(self.denials.0) >= REQUESTS_WINDOW_MS {
-            self.denials = (ctx.now, 0);
-        }
-        for (_, request) in case.unanswered() {
-            let verdict = match &request.claim {
-                _ if own_log::silence(ctx)?.is_some() => Verdict::Later,
-                _ if !case.is_blocked() => earned::decide(ctx, case, request)?,
-                None => Verdict::Manual,
-                Some(_) => Verdict::Deny("the publisher denied or revoked your access".to_owned()),
-            };
-            let signed = match verdict {
-                Verdict::Manual => continue,
-                Verdict::Later => None,
-                Verdict::Grant { until_ms } => grant(ctx, &case.subject, request.basis(), until_ms)?.ok(),
-                Verdict::Deny(_) if self.denials.1 >= DENIALS_MAX => None,
-                Verdict::Deny(reason) => {
-                    self.denials.1 += 1;
-                    decide(ctx, case.clone(), (Outcome::Denial, request.basis()), &reason)?.ok()
-                }
-            };
-            if signed.is_some() {
-                break;
-            }
-            self.deferred.insert(case.subject.clone());
-        }
-        Ok(())
-    }
-
-    pub(crate) fn deadline(&self, ctx: &Context<'_>) -> u64 {
-        if !ctx.shared.access_changed.is_empty() {
-            return ctx.now;
-        }
-        let polls = !self.own.is_empty() || !self.deferred.is_empty() || self.outbox.is_waiting();
-        let poll = self.polled_at.saturating_add(POLL_MS);
-        self.outbox.deadline(ctx).min(if polls { poll } else { u64::MAX })
-    }
-}
-
-fn summarise(ctx: &Context<'_>, summary: &mut Summary, case: &Case) {
-    summary.is_pending = case.is_pending();
-    summary.is_unsolicited = !case
-        .statements()
-        .iter()
-        .any(|s| is_commitment(s, &ctx.identity()));
-    summary.changed_at = ctx.now;
-}
-
-/// Whether `me` signed a statement that must be kept. Any stranger can cause an automatic denial.
-fn is_commitment(statement: &Statement, me: &PublicKey) -> bool {
-    let content = statement.content();
-    let is_automatic_denial = matches!(&content.body, Body::Decision(it) if it.outcome == Outcome::Denial && it.basis != Basis::Manual);
-    content.signer() == *me && !is_automatic_denial
 }

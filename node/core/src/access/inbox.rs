@@ -10,8 +10,9 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{Kind, PublicKey, wire};
 
+use super::Case;
+use super::machine::{Summary, is_commitment, summarise};
 use super::outbox::{confirmations, is_for_mirrors};
-use super::{Case, Summary};
 use crate::context::Context;
 use crate::io::InboundId;
 use crate::rpc::RefusalCode;
@@ -128,7 +129,7 @@ impl Arrival<'_> {
             return Ok(all(&statements, "invalid signature"));
         }
         statements.retain(|(_, s)| self.case.lacks(s) && (parties.contains(&me) || is_for_mirrors(s)));
-        let is_ours = statements.iter().any(|(_, s)| super::is_commitment(s, &me));
+        let is_ours = statements.iter().any(|(_, s)| is_commitment(s, &me));
         let is_new = !cases.contains_key(&subject);
         let has_decision = statements
             .iter()
@@ -157,7 +158,7 @@ impl Arrival<'_> {
                 cases.remove(&replaced);
                 evict(ctx, replaced)?;
             }
-            super::summarise(ctx, &mut summary, &self.case);
+            summarise(ctx, &mut summary, &self.case);
             cases.insert(subject, summary);
             super::save(ctx, &self.case);
         }
