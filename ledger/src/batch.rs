@@ -4,8 +4,8 @@
 //! ([`crate::effect`]); of several records of one kind the first in log order. A Transcript counts as it
 //! is. A ShareCommitment counts when it cites the Transcript that all k seats agree on and that reaches
 //! the task's minimum batch. An AggregateShare counts when it opens its seat's commitment. An Aggregate
-//! counts when a seat signed it and it cites exactly the k shares in committee order: a stranger cannot
-//! void a batch. An Abort counts while no share does.
+//! counts when a seat signed it and it cites exactly the k shares in committee order: it is only
+//! compared with the sum. An Abort counts while no share does. A complete result survives the end of a seat's log (`retained.rs`).
 //!
 //! The sum itself is computed elsewhere, from the shares: this package knows no field arithmetic.
 
@@ -25,6 +25,7 @@ use crate::tasks::{TaskView, task_view};
 
 mod contradictions;
 mod ending;
+pub(crate) mod retained;
 
 pub use contradictions::Contradiction;
 pub use ending::{Ending, ending, endings};
@@ -48,8 +49,6 @@ pub enum Phase {
     Released,
     /// Ended before any share was public.
     Aborted,
-    /// All k shares are public, and seats published aggregates that differ.
-    Void,
     /// Two Transcripts differ.
     Disagreement,
 }
@@ -72,6 +71,19 @@ pub struct Seat {
     pub commitment: Option<BatchRecord<ShareCommitment>>,
     /// Its AggregateShare, if it counts.
     pub share: Option<BatchRecord<AggregateShare>>,
+    /// Whether its share lies beyond the end of its log, because its key was revoked or its log forked.
+    pub is_displaced: bool,
+}
+
+impl Seat {
+    /// Ids of its Transcript, ShareCommitment and AggregateShare, as far as they count.
+    pub fn records(&self) -> impl Iterator<Item = RecordId> {
+        let transcript = self.transcript.as_ref().map(|held| held.id);
+        let commitment = self.commitment.as_ref().map(|held| held.id);
+        [transcript, commitment, self.share.as_ref().map(|held| held.id)]
+            .into_iter()
+            .flatten()
+    }
 }
 
 /// A batch as this node sees it.
@@ -127,6 +139,25 @@ impl BatchView {
         } else {
             self.seats.iter().map(part).collect()
         }
+    }
+
+    /// The records of all seats, as a cosignature lists them.
+    #[must_use]
+    pub fn records(&self) -> Vec<RecordId> {
+        self.seats.iter().flat_map(Seat::records).collect()
+    }
+
+    /// Whether the result has a share from beyond the end of a log.
+    #[must_use]
+    pub fn is_displaced(&self) -> bool {
+        self.seats.iter().any(|seat| seat.is_displaced)
+    }
+
+    /// Whether seats published aggregates that differ. The result follows from the shares all the same.
+    #[must_use]
+    pub fn aggregates_differ(&self) -> bool {
+        let first = self.aggregates.first();
+        first.is_some_and(|first| self.aggregates.iter().any(|other| other.value != first.value))
     }
 
     /// Whether any share is public.
@@ -191,6 +222,7 @@ pub(crate) fn view(effects: &Effects<'_>, task: &TaskView) -> Result<BatchView, 
             transcript,
             commitment: None,
             share: None,
+            is_displaced: false,
         });
     }
     view.agreed = agreed(&view, &task.task);
@@ -204,6 +236,12 @@ pub(crate) fn view(effects: &Effects<'_>, task: &TaskView) -> Result<BatchView, 
         }
         view.seats = seats;
     }
+    if view.shares().is_none()
+        && let Some(seats) = retained::certified_seats(effects, task.id)?
+    {
+        view.seats = seats;
+        view.agreed = agreed(&view, &task.task);
+    }
     view.aggregates = aggregates(effects, &view)?;
     view.aborts = aborts(effects, task)?;
     view.contradictions = contradictions::contradictions(effects, &view)?;
@@ -215,9 +253,12 @@ pub(crate) fn view(effects: &Effects<'_>, task: &TaskView) -> Result<BatchView, 
 fn agreed(view: &BatchView, task: &Task) -> Option<ContentHash> {
     let transcripts = view.transcripts()?;
     let first = transcripts.first()?;
-    let enough = first.value.count >= task.reports_needed();
-    let drawn = first.value.group_seed.is_some() == task.has_groups();
-    (enough && drawn && transcripts.iter().all(|t| t.value == first.value)).then(|| first.value.digest())
+    let is_common = transcripts.iter().all(|t| t.value == first.value);
+    (is_common && is_releasable(&first.value, task)).then(|| first.value.digest())
+}
+
+fn is_releasable(transcript: &Transcript, task: &Task) -> bool {
+    transcript.count >= task.reports_needed() && transcript.group_seed.is_some() == task.has_groups()
 }
 
 fn commitment(
@@ -265,21 +306,23 @@ fn first<T>(
     kind: Kind,
     pick: impl Fn(Body) -> Option<T>,
 ) -> Result<Option<BatchRecord<T>>, StoreError> {
-    Ok(of_seat(effects, view.batch, aggregator, kind, pick)?
-        .into_iter()
-        .next())
+    Ok(of_seat(effects, view, aggregator, kind, pick)?.into_iter().next())
 }
 
 /// Records of one seat's node that count and that `pick` takes, in log order.
 fn of_seat<T>(
     effects: &Effects<'_>,
-    batch: BatchId,
+    view: &BatchView,
     aggregator: &Aggregator,
     kind: Kind,
     pick: impl Fn(Body) -> Option<T>,
 ) -> Result<Vec<BatchRecord<T>>, StoreError> {
-    let end = effects.end(&aggregator.identity, &aggregator.node_key)?;
-    let prefix = index::batch_prefix(batch, kind, &aggregator.node_key);
+    // Once the result is complete, it no longer matters where the log ends.
+    let end = match view.shares() {
+        Some(_) => u64::MAX,
+        None => effects.end(&aggregator.identity, &aggregator.node_key)?,
+    };
+    let prefix = index::batch_prefix(view.batch, kind, &aggregator.node_key);
     let mut found = Vec::new();
     for hit in index::hits(effects.store(), Index::Batches, &[&prefix], RECORDS_PER_SEAT_MAX)? {
         let author = hit.author()?;
@@ -308,7 +351,7 @@ fn aggregates(effects: &Effects<'_>, view: &BatchView) -> Result<Vec<BatchRecord
     for seat in &view.seats {
         found.extend(of_seat(
             effects,
-            view.batch,
+            view,
             &seat.aggregator,
             Kind::Aggregate,
             |body| match body {
@@ -351,11 +394,8 @@ fn aborts(effects: &Effects<'_>, task: &TaskView) -> Result<Vec<BatchRecord<Abor
 }
 
 fn phase(view: &BatchView) -> Phase {
-    let differ = |a: &BatchRecord<Aggregate>, b: &BatchRecord<Aggregate>| a.value != b.value;
     if view.shares().is_some() {
-        let first = view.aggregates.first();
-        let void = first.is_some_and(|first| view.aggregates.iter().any(|other| differ(first, other)));
-        return if void { Phase::Void } else { Phase::Released };
+        return Phase::Released;
     }
     if view.any_share() {
         return Phase::Shares;

@@ -1,10 +1,11 @@
 //! The inputs of a challenge's leaderboard, and the checkpoint that names them.
 //!
-//! Two readers with equal checkpoints print the same board: nothing else may flow into one. Hence the
+//! Two readers with equal checkpoints print the same scores: nothing else may flow into them. Hence the
 //! withdrawals and the profiles that a board shows are inputs too. Aggregate records are inputs only
-//! where they void the batch or a seat published two that differ, because the sum is computed from the shares; aborts only where they end it.
+//! where they differ, because the sum is computed from the shares; aborts only where they end the batch. Revocations and
+//! cosignatures are not inputs: they change no score, and leave the checkpoint of a released result as it was.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -34,12 +35,20 @@ pub struct BoardInputs {
     pub forks: Vec<(PublicKey, u64)>,
     /// Profiles of the identities involved, for the names that a board shows.
     pub profiles: BTreeMap<PublicKey, ProfileView>,
-    /// Records to hand out with the inputs so that others can check them: certificates of the node keys
-    /// that signed. Not part of the checkpoint.
-    pub supporting: Vec<RecordId>,
 }
 
 impl BoardInputs {
+    /// The identities that are expected to cosign the result: the operator, the committee and the named witnesses.
+    #[must_use]
+    pub fn cosigners(&self) -> BTreeSet<PublicKey> {
+        let committee = self.task.task.committee.iter().map(|seat| seat.identity);
+        let witnesses = self.challenge.challenge.witnesses.iter().copied();
+        committee
+            .chain(witnesses)
+            .chain([self.challenge.author])
+            .collect()
+    }
+
     /// Ids of the records that the board is derived from, sorted.
     #[must_use]
     pub fn ids(&self) -> Vec<RecordId> {
@@ -51,14 +60,12 @@ impl BoardInputs {
                 .filter_map(|release| Some(release.withdrawn.as_ref()?.id)),
         );
         ids.extend(self.profiles.values().map(|profile| profile.id));
-        for seat in &self.batch.seats {
-            ids.extend(seat.transcript.as_ref().map(|held| held.id));
-            ids.extend(seat.commitment.as_ref().map(|held| held.id));
-            ids.extend(seat.share.as_ref().map(|held| held.id));
-        }
+        ids.extend(self.batch.records());
         ids.extend(self.batch.contradictions.iter().flat_map(|found| found.records));
         match self.batch.phase {
-            Phase::Void => ids.extend(self.batch.aggregates.iter().map(|held| held.id)),
+            Phase::Released if self.batch.aggregates_differ() => {
+                ids.extend(self.batch.aggregates.iter().map(|held| held.id))
+            }
             Phase::Aborted => ids.extend(self.batch.aborts.iter().map(|held| held.id)),
             _ => {}
         }
@@ -96,13 +103,10 @@ pub fn gather(store: &dyn Read, challenge: &RecordId) -> Result<Option<BoardInpu
     }
     forks.sort_unstable();
     forks.dedup();
-    let (mut supporting, mut profiles) = (Vec::new(), BTreeMap::new());
-    for (author, log) in &signers {
+    let mut profiles = BTreeMap::new();
+    for (author, _) in &signers {
         profiles.extend(identity::profile(store, author)?.map(|profile| (*author, profile)));
-        supporting.extend(effects.certificates(author, log)?.into_iter().map(|(_, id)| id));
     }
-    supporting.sort_unstable();
-    supporting.dedup();
     Ok(Some(BoardInputs {
         challenge,
         task,
@@ -111,7 +115,6 @@ pub fn gather(store: &dyn Read, challenge: &RecordId) -> Result<Option<BoardInpu
         batch,
         forks,
         profiles,
-        supporting,
     }))
 }
 

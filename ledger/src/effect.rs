@@ -14,14 +14,13 @@
 //! ([`Effect::Stands`]):
 //! - revocations of a node that the same identity effectively certified;
 //! - aborts by those who may abort the batch of a task that counts;
-//! - a Task that all k seats of its committee cite in Transcripts that count below the end of their
+//! - the committee's records of a batch whose every share is public ([`crate::batch`]);
+//! - the Task of such a batch, or one that all k seats of its committee cite in Transcripts below the end of their
 //!   logs; the Releases such a Task lists; its Challenges by the Task's author. Otherwise forking one's
 //!   own old log would be a delete key for a bad score;
 //! - certificates of node keys that signed something of that sort, which is how a reader knows that the
 //!   identity named as author did answer for the key. Such a certificate vouches for those records
 //!   alone and makes nothing else effective.
-//!
-//! Deviation: cosigned checkpoints do not keep records in force yet; no reader accepts any so far.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -32,6 +31,7 @@ use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
 
+use crate::batch::retained;
 use crate::index::{self, Index};
 use crate::log;
 use crate::payload::Body;
@@ -76,6 +76,7 @@ pub struct Effects<'a> {
     store: &'a dyn Read,
     ends: RefCell<BTreeMap<(PublicKey, PublicKey), u64>>,
     cited: RefCell<BTreeMap<RecordId, bool>>,
+    complete: RefCell<BTreeMap<RecordId, bool>>,
 }
 
 impl std::fmt::Debug for Effects<'_> {
@@ -94,6 +95,7 @@ impl<'a> Effects<'a> {
             store,
             ends: RefCell::default(),
             cited: RefCell::default(),
+            complete: RefCell::default(),
         }
     }
 
@@ -195,11 +197,13 @@ impl<'a> Effects<'a> {
     /// the task itself names who may abort it.
     fn vouched(&self, record: &Record) -> Result<bool, StoreError> {
         let header = record.header();
-        if header.log == header.author || header.kind == Kind::Abort {
-            return Ok(true);
-        }
-        let parts: [&[u8]; 2] = [header.log.as_bytes(), header.author.as_bytes()];
-        Ok(!index::hits(self.store, Index::Certificates, &parts, 1)?.is_empty())
+        Ok(header.kind == Kind::Abort || self.ever_certified(&header.author, &header.log)?)
+    }
+
+    /// Whether a certificate of `node` by `author` is held, on any branch of the author's log.
+    pub(crate) fn ever_certified(&self, author: &PublicKey, node: &PublicKey) -> Result<bool, StoreError> {
+        let parts: [&[u8]; 2] = [node.as_bytes(), author.as_bytes()];
+        Ok(author == node || !index::hits(self.store, Index::Certificates, &parts, 1)?.is_empty())
     }
 
     /// Whether a record counts beyond the end of its log, if its signer was vouched for.
@@ -217,8 +221,24 @@ impl<'a> Effects<'a> {
                 };
                 Ok(by.header().author == header.author && self.is_cited(challenge.task, &task)?)
             }
+            Some(body) if index::is_of_result(header.kind) => {
+                match retained::task_of_seat(self.store, header, &body)? {
+                    Some(task) => self.is_complete(task),
+                    None => Ok(false),
+                }
+            }
             _ => Ok(false),
         }
+    }
+
+    /// Whether every share of a task's batch is held, and one aggregator's log has ended.
+    fn is_complete(&self, task: RecordId) -> Result<bool, StoreError> {
+        if let Some(known) = self.complete.borrow().get(&task) {
+            return Ok(*known);
+        }
+        let is_complete = retained::seats(self, task)?.is_some();
+        self.complete.borrow_mut().insert(task, is_complete);
+        Ok(is_complete)
     }
 
     /// A held Task that counts.
@@ -252,6 +272,7 @@ impl<'a> Effects<'a> {
                 .transpose()?;
             cited &= counts.is_some_and(|(seq, author)| seq < end && author == seat.identity);
         }
+        let cited = cited || self.is_complete(id)?;
         self.cited.borrow_mut().insert(id, cited);
         Ok(cited)
     }
@@ -280,9 +301,9 @@ impl<'a> Effects<'a> {
             let Some(record) = log::record(self.store, &hit.id()?)? else {
                 continue;
             };
-            let cited = matches!(
+            let cited = !matches!(
                 record.header().kind,
-                Kind::Task | Kind::Release | Kind::RestrictedRelease | Kind::Challenge
+                Kind::Abort | Kind::NodeCertificate | Kind::NodeRevocation
             );
             if cited && record.header().author == *author && self.stands(&record)? {
                 return Ok(true);

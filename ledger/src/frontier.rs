@@ -20,7 +20,7 @@ use crate::payload::Body;
 pub use held::{Holdings, RecordIndex};
 
 /// Most records beyond a log's end that a head sums up and a range serves.
-pub const STANDING_PER_LOG_MAX: usize = 2048;
+pub const STANDING_PER_LOG_MAX: usize = 32_768;
 /// Index entries read at a time.
 const PAGE: usize = 1024;
 
@@ -156,16 +156,7 @@ pub fn speaks_of(record: &Record) -> Option<PublicKey> {
 /// Whether records of a kind decide what stands in logs that have ended, theirs or others.
 #[must_use]
 pub const fn decides_what_stands(kind: Kind) -> bool {
-    matches!(
-        kind,
-        Kind::Task
-            | Kind::Transcript
-            | Kind::Release
-            | Kind::RestrictedRelease
-            | Kind::Challenge
-            | Kind::NodeCertificate
-            | Kind::NodeRevocation
-    )
+    index::may_stand(kind) && !matches!(kind, Kind::Abort)
 }
 
 fn standing_hash(
@@ -173,7 +164,7 @@ fn standing_hash(
     log: &PublicKey,
     end: u64,
 ) -> Result<Option<ContentHash>, StoreError> {
-    let standing = standing(effects, log, end)?;
+    let standing = standing(effects, log, end, usize::MAX)?;
     if standing.is_empty() {
         return Ok(None);
     }
@@ -185,12 +176,20 @@ fn standing_hash(
     Ok(Some(ContentHash::new(*hasher.finalize().as_bytes())))
 }
 
-/// Records of a log at or above `from` that stand beyond its end, by (seq, id).
-fn standing(effects: &Effects<'_>, log: &PublicKey, from: u64) -> Result<Vec<Record>, StoreError> {
+/// At most `limit` records of a log at or above `from` that stand beyond its end, by (seq, id).
+fn standing(
+    effects: &Effects<'_>,
+    log: &PublicKey,
+    from: u64,
+    limit: usize,
+) -> Result<Vec<Record>, StoreError> {
     let prefix = Index::MayStand.key(&[log.as_bytes()]);
     let start = Index::MayStand.key(&[log.as_bytes(), &from.to_be_bytes()]);
     let mut found = Vec::new();
     for hit in index::hits_from(effects.store(), &prefix, &start, STANDING_PER_LOG_MAX)? {
+        if found.len() >= limit {
+            break;
+        }
         let Some((record, effect)) = effects.held(&hit.id()?)? else {
             continue;
         };
@@ -293,7 +292,7 @@ pub fn range(
     let reached = chain.map_or(0, |c| c.next).min(end);
     let next = found.last().map_or(from, |r| r.header().seq.saturating_add(1));
     if end < u64::MAX && next >= reached {
-        for record in standing(&effects, log, from.max(end))? {
+        for record in standing(&effects, log, from.max(end), limit)? {
             if !take(&mut found, record) {
                 break;
             }

@@ -26,7 +26,7 @@
 //! | `H` ~created, id | | challenges, newest first |
 //! | `h` task, id | | challenges of a task |
 //! | `M` name, 0, id | | challenges by name |
-//! | `B` task, window, kind, log, seq, id | author | committee records and aborts of a batch |
+//! | `B` task, window, kind, log, seq, id | author | committee records, aborts and cosignatures of a batch |
 //! | `i` release, author, ~created, id | | issues on a release, by author, newest first |
 //! | `c` issue, author, ~created, id | | comments on an issue, by author, newest first |
 //! | `I` kind, id | | releases, challenges, campaigns and issues by the start of their id |
@@ -35,6 +35,8 @@
 //! | `g` name, 0, id | | campaigns by name |
 //! | `S` campaign, id | | tasks of a campaign |
 //! | `p` campaign, author, seq, id | | who takes part in a campaign, or left it |
+//! | `s` challenge, author, seq, id | | submissions to a challenge |
+//! | `d` submission, author, seq, id | | decisions on a submission |
 //!
 //! Beside them, under a zero byte, is the number of the layout that all entries were written for ([`renew`]).
 
@@ -76,10 +78,12 @@ pub(crate) enum Index {
     CampaignsByName = b'g',
     Steps = b'S',
     Participations = b'p',
+    Submissions = b's',
+    Decisions = b'd',
 }
 
 /// Raised with every index that earlier programs did not write, and with every runtime, whose releases they could not read.
-const LAYOUT: u32 = 3;
+const LAYOUT: u32 = 4;
 const LAYOUT_KEY: &[u8] = &[0];
 /// Records whose entries are written at a time.
 const PAGE: usize = 512;
@@ -261,6 +265,16 @@ fn named(body: &Body) -> Option<(Index, Index, &str)> {
     }
 }
 
+/// Where a statement is listed whose position in its author's log matters, and the record that it is about.
+const fn in_log_order(body: &Body) -> Option<(Index, RecordId)> {
+    match body {
+        Body::Participation(word) => Some((Index::Participations, word.campaign)),
+        Body::Submission(submission) => Some((Index::Submissions, submission.challenge)),
+        Body::Decision(decision) => Some((Index::Decisions, decision.submission)),
+        _ => None,
+    }
+}
+
 /// Releases of both kinds are found by the start of their id in one lookup.
 fn indexed_kind(kind: Kind) -> [u8; 4] {
     let is_restricted = kind == Kind::RestrictedRelease;
@@ -290,6 +304,9 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
         put(by_time, &[&newest_first, id], &[]);
         put(by_name, &[name.as_bytes(), &[0], id], &[]);
         put(Index::Ids, &[&kind, id], &[]);
+    }
+    if let Some((index, about)) = in_log_order(&body) {
+        put(index, &[about.as_bytes(), author, &seq, id], &[]);
     }
     match &body {
         Body::Profile(profile) => {
@@ -323,10 +340,6 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
             }
         }
         Body::Challenge(challenge) => put(Index::ChallengesByTask, &[challenge.task.as_bytes(), id], &[]),
-        Body::Participation(word) => {
-            let campaign = word.campaign.as_bytes();
-            put(Index::Participations, &[campaign, author, &seq, id], &[]);
-        }
         Body::Issue(issue) => {
             let release = issue.release.as_bytes();
             put(Index::Issues, &[release, author, &newest_first, id], &[]);
@@ -340,18 +353,27 @@ pub(crate) fn put(batch: &mut Batch, record: &Record) {
     }
 }
 
-/// Whether records of this kind can count beyond the end of their log.
-pub(crate) const fn may_stand(kind: Kind) -> bool {
+/// Whether records of this kind are part of a committee's result.
+pub(crate) const fn is_of_result(kind: Kind) -> bool {
     matches!(
         kind,
-        Kind::NodeCertificate
-            | Kind::NodeRevocation
-            | Kind::Release
-            | Kind::RestrictedRelease
-            | Kind::Task
-            | Kind::Challenge
-            | Kind::Abort
+        Kind::Transcript | Kind::ShareCommitment | Kind::AggregateShare | Kind::Aggregate
     )
+}
+
+/// Whether records of this kind can count beyond the end of their log.
+pub(crate) const fn may_stand(kind: Kind) -> bool {
+    is_of_result(kind)
+        || matches!(
+            kind,
+            Kind::NodeCertificate
+                | Kind::NodeRevocation
+                | Kind::Release
+                | Kind::RestrictedRelease
+                | Kind::Task
+                | Kind::Challenge
+                | Kind::Abort
+        )
 }
 
 #[cfg(test)]

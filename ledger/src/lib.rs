@@ -33,13 +33,15 @@
 //! | [`index`] | the byte layout of the secondary indexes |
 //! | [`payload`] | checked payloads that belong to no task |
 //! | [`names`] | which releases a person's words mean on this node |
-//! | [`addresses`], [`identity`], [`catalogue`], [`issues`], [`tasks`], [`campaigns`], [`series`], [`batch`], [`board`] | the views |
+//! | [`addresses`], [`identity`], [`catalogue`], [`issues`], [`tasks`], [`campaigns`], [`series`], [`batch`], [`board`], [`cosignatures`], [`submissions`] | the views |
+//! | [`proof`] | the records from which a leaderboard follows, and a store made of them |
 
 pub mod addresses;
 pub mod batch;
 pub mod board;
 pub mod campaigns;
 pub mod catalogue;
+pub mod cosignatures;
 pub mod effect;
 pub mod endorsement;
 pub mod frontier;
@@ -50,8 +52,10 @@ pub mod log;
 pub mod mend;
 pub mod names;
 pub mod payload;
+pub mod proof;
 pub mod series;
 pub mod store;
+pub mod submissions;
 pub mod tasks;
 
 #[cfg(test)]

@@ -11,14 +11,15 @@ use fieldmark_protocol::{PublicKey, Record, RecordId, wire};
 use crate::index::{self, Index};
 use crate::payload::Body;
 
-pub use ingest::{Ingest, ingest, ingest_cited, ingest_proof};
+pub use ingest::{Ingest, ingest, ingest_proof};
 
 /// Most logs (nodes) of one author.
 pub const LOGS_PER_AUTHOR_MAX: usize = 1024;
 /// Most records of one log.
 pub const RECORDS_PER_LOG_MAX: u64 = 1 << 20;
-/// Most records held of one log outside its chain: later records that stand beyond its end.
-pub const LOOSE_PER_LOG_MAX: usize = 1024;
+/// Most records held of one log outside its chain: later records that stand beyond its end. A committee's records are limited
+/// for each batch instead.
+pub const LOOSE_PER_LOG_MAX: usize = 8192;
 /// Most bytes of a stored head.
 const HEAD_BYTES_MAX: usize = 256;
 

@@ -9,12 +9,14 @@ use fieldmark_protocol::aggregation::{
 };
 use fieldmark_protocol::campaign::{Campaign, Participation};
 use fieldmark_protocol::challenge::Challenge;
+use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::decode::{self, DecodeError};
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::id::IdError;
 use fieldmark_protocol::issue::{Comment, Issue};
 use fieldmark_protocol::record::PAYLOAD_BYTES_MAX;
 use fieldmark_protocol::release::Release;
+use fieldmark_protocol::submission::{Decision, Submission};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::text::{self, TextError};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
@@ -190,13 +192,16 @@ pub enum Body {
     Endorsement(Endorsement),
     Campaign(Box<Campaign>),
     Participation(Participation),
+    Cosignature(Cosignature),
+    Submission(Submission),
+    Decision(Decision),
 }
 
 impl Body {
     /// The decoded payload; `None` for kinds that no view reads and for payloads that are not valid.
     ///
-    /// Certificates, revocations, endorsements and participations are read from the identity's own log only: a node key
-    /// cannot vouch for another one, and the order of one log is the order of words.
+    /// Certificates, revocations, endorsements, participations, submissions and decisions are read from the identity's own log
+    /// only: a node key cannot vouch for another one, and the order of one log is the order of words.
     #[must_use]
     pub fn of(record: &Record) -> Option<Self> {
         let (header, payload) = (record.header(), record.payload());
@@ -228,11 +233,14 @@ impl Body {
                 .ok()
                 .map(|c| Self::Campaign(Box::new(c))),
             Kind::Participation if own_log => Participation::decode(payload).ok().map(Self::Participation),
+            Kind::Checkpoint => Cosignature::decode(payload).ok().map(Self::Cosignature),
+            Kind::Submission if own_log => Submission::decode(payload).ok().map(Self::Submission),
+            Kind::SubmissionDecision if own_log => Decision::decode(payload).ok().map(Self::Decision),
             _ => None,
         }
     }
 
-    /// The batch that a committee record or an abort is about.
+    /// The batch that a committee record, an abort or a cosignature is about.
     #[must_use]
     pub fn batch(&self) -> Option<BatchId> {
         match self {
@@ -241,13 +249,14 @@ impl Body {
             Self::Share(s) => Some(s.batch),
             Self::Aggregate(a) => Some(a.batch),
             Self::Abort(a) => Some(a.batch),
+            Self::Cosignature(c) => Some(c.batch),
             _ => None,
         }
     }
 
     /// Ids of the records this one is about: a committee record's or challenge's task, a task's
     /// releases and campaign, a campaign's release, a participation's campaign, a withdrawal's release, a release's parent
-    /// and training, an issue's release, a comment's issue.
+    /// and training, an issue's release, a comment's issue, and the records that an aggregate, a cosignature or a submission names.
     #[must_use]
     pub fn cites(&self) -> Vec<RecordId> {
         match self {
@@ -264,6 +273,11 @@ impl Body {
             Self::Release(release) => release.parent.into_iter().chain(release.trained).collect(),
             Self::Issue(issue) => vec![issue.release],
             Self::Comment(comment) => vec![comment.issue],
+            Self::Aggregate(sum) => [&[sum.batch.task], sum.shares.as_slice()].concat(),
+            Self::Cosignature(signed) => {
+                [&[signed.batch.task, signed.challenge], signed.records.as_slice()].concat()
+            }
+            Self::Submission(submission) => vec![submission.challenge, submission.release],
             _ => self.batch().map(|batch| batch.task).into_iter().collect(),
         }
     }

@@ -3,15 +3,16 @@
 //! Only windows of one author belong together: anyone may name any record as previous, and a stranger
 //! must not be able to put a window into somebody else's trend.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 
+use crate::catalogue::{self, ReleaseView};
 use crate::tasks::{self, ChallengeView, TaskView};
 
 /// Most windows of a series that are read: the newest.
-pub const WINDOWS_READ_MAX: usize = 512;
+pub const WINDOWS_READ_MAX: usize = 2048;
 
 /// One window: a challenge and its task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +45,66 @@ pub fn windows(store: &dyn Read, challenge: &RecordId) -> Result<Vec<Window>, St
 pub fn all(store: &dyn Read) -> Result<Vec<Vec<Window>>, StoreError> {
     let series = group(store, tasks::challenges(store)?)?;
     Ok(series.into_iter().map(newest).collect())
+}
+
+/// The operator's other challenges that a reader of `own` should know about, in the order of their openings: those of its series, of
+/// its name, and with any release of its models. One whose releases are not all known is included, so none can be hidden that way.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn related(store: &dyn Read, own: &Window) -> Result<Vec<Window>, StoreError> {
+    let mut challenges = tasks::challenges(store)?;
+    challenges.retain(|other| other.author == own.challenge.author);
+    let series = group(store, challenges)?;
+    let mut models = BTreeMap::new();
+    for window in series.iter().flatten().chain([own]) {
+        for id in &window.task.task.statistics.releases {
+            if !models.contains_key(id) {
+                models.insert(
+                    *id,
+                    catalogue::release(store, id)?.as_ref().map(ReleaseView::model),
+                );
+            }
+        }
+    }
+    let statistics = &own.task.task.statistics;
+    let entered: BTreeSet<_> = statistics
+        .releases
+        .iter()
+        .filter_map(|id| models.get(id)?.as_ref())
+        .collect();
+    let is_related = |other: &Window| {
+        let theirs = &other.task.task.statistics;
+        let is_entered = |id| {
+            models
+                .get(id)
+                .and_then(Option::as_ref)
+                .is_none_or(|model| entered.contains(model))
+        };
+        let is_shared = |name: &str| statistics.extra.external.iter().any(|model| model.name == name);
+        other.challenge.challenge.name == own.challenge.challenge.name
+            || theirs.releases.iter().any(is_entered)
+            || theirs.extra.external.iter().any(|model| is_shared(&model.name))
+    };
+    let is_own = |window: &Window| window.challenge.id == own.challenge.id;
+    let mut found = Vec::new();
+    for windows in &series {
+        let is_own_series = windows.iter().any(is_own);
+        found.extend(
+            windows
+                .iter()
+                .filter(|window| !is_own(window) && (is_own_series || is_related(window)))
+                .cloned(),
+        );
+    }
+    found.sort_by_key(|window| {
+        (
+            window.task.task.opens_at_ms,
+            window.task.task.window,
+            window.challenge.id,
+        )
+    });
+    Ok(found)
 }
 
 /// Groups challenges into series. Two windows of one author are linked if one names the other as previous, or if both tasks
@@ -116,6 +177,8 @@ mod tests {
             clean_slice: "clean".into(),
             metric: "accuracy".into(),
             previous: Some(previous),
+            witnesses: Vec::new(),
+            submissions: fieldmark_protocol::submission::Rule::default(),
         };
         let challenge = signer.sign(Kind::Challenge, challenge.encode());
         let id = challenge.id();

@@ -4,14 +4,16 @@ use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Task;
-use fieldmark_protocol::{Kind, PublicKey, RecordId};
+use fieldmark_protocol::{PublicKey, RecordId};
 
-use crate::catalogue::ResolveError;
-use crate::catalogue::resolve::{Candidate, by_prefix, only};
 use crate::effect::Effects;
 use crate::identity;
 use crate::index::{self, Index};
 use crate::payload::Body;
+
+mod resolve;
+
+pub use resolve::{bind_name, name_to_bind, resolve_challenge};
 
 /// A task with who stands behind it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -164,22 +166,4 @@ pub(crate) fn challenge_view(
         created_at_ms: header.created_at_ms,
         author_equivocated: effect.author_equivocated(),
     }))
-}
-
-/// The challenge that `text` means: its name, or the start of its id.
-///
-/// # Errors
-/// [`ResolveError`] when nothing fits, or several do.
-pub fn resolve_challenge(store: &dyn Read, text: &str) -> Result<RecordId, ResolveError> {
-    let text = text.trim();
-    let mut found = challenge_views(store, Index::ChallengesByName, &[text.as_bytes(), &[0]])?;
-    for id in by_prefix(store, Kind::Challenge, text)? {
-        found.extend(challenge(store, &id)?);
-    }
-    let candidate = |view: &ChallengeView| Candidate {
-        id: view.id,
-        author: view.author,
-        label: format!("{}/{}", view.author.fingerprint(), view.challenge.name),
-    };
-    only("challenge", text, found.iter().map(candidate).collect())
 }

@@ -118,6 +118,8 @@ impl Signer {
             clean_slice: "clean".into(),
             metric: "accuracy".into(),
             previous: None,
+            witnesses: Vec::new(),
+            submissions: fieldmark_protocol::submission::Rule::default(),
         };
         self.sign(Kind::Challenge, challenge.encode())
     }

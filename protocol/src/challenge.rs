@@ -5,14 +5,17 @@ use prost::Message;
 use crate::decode::{self, DecodeError};
 use crate::id::IdError;
 use crate::record::PAYLOAD_BYTES_MAX;
+use crate::submission::{Admission, Rule};
 use crate::task::{SLICES_MAX, ScoreKind};
 use crate::text::{self, TextError};
-use crate::{RecordId, wire};
+use crate::{PublicKey, RecordId, wire};
 
 /// Longest scenario, in bytes.
 pub const SCENARIO_BYTES_MAX: usize = 4096;
 /// Longest description of a slice, in bytes.
 pub const DESCRIPTION_BYTES_MAX: usize = 512;
+/// Most witnesses that a challenge names.
+pub const WITNESSES_MAX: usize = 16;
 
 /// A challenge that cannot be shown or run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -30,6 +33,9 @@ pub enum ChallengeError {
     /// The previous challenge is not an id.
     #[error("the challenge's previous window is not a valid id")]
     Previous(#[source] IdError),
+    /// A witness is not a key, or there are too many.
+    #[error("a challenge can name at most {WITNESSES_MAX} witnesses, each by its identity key")]
+    Witnesses,
     /// No slice, or too many.
     #[error("a challenge must have 1 to {SLICES_MAX} slices")]
     Slices,
@@ -65,12 +71,16 @@ pub struct Challenge {
     pub task: RecordId,
     /// The slices, in the task's order.
     pub slices: Vec<Slice>,
-    /// The slice that stands for the laboratory.
+    /// The baseline slice, which represents laboratory conditions; empty if there is none.
     pub clean_slice: String,
     /// What a score is, the name of a [`ScoreKind`]; the same as the task's score.
     pub metric: String,
     /// The Challenge record whose next window this is. Only one of the same author is followed.
     pub previous: Option<RecordId>,
+    /// Identities that the operator asks to cosign the result.
+    pub witnesses: Vec<PublicKey>,
+    /// Which submissions enter the next window without a decision.
+    pub submissions: Rule,
 }
 
 impl Challenge {
@@ -84,16 +94,28 @@ impl Challenge {
             name: s.name,
             description: s.description,
         };
+        let witnesses = wire.witnesses.iter().map(|key| PublicKey::from_slice(key));
         let challenge = Self {
             name: wire.name,
             scenario: wire.scenario,
             task: RecordId::from_slice(&wire.task).map_err(ChallengeError::Task)?,
             slices: wire.slices.into_iter().map(slice).collect(),
-            clean_slice: wire.clean_slice,
+            clean_slice: if wire.no_baseline {
+                String::new()
+            } else {
+                wire.clean_slice
+            },
             metric: wire.metric,
             previous: match wire.previous.as_slice() {
                 [] => None,
                 id => Some(RecordId::from_slice(id).map_err(ChallengeError::Previous)?),
+            },
+            witnesses: witnesses
+                .collect::<Result<_, _>>()
+                .map_err(|_| ChallengeError::Witnesses)?,
+            submissions: Rule {
+                admits: Admission::from_number(wire.submissions),
+                models_per_author: wire.models_per_author,
             },
         };
         challenge.check()?;
@@ -114,7 +136,10 @@ impl Challenge {
         if !(1..=SLICES_MAX).contains(&self.slices.len()) {
             return Err(ChallengeError::Slices);
         }
-        if self.slices.iter().all(|s| s.name != self.clean_slice) {
+        if self.witnesses.len() > WITNESSES_MAX {
+            return Err(ChallengeError::Witnesses);
+        }
+        if !self.clean_slice.is_empty() && self.slices.iter().all(|s| s.name != self.clean_slice) {
             return Err(ChallengeError::CleanSlice {
                 clean: self.clean_slice.clone(),
                 found: self.slices.iter().map(|s| s.name.clone()).collect(),
@@ -133,14 +158,20 @@ impl Challenge {
             name: s.name.clone(),
             description: s.description.clone(),
         };
+        let no_baseline = self.clean_slice.is_empty();
+        let stand_in = self.slices.first().filter(|_| no_baseline);
         wire::Challenge {
             name: self.name.clone(),
             scenario: self.scenario.clone(),
             task: self.task.to_vec(),
             slices: self.slices.iter().map(slice).collect(),
-            clean_slice: self.clean_slice.clone(),
+            clean_slice: stand_in.map_or(&self.clean_slice, |slice| &slice.name).clone(),
             metric: self.metric.clone(),
             previous: self.previous.map(|id| id.to_vec()).unwrap_or_default(),
+            witnesses: self.witnesses.iter().map(|key| key.to_vec()).collect(),
+            submissions: self.submissions.admits as u32,
+            models_per_author: self.submissions.models_per_author,
+            no_baseline,
         }
         .encode_to_vec()
     }
@@ -164,6 +195,8 @@ mod tests {
             clean_slice: "clean".into(),
             metric: "accuracy".into(),
             previous: None,
+            witnesses: Vec::new(),
+            submissions: Rule::default(),
         };
         assert_eq!(Challenge::decode(&challenge.encode()).unwrap(), challenge);
         let first = challenge.encode();
@@ -175,6 +208,12 @@ mod tests {
             [first, link].concat(),
             "field 7 is the previous window; without it the bytes are as before"
         );
+        challenge.clean_slice.clear();
+        challenge.witnesses = vec![PublicKey::new([5; 32])];
+        challenge.submissions.admits = Admission::Eligible;
+        assert_eq!(Challenge::decode(&challenge.encode()).unwrap(), challenge);
+        let seen_by_earlier_versions = wire::Challenge::decode(challenge.encode().as_slice()).unwrap();
+        assert_eq!(seen_by_earlier_versions.clean_slice, "clean");
         challenge.clean_slice = "laboratory".into();
         let refused = Challenge::decode(&challenge.encode()).unwrap_err().to_string();
         assert!(

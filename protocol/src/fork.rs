@@ -41,7 +41,11 @@ impl EquivocationProof {
         Self::new(a.signed_header().clone(), b.signed_header().clone())
     }
 
-    fn new(a: SignedHeader, b: SignedHeader) -> Result<Self, ForkError> {
+    /// The same for two headers.
+    ///
+    /// # Errors
+    /// [`ForkError::NoConflict`] when they do not contradict each other.
+    pub fn new(a: SignedHeader, b: SignedHeader) -> Result<Self, ForkError> {
         let place = |s: &SignedHeader| (s.header().log, s.header().seq);
         if place(&a) != place(&b) || a.id() == b.id() {
             return Err(ForkError::NoConflict);

@@ -38,15 +38,18 @@ pub enum Kind {
     Issue,
     Comment,
     Endorsement,
+    /// A cosignature of a result.
     Checkpoint,
     Participation,
     /// A release whose weights need a grant. It is a kind of its own so that earlier versions never fetch or serve it.
     RestrictedRelease,
+    Submission,
+    SubmissionDecision,
     Unknown(u32),
 }
 
 /// The kinds with their numbers on the wire, which never change.
-const KINDS: [(u32, Kind, &str); 19] = [
+const KINDS: [(u32, Kind, &str); 21] = [
     (1, Kind::Profile, "profile"),
     (2, Kind::NodeCertificate, "node-certificate"),
     (3, Kind::NodeRevocation, "node-revocation"),
@@ -66,6 +69,8 @@ const KINDS: [(u32, Kind, &str); 19] = [
     (17, Kind::Checkpoint, "checkpoint"),
     (18, Kind::Participation, "participation"),
     (19, Kind::RestrictedRelease, "restricted-release"),
+    (20, Kind::Submission, "submission"),
+    (21, Kind::SubmissionDecision, "submission-decision"),
 ];
 
 impl Kind {

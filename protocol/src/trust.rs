@@ -30,6 +30,9 @@ pub struct TrustPolicy {
     /// Authors whose releases run in trusted mode without `--trust-models`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub models_by: BTreeSet<PublicKey>,
+    /// The reader's own identity, whose challenges have the committees that it chose. It is not stored or hashed.
+    #[serde(skip)]
+    pub reader: Option<PublicKey>,
 }
 
 impl TrustPolicy {
@@ -62,10 +65,21 @@ impl TrustPolicy {
             && (extra.prompt.is_none() || self.models_by.contains(operator))
     }
 
-    /// Whether a reader with this policy accepts the task's result.
+    /// This policy as its owner reads results with it.
     #[must_use]
-    pub fn accepts(&self, task: &Task) -> bool {
-        self.trusted(task).len() == task.committee.len()
+    pub fn for_reader(self, identity: PublicKey) -> Self {
+        let reader = Some(identity);
+        Self { reader, ..self }
+    }
+
+    /// The aggregators of an operator's task that a reader with this policy does not accept.
+    #[must_use]
+    pub fn strangers(&self, task: &Task, operator: &PublicKey) -> Vec<PublicKey> {
+        let committee = task.committee.iter().map(|seat| seat.identity);
+        let is_own = self.reader == Some(*operator);
+        committee
+            .filter(|key| !is_own && !self.aggregators.contains(key))
+            .collect()
     }
 
     /// Hash of the policy, part of a board's checkpoint.

@@ -161,6 +161,8 @@ pub(super) fn challenges() -> Vec<Vec<u8>> {
         clean_slice: "clean".into(),
         metric: "accuracy".into(),
         previous: None,
+        witnesses: Vec::new(),
+        submissions: fieldmark_protocol::submission::Rule::default(),
     };
     vec![challenge.encode()]
 }

@@ -34,7 +34,7 @@ pub(super) fn contradictions(
             Kind::AggregateShare,
             Kind::Aggregate,
         ] {
-            let said = of_seat(effects, view.batch, &seat.aggregator, kind, value)?;
+            let said = of_seat(effects, view, &seat.aggregator, kind, value)?;
             let Some((first, rest)) = said.split_first() else {
                 continue;
             };

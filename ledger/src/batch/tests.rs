@@ -106,12 +106,14 @@ fn a_commitment_to_another_transcript_is_none() {
 }
 
 #[test]
-fn two_aggregates_that_differ_void_the_batch_and_equal_ones_do_not() {
+fn aggregates_that_differ_are_noticed_and_the_result_stays() {
     let mut world = World::released();
     world.aggregate(1, vec![7]);
-    assert_eq!(phase_of(&world), Phase::Released);
+    let view = |world: &World| batch(&world.store(), world.batch()).unwrap();
+    assert!(!view(&world).aggregates_differ());
     world.aggregate(2, vec![8]);
-    assert_eq!(phase_of(&world), Phase::Void);
+    assert!(view(&world).aggregates_differ());
+    assert_eq!(phase_of(&world), Phase::Released);
 }
 
 #[test]
@@ -190,5 +192,5 @@ fn a_seat_that_published_two_values_is_named_with_both_records() {
     };
     assert_eq!((found.seat, found.kind), (0, Kind::Aggregate));
     assert_ne!(found.records[0], found.records[1]);
-    assert_eq!(view.phase, Phase::Void);
+    assert_eq!(view.phase, Phase::Released);
 }

@@ -15,11 +15,6 @@ fn a_board_lists_what_it_is_derived_from() {
     // Challenge, task, release, 3 × (transcript, commitment, share), 5 profiles.
     assert_eq!(inputs.ids().len(), 3 + 9 + 5);
     assert!(inputs.ids().is_sorted());
-    assert_eq!(
-        inputs.supporting.len(),
-        4,
-        "certificates of the committee and of the operator's node"
-    );
     assert!(inputs.missing.is_empty() && inputs.forks.is_empty());
 }
 

@@ -12,6 +12,7 @@ use prost::Message;
 use super::{
     Chain, LOGS_PER_AUTHOR_MAX, LOOSE_PER_LOG_MAX, RECORDS_PER_LOG_MAX, at, chain, chain_key, fork, record,
 };
+use crate::batch::retained;
 use crate::effect::Effects;
 use crate::index::{self, Index};
 
@@ -78,15 +79,6 @@ pub fn ingest(store: &dyn Read, record: &Record) -> Result<Ingest, StoreError> {
         return beyond_end(&effects, record);
     }
     extend(store, record, chain)
-}
-
-/// Takes in a record that was fetched by id because others cite it: the same as [`ingest`], which stores
-/// a record beyond the end of its log by its id if it counts, and any other only in its place.
-///
-/// # Errors
-/// [`StoreError`] when the store fails or is damaged.
-pub fn ingest_cited(store: &dyn Read, record: &Record) -> Result<Ingest, StoreError> {
-    ingest(store, record)
 }
 
 /// Takes in a proof that a log forked; `None` when one with this or a lower seq is held.
@@ -188,13 +180,15 @@ fn extend(store: &dyn Read, record: &Record, chain: Option<Chain>) -> Result<Ing
     Ok(Ingest::Stored(batch))
 }
 
-/// A record beyond the end of its log: held by its id if it counts.
+/// A record beyond the end of its log: held by its id if it counts, or may be part of a result that is still arriving.
 fn beyond_end(effects: &Effects<'_>, new: &Record) -> Result<Ingest, StoreError> {
     let (store, header) = (effects.store(), new.header());
     if store.get(Column::Records, new.id().as_bytes())?.is_some() {
         return Ok(Ingest::Known);
     }
-    if !index::may_stand(header.kind) || !effects.stands(new)? {
+    let is_of_result = index::is_of_result(header.kind);
+    let stands = !is_of_result && index::may_stand(header.kind) && effects.stands(new)?;
+    if !stands && !retained::admits(effects, new)? {
         let certified = effects.certified(&header.author, &header.log)?;
         let at = effects.end(&header.author, &header.log)?;
         return Ok(if certified {
@@ -203,8 +197,8 @@ fn beyond_end(effects: &Effects<'_>, new: &Record) -> Result<Ingest, StoreError>
             Ingest::Uncertified
         });
     }
-    let loose = index::hits(store, Index::Loose, &[header.log.as_bytes()], LOOSE_PER_LOG_MAX)?;
-    if loose.len() >= LOOSE_PER_LOG_MAX {
+    let loose = || index::hits(store, Index::Loose, &[header.log.as_bytes()], LOOSE_PER_LOG_MAX);
+    if !is_of_result && loose()?.len() >= LOOSE_PER_LOG_MAX {
         return Ok(Ingest::Full {
             what: "records beyond the end of one log",
         });
@@ -214,7 +208,8 @@ fn beyond_end(effects: &Effects<'_>, new: &Record) -> Result<Ingest, StoreError>
     Ok(Ingest::Stored(batch))
 }
 
-fn held(record: &Record) -> Batch {
+/// The writes that store a record and its index entries.
+pub(crate) fn held(record: &Record) -> Batch {
     let mut batch = Batch::new();
     batch.put(Column::Records, record.id().to_vec(), record.encode());
     index::put(&mut batch, record);

@@ -9,11 +9,16 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::challenges::Speed;
 
+mod disclosures;
+mod headline;
 mod provenance;
 mod trend;
+mod verification;
 
+pub use disclosures::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, Witness};
 pub use provenance::{CellOf, EntryOf, GroupOf, Noise, Provenance};
 pub use trend::{Change, ContributorChange, Direction, ModelTrend, Point, Trend, TrendWindow};
+pub use verification::Verification;
 
 /// Query options for a leaderboard.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, IntoParams)]
@@ -60,6 +65,42 @@ impl Fixed {
     #[must_use]
     pub fn to_f64(self) -> f64 {
         self.0 as f64 / Self::ONE as f64
+    }
+}
+
+/// The one format of scores for people: three decimals, with a sign if `{:+}` asks for one.
+impl std::fmt::Display for Fixed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let thousandths = self.0.unsigned_abs().saturating_add(500) / 1_000;
+        let sign = match self.0 < 0 && thousandths > 0 {
+            true => "-",
+            false if f.sign_plus() => "+",
+            false => "",
+        };
+        write!(f, "{sign}{}.{:03}", thousandths / 1_000, thousandths % 1_000)
+    }
+}
+
+/// `0.829 [0.801, 0.857]`
+impl std::fmt::Display for Estimate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { value, lo, hi } = self;
+        match f.sign_plus() {
+            true => write!(f, "{value:+} [{lo:+}, {hi:+}]"),
+            false => write!(f, "{value} [{lo}, {hi}]"),
+        }
+    }
+}
+
+impl Cell {
+    /// The score with its confidence interval, if it can be estimated.
+    #[must_use]
+    pub fn estimate(&self) -> Option<Estimate> {
+        Some(Estimate {
+            value: self.score?,
+            lo: self.lo?,
+            hi: self.hi?,
+        })
     }
 }
 
@@ -111,13 +152,13 @@ pub struct Board {
     pub records: Option<Estimate>,
     /// The committee, leader first.
     pub committee: Vec<Seat>,
-    /// Whether the reader's trust policy accepts every aggregator.
+    /// Whether the reader's trust policy accepts every aggregator, and the result is not `unconfirmed`.
     pub trusted: bool,
     /// Hash of the trust policy.
     pub trust_policy: ContentHash,
     /// Slice names, in order.
     pub slices: Vec<String>,
-    /// The baseline slice, which represents laboratory conditions.
+    /// The baseline slice, which represents laboratory conditions; empty if there is none.
     pub clean_slice: String,
     /// Scoring metric: `accuracy`, `brier-score`, `closeness`, `win-rate`, `preference`, `supplied`, or the scorer of `prompt`.
     pub metric: String,
@@ -151,6 +192,28 @@ pub struct Board {
     pub notices: Vec<String>,
     /// Sorted IDs of the records that this leaderboard is derived from.
     pub inputs: Vec<RecordId>,
+    /// Who published the leaderboard, and when.
+    #[serde(default)]
+    pub publication: Publication,
+}
+
+/// Who published a leaderboard, and when. Times are Unix milliseconds by their signers' clocks.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Publication {
+    /// The identity that signed the challenge.
+    pub operator: Option<Party>,
+    /// The authors of the models.
+    pub authors: Vec<Party>,
+    /// When the window opened.
+    pub opens_at_ms: u64,
+    /// When the window was due to close.
+    pub closes_at_ms: u64,
+    /// When the last share was published.
+    pub released_at_ms: Option<u64>,
+    /// Number of reports at which the window closes early; 0 if it does not.
+    pub reports_expected: u32,
+    /// Whether a share was signed with a key that is no longer valid, and nobody whom the reader trusts confirms it.
+    pub unconfirmed: bool,
 }
 
 /// An estimate with its 95% confidence interval.
@@ -266,6 +329,9 @@ pub struct Seat {
     /// Descriptions of its protocol violations; usually empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
+    /// Whether its key was revoked, or its log forked, at a position before its share.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub key_invalid: bool,
 }
 
 /// The replicate groups of a leaderboard.

@@ -121,7 +121,7 @@ pub struct ChallengeDetail {
     /// The summary, as returned in lists.
     #[serde(flatten)]
     pub row: ChallengeRow,
-    /// The baseline slice, which represents laboratory conditions.
+    /// The baseline slice, which represents laboratory conditions; empty if there is none.
     pub clean_slice: String,
     /// The slices, in leaderboard order.
     pub slice_texts: Vec<SliceText>,

@@ -104,6 +104,8 @@ fn leaderboard(
         clean_slice: SLICES[0].to_owned(),
         metric: "accuracy".to_owned(),
         previous: None,
+        witnesses: Vec::new(),
+        submissions: fieldmark_protocol::submission::Rule::default(),
     };
     operator.say(store, Kind::Challenge, challenge.encode());
     let outcome = |record: usize| {

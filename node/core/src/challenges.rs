@@ -265,6 +265,8 @@ impl Draft<'_> {
             clean_slice: self.clean_slice.clone(),
             metric,
             previous: None,
+            witnesses: Vec::new(),
+            submissions: fieldmark_protocol::submission::Rule::default(),
         };
         Ok((task, challenge))
     }

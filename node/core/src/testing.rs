@@ -202,6 +202,8 @@ impl Field {
             clean_slice: slices[0].clone(),
             metric: "accuracy".into(),
             previous: self.previous,
+            witnesses: Vec::new(),
+            submissions: fieldmark_protocol::submission::Rule::default(),
         };
         let challenge = self
             .operator

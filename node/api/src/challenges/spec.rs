@@ -15,8 +15,9 @@ section! {
         /// Human-readable description of the scenario.
         #[serde(default)]
         pub scenario: String,
-        /// The baseline slice, which represents laboratory conditions.
-        pub clean_slice: String => r#""clean""#,
+        /// The baseline slice, which represents laboratory conditions. Default: none.
+        #[serde(default)]
+        pub clean_slice: String,
         /// Models to compare: releases, as `name`, `name@version`, `author/name` or a record ID, and external models, which
         /// contributors run themselves, as `ollama:NAME` or `external:NAME`.
         pub models: Vec<String> => r#"["digits-cnn"]"#,
@@ -43,6 +44,19 @@ section! {
         /// Number of reports at which the window closes early. Default: close only at the deadline.
         #[serde(default)]
         pub reports_expected: u32,
+        /// Allows `reports_expected` although anyone may contribute, so that one party could send every report. Default: false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub allow_open_early_close: bool,
+        /// Identities or published names that are asked to cosign the result; at most 16. Default: none.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub witnesses: Vec<String>,
+        /// Whose submissions enter the next window without a decision: `manual` (nobody's, the default), `eligible` (those of
+        /// eligible contributors) or `anyone`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub submissions: Option<String>,
+        /// Most models of one author that a window takes without a decision. Default: no limit.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub models_per_author: Option<u32>,
         /// Eligible contributors, as identities or published names. Default: anyone.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub eligible: Option<Vec<String>>,

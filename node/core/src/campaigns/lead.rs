@@ -254,5 +254,7 @@ fn comparison(view: &CampaignView, name: &str) -> Challenge {
         clean_slice: statistics.slices.first().cloned().unwrap_or_default(),
         metric: statistics.extra.score.name().to_owned(),
         previous: None,
+        witnesses: Vec::new(),
+        submissions: fieldmark_protocol::submission::Rule::default(),
     }
 }

@@ -38,6 +38,8 @@ fn posed(node: &Node) -> (Task, Challenge) {
         clean_slice: slice,
         metric: "accuracy".into(),
         previous: None,
+        witnesses: Vec::new(),
+        submissions: fieldmark_protocol::submission::Rule::default(),
     };
     (task, challenge)
 }

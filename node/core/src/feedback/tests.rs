@@ -45,6 +45,8 @@ fn posed(node: &Node) -> (Task, Challenge) {
         clean_slice: FIELD_SLICE.into(),
         metric: "accuracy".into(),
         previous: None,
+        witnesses: Vec::new(),
+        submissions: fieldmark_protocol::submission::Rule::default(),
     };
     (task, challenge)
 }
