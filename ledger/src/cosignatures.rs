@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::record::Header;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 
@@ -18,8 +19,6 @@ use crate::{frontier, log};
 
 /// Most cosignatures of one batch that are read from nodes that nobody named. Anyone can sign one.
 const UNNAMED_MAX: usize = 64;
-/// Most challenges of one task whose witnesses are looked up.
-const CHALLENGES_MAX: usize = 64;
 
 /// Records of a result that an identity vouches for, in a cosignature or an Aggregate.
 pub(crate) struct Attestation {
@@ -145,22 +144,22 @@ fn of_identities<'a>(
     Ok(found)
 }
 
-/// What the committee, the operator and the witnesses that it named vouch for.
+/// What the committee, the operator and its witnesses vouch for. Only the challenge that was signed together with the task names
+/// witnesses here, so none can be added once the result is known.
 pub(crate) fn attestations(
     effects: &Effects<'_>,
     batch: BatchId,
     task: &Task,
-    operator: &PublicKey,
+    of_task: &Header,
 ) -> Result<Vec<Attestation>, StoreError> {
-    let (store, mut named) = (effects.store(), BTreeSet::from([*operator]));
-    for hit in index::hits(
-        store,
-        Index::ChallengesByTask,
-        &[batch.task.as_bytes()],
-        CHALLENGES_MAX,
-    )? {
-        let record = log::record(store, &hit.id()?)?.filter(|record| record.header().author == *operator);
-        if let Some(Body::Challenge(challenge)) = record.as_ref().and_then(Body::of) {
+    let (store, mut named) = (effects.store(), BTreeSet::from([of_task.author]));
+    let next: [&[u8]; 2] = [
+        of_task.log.as_bytes(),
+        &of_task.seq.saturating_add(1).to_be_bytes(),
+    ];
+    for hit in index::hits(store, Index::MayStand, &next, 1)? {
+        let body = log::record(store, &hit.id()?)?.as_ref().and_then(Body::of);
+        if let Some(Body::Challenge(challenge)) = body {
             named.extend(challenge.witnesses);
         }
     }
@@ -170,7 +169,7 @@ pub(crate) fn attestations(
 }
 
 /// Whether every displaced share of a result is vouched for by another aggregator, or by one of the `trusted` identities other
-/// than its own. If not, a stolen key may have signed it after the revocation.
+/// than its own, and none of these vouches for a different one. If not, a stolen key may have signed it after the revocation.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
@@ -188,13 +187,16 @@ pub fn is_confirmed(
     attestations.extend(of_identities(&effects, view.batch, trusted)?);
     let mut displaced = view.seats.iter().filter(|seat| seat.is_displaced);
     Ok(displaced.all(|seat| {
-        let mut by_others = attestations
+        let by_others = attestations
             .iter()
             .filter(|by| by.identity != seat.aggregator.identity);
-        by_others.any(|by| {
-            seat.share
-                .as_ref()
-                .is_some_and(|share| by.records.contains(&share.id))
-        })
+        let mut agree = by_others
+            .map(|by| {
+                seat.share
+                    .as_ref()
+                    .is_some_and(|share| by.records.contains(&share.id))
+            })
+            .peekable();
+        agree.peek().is_some() && agree.all(|agrees| agrees)
     }))
 }

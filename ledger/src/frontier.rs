@@ -143,6 +143,17 @@ pub fn head(effects: &Effects<'_>, author: &PublicKey, log: &PublicKey) -> Resul
     })
 }
 
+/// Whether a position lies beyond the part of a log's chain that counts here.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn has_ended(store: &dyn Read, log: &PublicKey, seq: u64) -> Result<bool, StoreError> {
+    Ok(match chain(store, log)? {
+        Some(chain) => seq >= chain.next.min(Effects::new(store).end(&chain.author, log)?),
+        None => true,
+    })
+}
+
 /// The other log whose head a record can change by itself: that of the node it certifies or revokes.
 #[must_use]
 pub fn speaks_of(record: &Record) -> Option<PublicKey> {

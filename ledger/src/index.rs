@@ -9,7 +9,7 @@
 //! | key | value | finds |
 //! | --- | --- | --- |
 //! | `A` author, log | | logs of an author |
-//! | `L` log, seq, id | | records held outside their chain |
+//! | `L` log, seq, id | 1 for a task that no transcript cited | records held outside their chain |
 //! | `K` log, seq, id | | records that may stand beyond the end of their log |
 //! | `F` log | seq | the lowest proven fork |
 //! | `P` author, id | | profiles |

@@ -43,11 +43,16 @@ impl EvidenceCache {
 }
 
 impl NodeHandle {
+    /// The current trust policy, with which this node's owner reads results.
+    pub(crate) fn trust(&self) -> Result<fieldmark_protocol::trust::TrustPolicy, Failure> {
+        Ok(self.home.trust_now()?.for_reader(self.home.identity.public()))
+    }
+
     /// This node's identity, current trust policy and time.
     pub(crate) fn reader(&self) -> Result<Reader, Failure> {
         Ok(Reader {
             identity: self.home.identity.public(),
-            trust: self.home.trust_now()?,
+            trust: self.trust()?,
             now_ms: now_ms(),
         })
     }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use fieldmark_api::boards::{
-    Board, BoardWithSpeed, Cell, Estimate, Fixed, MetricCell, ModelRow, Trend, Without,
+    Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, Trend, Without,
 };
 use fieldmark_api::challenges::ModelSpeeds;
 use fieldmark_node::home;
@@ -12,27 +12,35 @@ use fieldmark_protocol::trust::TrustPolicy;
 
 use crate::answer::Answer;
 use crate::args::Global;
-use crate::args::challenges::{BoardFormat, Leaderboard};
+use crate::args::leaderboard::{BoardFormat, Leaderboard};
 use crate::client::{Client, encoded};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
 
 mod speed;
-mod trend;
+pub(super) mod trend;
 
 /// How often a board that is waited for is looked at.
 const LOOK: Duration = Duration::from_millis(250);
-/// Phases after which nothing changes any more.
+/// Phases after which nothing changes any more. Only nodes of earlier versions report `void`.
 const FINAL: [&str; 4] = ["released", "aborted", "void", "disagreement"];
 
 /// `leaderboard`
 pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
-    let challenge = format!("challenges/{}", encoded(&args.challenge.reference));
+    let mut challenge = format!("challenges/{}", encoded(&args.challenge.reference));
+    if args.latest {
+        let found = client.get::<Trend>(&format!("{challenge}/trend"))?;
+        let latest = found.windows.iter().rfind(|window| window.phase == "released");
+        challenge = format!(
+            "challenges/{}",
+            latest.map_or(found.challenge, |window| window.challenge)
+        );
+    }
     if args.speed {
         let found = client.get::<ModelSpeeds>(&format!("{challenge}/speed"))?;
-        if args.format.is_none() && args.html.is_none() {
+        if args.format.is_none() && args.html.is_none() && args.proof.is_none() {
             return out.result(&found, || speed::speed_text(&found));
         }
     }
@@ -43,55 +51,86 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
     let query = query_of(args.weights.as_deref(), args.speed);
     let path = format!("{challenge}/board{query}");
     let board = wait(&client, &path, policy.as_ref(), args.wait, out)?;
-    if let Some(file) = &args.html {
-        let page = fetch(
-            &client,
-            &format!("{challenge}/board.html{query}"),
-            policy.as_ref(),
-        )?;
-        std::fs::write(file, page).with_context(|| format!("{}: cannot write the file", file.display()))?;
-        out.note(&format!("wrote {}", file.display()));
-    }
-    if let Some(format) = args.format {
-        let path = match format {
-            BoardFormat::Csv => "board.csv",
-            BoardFormat::Json => "board",
-            BoardFormat::Parquet => "board.parquet",
-            BoardFormat::Provenance => "provenance.json",
-        };
-        return export(
-            &client,
-            &format!("{challenge}/{path}{query}"),
-            policy.as_ref(),
-            args,
-            out,
-        );
-    }
-    if out.is_json() {
-        // The node's own bytes, which are the same on every node with the same records.
-        return out.raw(&board);
-    }
-    // For people with what this node timed, which the bytes above do not have.
-    let query = query_of(args.weights.as_deref(), true);
-    let board = fetch(&client, &format!("{challenge}/board{query}"), policy.as_ref())?;
-    let board = Answer::<BoardWithSpeed>::parse(&board)?;
-    out.result(&board, || board_text(&distinguished(&board)))?;
-    let authors = board.board.models.iter().filter_map(|model| model.author);
-    let committee = board.board.committee.iter().map(|seat| seat.identity);
-    super::publishers::note_namesakes(&client, authors.chain(committee), out);
-    if board.board.in_use.is_some() {
-        // The leaderboard is complete without this note.
-        let windows = fetch(&client, &format!("{challenge}/trend"), policy.as_ref());
-        let windows = windows.and_then(|trend| Answer::<Trend>::parse(&trend));
-        if let Some(note) = windows.ok().and_then(|windows| trend::other_windows(&windows)) {
-            out.note(&note);
+    for (file, end) in [(&args.html, "html"), (&args.proof, "proof")] {
+        if let Some(file) = file {
+            let bytes = fetch_bytes(
+                &client,
+                &format!("{challenge}/board.{end}{query}"),
+                policy.as_ref(),
+            )?;
+            write(file, &bytes, out)?;
         }
+    }
+    let path = match args.format {
+        Some(BoardFormat::Csv) => "board.csv",
+        Some(BoardFormat::Json) => "board",
+        Some(BoardFormat::Parquet) => "board.parquet",
+        Some(BoardFormat::Provenance) => "provenance.json",
+        Some(BoardFormat::Disclosures) => "disclosures",
+        Some(format @ (BoardFormat::Markdown | BoardFormat::Badge | BoardFormat::EveryEvalEver)) => {
+            let board = Answer::<Board>::parse(&board)?;
+            return super::site::export(format, &board, args.model.as_deref(), args.out.as_deref(), out);
+        }
+        // The node's own bytes, which are the same on every node with the same records.
+        None if out.is_json() => return out.raw(&board),
+        None => return show(&client, &challenge, policy.as_ref(), args, out),
+    };
+    export(
+        &client,
+        &format!("{challenge}/{path}{query}"),
+        policy.as_ref(),
+        args,
+        out,
+    )
+}
+
+/// Prints the leaderboard for people, with this node's timings and the disclosures.
+fn show(
+    client: &Client,
+    challenge: &str,
+    policy: Option<&TrustPolicy>,
+    args: &Leaderboard,
+    out: &Output,
+) -> anyhow::Result<()> {
+    let part = |path: &str| fetch(client, &format!("{challenge}/{path}"), policy);
+    let found = Answer::<BoardWithSpeed>::parse(&part(&format!(
+        "board{}",
+        query_of(args.weights.as_deref(), true)
+    ))?)?;
+    let disclosures = Answer::<Disclosures>::parse(&part("disclosures")?)?;
+    let trend = args
+        .latest
+        .then(|| Answer::<Trend>::parse(&part("trend")?))
+        .transpose()?;
+    out.result(&found, || {
+        let trend = trend.as_deref().filter(|trend| trend.windows.len() > 1);
+        let trend = trend.map(|trend| format!("\n\n{}", trend::trend_text(&distinguished_trend(trend))));
+        board_text(&distinguished(&found), &disclosures) + &trend.unwrap_or_default()
+    })?;
+    let board = &found.board;
+    let authors = board.models.iter().filter_map(|model| model.author);
+    let committee = board.committee.iter().map(|seat| seat.identity);
+    super::publishers::note_namesakes(client, authors.chain(committee), out);
+    if let Some(note) = trend::other_windows(&disclosures).filter(|_| !args.latest) {
+        out.note(&note);
+    }
+    let strangers: Vec<_> = board
+        .committee
+        .iter()
+        .filter(|seat| !seat.trusted)
+        .map(|seat| seat.identity)
+        .collect();
+    if policy.is_none() && !strangers.is_empty() {
+        let command = fieldmark_node_core::board::trust_command(&strangers);
+        out.note(&format!(
+            "if you trust this committee, accept it with `{command}`"
+        ));
     }
     Ok(())
 }
 
 /// The leaderboard with its author's fingerprint before each model whose name another author's model on it has too.
-fn distinguished(found: &BoardWithSpeed) -> BoardWithSpeed {
+pub(super) fn distinguished(found: &BoardWithSpeed) -> BoardWithSpeed {
     let mut shown = found.clone();
     let name = |model: &ModelRow| model.name.split('@').next().map(str::to_owned);
     for model in &mut shown.board.models {
@@ -107,7 +146,7 @@ fn distinguished(found: &BoardWithSpeed) -> BoardWithSpeed {
 }
 
 /// The trend with its release id after each name that occurs twice.
-fn distinguished_trend(found: &Trend) -> Trend {
+pub(super) fn distinguished_trend(found: &Trend) -> Trend {
     let mut shown = found.clone();
     for model in &mut shown.models {
         if found
@@ -136,9 +175,9 @@ fn trend_of(
         Some(BoardFormat::Csv) => ".csv",
         Some(BoardFormat::Json) => "",
         Some(BoardFormat::Parquet) => ".parquet",
-        Some(BoardFormat::Provenance) => {
+        Some(_) => {
             let message =
-                "provenance is not available for a trend; export it for each window, without --trend";
+                "this format is not available for a trend; export it for each window, without --trend";
             return Err(Failure::usage(message).into());
         }
         None => {
@@ -178,16 +217,24 @@ fn export(
     if args.out.is_none() && args.format == Some(BoardFormat::Parquet) {
         return Err(Failure::usage("Parquet is a binary format; specify an output file with --out").into());
     }
-    let bytes = match policy {
-        Some(policy) => client.post_bytes(path, policy)?,
-        None => client.get_bytes(path)?,
-    };
-    let Some(file) = &args.out else {
-        return out.raw(&String::from_utf8_lossy(&bytes));
-    };
-    std::fs::write(file, &bytes).with_context(|| format!("{}: cannot write the file", file.display()))?;
+    let bytes = fetch_bytes(client, path, policy)?;
+    match &args.out {
+        Some(file) => write(file, &bytes, out),
+        None => out.raw(&String::from_utf8_lossy(&bytes)),
+    }
+}
+
+fn write(file: &std::path::Path, bytes: &[u8], out: &Output) -> anyhow::Result<()> {
+    std::fs::write(file, bytes).with_context(|| format!("{}: cannot write the file", file.display()))?;
     out.note(&format!("wrote {}", file.display()));
     Ok(())
+}
+
+fn fetch_bytes(client: &Client, path: &str, policy: Option<&TrustPolicy>) -> anyhow::Result<Vec<u8>> {
+    match policy {
+        Some(policy) => client.post_bytes(path, policy),
+        None => client.get_bytes(path),
+    }
 }
 
 fn fetch(client: &Client, path: &str, policy: Option<&TrustPolicy>) -> anyhow::Result<String> {
@@ -280,10 +327,7 @@ fn metric(cell: Option<&MetricCell>) -> String {
         return "–".to_owned();
     };
     match (cell.value, cell.lo, cell.hi, &cell.reason) {
-        (Some(value), Some(lo), Some(hi), _) => {
-            let [value, lo, hi] = [value, lo, hi].map(Fixed::to_f64);
-            format!("{value:.3} [{lo:.3}, {hi:.3}]")
-        }
+        (Some(value), Some(lo), Some(hi), _) => Estimate { value, lo, hi }.to_string(),
         (.., Some(reason)) => format!("not estimable: {reason}"),
         _ => "not estimable".to_owned(),
     }
@@ -293,9 +337,7 @@ fn metric(cell: Option<&MetricCell>) -> String {
 fn parents_text(board: &Board) -> Option<String> {
     let row = |model: &ModelRow| {
         let against = model.against_parent.as_ref()?;
-        let found = &against.difference;
-        let [value, lo, hi] = [found.value, found.lo, found.hi].map(Fixed::to_f64);
-        let difference = format!("{value:+.4} [{lo:+.4}, {hi:+.4}]");
+        let difference = format!("{:+}", against.difference);
         Some(vec![model.name.clone(), against.name.clone(), difference])
     };
     let rows: Vec<Vec<String>> = board.models.iter().filter_map(row).collect();
@@ -310,7 +352,7 @@ fn groups_text(board: &Board) -> Option<String> {
         let left = |left: &Without| format!("{} (rank {})", number(left.score), ranks(left.rank));
         let range = without.field.map_or_else(
             || "–".to_owned(),
-            |range| format!("{:.4}–{:.4}", range.lowest.to_f64(), range.highest.to_f64()),
+            |range| format!("{}–{}", range.lowest, range.highest),
         );
         let mut cells = vec![model.name.clone()];
         cells.extend(without.without.iter().map(left));
@@ -335,11 +377,12 @@ fn groups_text(board: &Board) -> Option<String> {
 fn models_text(found: &BoardWithSpeed) -> String {
     let board = &found.board;
     let has_strengths = board.strengths.is_some();
+    let is_timed = found.speed.as_ref().is_some_and(|speeds| !speeds.is_empty());
     let header: Vec<&str> = ["rank", "model", "field score", "95% CI", "worst slice [95% CI]"]
         .into_iter()
         .chain(board.slices.iter().map(String::as_str))
         .chain(has_strengths.then_some("strength"))
-        .chain(["local p50", "local energy"])
+        .chain(["local p50", "local energy"].into_iter().filter(|_| is_timed))
         .collect();
     let full = |model: &ModelRow| {
         let mut cells = row(model, &board.slices);
@@ -350,17 +393,28 @@ fn models_text(found: &BoardWithSpeed) -> String {
         cells.extend(has_strengths.then(|| strength(model)));
         let timed = found.speed.iter().flatten();
         let timed = timed.into_iter().find(|speed| speed.release == model.release);
-        cells.extend(speed::cells(timed));
+        cells.extend(speed::cells(timed).into_iter().filter(|_| is_timed));
         cells
     };
     let rows: Vec<Vec<String>> = board.models.iter().map(full).collect();
     text::table(&header, &rows)
 }
 
-fn board_text(found: &BoardWithSpeed) -> String {
+pub(super) fn board_text(found: &BoardWithSpeed, disclosures: &Disclosures) -> String {
     let board = &found.board;
     let (name, scenario) = (text::plain(&board.name), text::plain(&board.scenario));
     let mut lines = vec![format!("{name}: {scenario}"), String::new()];
+    lines.extend(
+        board
+            .warnings()
+            .iter()
+            .map(|warning| format!("Warning: {warning}\n")),
+    );
+    lines.extend(
+        board
+            .headline()
+            .map(|headline| format!("{}\n", text::plain(&headline))),
+    );
     lines.push(models_text(found));
     lines.push(String::new());
     if let Some(metrics) = metrics_text(board) {
@@ -369,16 +423,20 @@ fn board_text(found: &BoardWithSpeed) -> String {
     }
     lines.extend(parents_text(board).map(|parents| format!("{parents}\n")));
     lines.extend(groups_text(board).map(|groups| format!("{groups}\n")));
-    lines.push(facts_text(board));
-    let notices = board.caveats.iter().chain(&board.notices);
+    lines.push(facts_text(board, disclosures));
+    let notes = disclosures.notes();
+    let notices = board.caveats.iter().chain(&board.notices).chain(&notes);
     lines.push(String::new());
     lines.extend(notices.map(|notice| format!("* {}", text::plain(notice))));
     lines.join("\n")
 }
 
 /// What holds for the board as a whole.
-fn facts_text(board: &Board) -> String {
-    let trusted = if board.trusted {
+fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
+    let publication = &board.publication;
+    let cosigners = disclosures.witnesses.iter().filter(|witness| witness.cosigned);
+    let cosigners: Vec<String> = cosigners.map(|witness| witness.party.to_string()).collect();
+    let trusted = if board.committee.iter().all(|seat| seat.trusted) {
         "trusted"
     } else {
         "not all trusted"
@@ -386,6 +444,19 @@ fn facts_text(board: &Board) -> String {
     let (epsilon, delta) = (text::decimal(board.epsilon), text::decimal(board.delta));
     let unlabelled = board.in_use.as_ref().map(|in_use| estimate(in_use.unlabelled));
     text::fields(&[
+        (
+            "operator",
+            publication
+                .operator
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+        ),
+        (
+            "released",
+            publication.released_at_ms.map(text::when).unwrap_or_default(),
+        ),
+        ("cosigned by", cosigners.join(", ")),
         ("metric", board.metric.clone()),
         ("aggregation phase", board.phase.clone()),
         ("abort", board.abort.clone().unwrap_or_default()),
@@ -416,9 +487,9 @@ fn facts_text(board: &Board) -> String {
     ])
 }
 
-/// A fraction with four decimals, or a dash.
+/// A score, or a dash.
 fn number(fraction: Option<Fixed>) -> String {
-    text::fraction(fraction.map(Fixed::to_f64))
+    fraction.map_or_else(|| "–".to_owned(), |fraction| fraction.to_string())
 }
 
 /// A rank set: `2`, or `2–4`.
@@ -432,7 +503,7 @@ fn ranks([best, worst]: [u16; 2]) -> String {
 
 fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
     let interval = match (model.field.lo, model.field.hi) {
-        (Some(lo), Some(hi)) => format!("[{:.4}, {:.4}]", lo.to_f64(), hi.to_f64()),
+        (Some(lo), Some(hi)) => format!("[{lo}, {hi}]"),
         _ => "–".to_owned(),
     };
     let withdrawn = if model.withdrawn { " (withdrawn)" } else { "" };
@@ -462,7 +533,7 @@ fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
 fn worst(model: &ModelRow) -> String {
     let slice = model.worst_slice.clone().unwrap_or_default();
     match model.worst_score {
-        Some(score) => format!("{slice} [{:.4}, {:.4}]", score.lo.to_f64(), score.hi.to_f64()),
+        Some(score) => format!("{slice} [{}, {}]", score.lo, score.hi),
         None => slice,
     }
 }
@@ -509,7 +580,7 @@ mod tests {
         });
         let board = json!({
             "challenge": id, "name": "c", "scenario": "s", "task": id, "phase": "released", "abort": null, "checkpoint": id,
-            "epsilon": 2.0, "delta": 1e-6, "unit": "source record", "eligibility": "open", "contributors": 0, "min_batch": 2,
+            "epsilon": 2.0, "delta": 1e-6, "unit": "source record", "eligibility": "list", "contributors": 0, "min_batch": 2,
             "records": null, "committee": [], "trusted": true, "trust_policy": id, "slices": ["clean"],
             "clean_slice": "clean", "metric": "accuracy", "separable": false, "influence": null,
             "expected": { "records": 1, "field": 0.1, "slice": 0.2 }, "models": [merged(model, of_model)], "caveats": [],
@@ -519,7 +590,7 @@ mod tests {
     }
 
     fn text_of(more: Value, of_model: Value) -> String {
-        board_text(&one_model(more, of_model))
+        board_text(&one_model(more, of_model), &Disclosures::default())
     }
 
     #[test]
@@ -559,9 +630,9 @@ mod tests {
         let text = text_of(groups, model);
         for words in [
             "without group 2",
-            "0.2500 (rank 1–2)",
-            "0.7500 (rank 1)",
-            "0.2500–0.7500",
+            "0.250 (rank 1–2)",
+            "0.750 (rank 1)",
+            "0.250–0.750",
             "yes",
         ] {
             assert!(text.contains(words), "{words}: {text}");
@@ -578,27 +649,17 @@ mod tests {
     }
 
     #[test]
-    fn a_window_points_to_the_latest_result_of_its_series() {
-        let note = |shown: usize, phases: &[&str]| {
-            let id = |at: usize| at.to_string().repeat(64);
-            let window = |(at, phase): (usize, &&str)| {
-                json!({
-                    "challenge": id(at), "name": format!("s-w{at}"), "opens_at_ms": 0, "closes_at_ms": 0, "phase": phase,
-                    "trusted": true, "contributors": 2,
-                })
-            };
-            let windows = Vec::from_iter(phases.iter().enumerate().map(window));
-            let found = json!({ "challenge": id(shown), "windows": windows, "models": [] });
-            trend::other_windows(&serde_json::from_value(found).unwrap())
-        };
-        let phases = ["released", "released", "open"];
-        let (first, latest) = (note(0, &phases).unwrap(), note(1, &phases).unwrap());
-        assert!(
-            first.contains("leaderboard s-w1") && first.contains("--trend"),
-            "{first}"
+    fn an_open_leaderboard_is_marked_above_its_result() {
+        let text = text_of(
+            json!({ "eligibility": "open" }),
+            json!({ "score": 0.5, "lo": 0.4, "hi": 0.6 }),
         );
-        assert!(!latest.contains("s-w") && latest.contains("--trend"), "{latest}");
-        assert_eq!(note(0, &["released", "open"]), None);
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(
+            lines[2].starts_with("Warning: Anyone may contribute: one party"),
+            "{text}"
+        );
+        assert_eq!(lines[4], "m@1 has a field score of 0.500 [0.400, 0.600].");
     }
 
     #[test]
@@ -608,7 +669,7 @@ mod tests {
         } });
         let text = text_of(json!({}), model);
         assert!(
-            text.contains("digits@1.0.0") && text.contains("-0.0100 [-0.0300, +0.0100]"),
+            text.contains("digits@1.0.0") && text.contains("-0.010 [-0.030, +0.010]"),
             "{text}"
         );
         assert!(!text_of(json!({}), json!({})).contains("parent"));

@@ -11,7 +11,7 @@ use fieldmark_protocol::aggregation::{AggregateShare, BatchId, Transcript};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::record::Header;
 use fieldmark_protocol::task::{Aggregator, Task};
-use fieldmark_protocol::{Kind, PublicKey, Record, RecordId};
+use fieldmark_protocol::{Kind, Record, RecordId};
 
 use super::{BatchRecord, RECORDS_PER_SEAT_MAX, Seat, is_releasable};
 use crate::cosignatures::{self, Attestation};
@@ -23,7 +23,7 @@ use crate::payload::Body;
 /// A held task whose result is retained, whether the task counts or not.
 struct Held {
     batch: BatchId,
-    operator: PublicKey,
+    header: Header,
     task: Task,
 }
 
@@ -36,7 +36,7 @@ impl Held {
                     task: id,
                     window: task.window,
                 },
-                operator: record.header().author,
+                header: record.header().clone(),
                 task: *task,
             }),
             _ => None,
@@ -54,7 +54,7 @@ impl Held {
     }
 
     fn attestations(&self, effects: &Effects<'_>) -> Result<Vec<Attestation>, StoreError> {
-        cosignatures::attestations(effects, self.batch, &self.task, &self.operator)
+        cosignatures::attestations(effects, self.batch, &self.task, &self.header)
     }
 }
 
@@ -76,7 +76,6 @@ pub(crate) fn admits(effects: &Effects<'_>, record: &Record) -> Result<bool, Sto
         Ok::<_, StoreError>(index::hits(store, Index::Batches, &[&prefix], RECORDS_PER_SEAT_MAX)?.len())
     };
     match Body::of(record) {
-        Some(Body::Task(_)) if header.log == header.author => Ok(true),
         Some(Body::Task(task)) => {
             let batch = BatchId {
                 task: record.id(),

@@ -6,7 +6,7 @@
 
 use fieldmark_protocol::fork::EquivocationProof;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
-use fieldmark_protocol::{PublicKey, Record, RecordId, wire};
+use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
 use prost::Message;
 
 use super::{
@@ -188,7 +188,10 @@ fn beyond_end(effects: &Effects<'_>, new: &Record) -> Result<Ingest, StoreError>
     }
     let is_of_result = index::is_of_result(header.kind);
     let stands = !is_of_result && index::may_stand(header.kind) && effects.stands(new)?;
-    if !stands && !retained::admits(effects, new)? {
+    let is_needed = stands || retained::admits(effects, new)?;
+    // If every log of a result has ended, its task has to come first. Such tasks have their own limit, so they crowd nothing out.
+    let is_provisional = !is_needed && header.kind == Kind::Task && header.log == header.author;
+    if !is_needed && !is_provisional {
         let certified = effects.certified(&header.author, &header.log)?;
         let at = effects.end(&header.author, &header.log)?;
         return Ok(if certified {
@@ -197,14 +200,22 @@ fn beyond_end(effects: &Effects<'_>, new: &Record) -> Result<Ingest, StoreError>
             Ingest::Uncertified
         });
     }
-    let loose = || index::hits(store, Index::Loose, &[header.log.as_bytes()], LOOSE_PER_LOG_MAX);
-    if !is_of_result && loose()?.len() >= LOOSE_PER_LOG_MAX {
+    let mark = if is_provisional { vec![1] } else { Vec::new() };
+    let loose = || {
+        index::hits(
+            store,
+            Index::Loose,
+            &[header.log.as_bytes()],
+            2 * LOOSE_PER_LOG_MAX,
+        )
+    };
+    if !is_of_result && loose()?.iter().filter(|hit| hit.value == mark).count() >= LOOSE_PER_LOG_MAX {
         return Ok(Ingest::Full {
             what: "records beyond the end of one log",
         });
     }
     let mut batch = held(new);
-    batch.put(Column::Views, loose_key(new), Vec::new());
+    batch.put(Column::Views, loose_key(new), mark);
     Ok(Ingest::Stored(batch))
 }
 

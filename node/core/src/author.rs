@@ -383,7 +383,7 @@ pub(crate) fn abort(ctx: &mut Context<'_>, batch: BatchId, detail: &str) -> Comm
     }
     match fieldmark_ledger::batch::batch(&ctx.view, batch)?.phase {
         Phase::Aborted => return refuse("conflict", "the batch is already aborted"),
-        Phase::Shares | Phase::Released | Phase::Void => {
+        Phase::Shares | Phase::Released => {
             return refuse(
                 "conflict",
                 "the batch can no longer be aborted: one of its shares is public, so it counts as released",

@@ -5,18 +5,20 @@ use fieldmark_fl::board::{self as scores, BoardInput, Row, ScoreTable};
 use fieldmark_fl::interval::{self, Micro, Score, Weights};
 use fieldmark_fl::rank::Comparison;
 use fieldmark_fl::schema::Schema;
-use fieldmark_ledger::batch::Phase;
-use fieldmark_ledger::board as ledger_board;
-use fieldmark_protocol::RecordId;
+use fieldmark_ledger::batch::{BatchView, Phase};
+use fieldmark_ledger::tasks::TaskView;
+use fieldmark_ledger::{board as ledger_board, cosignatures, log};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
 use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::io::phase_name;
 use crate::params::{noises, schema_params};
 use crate::reveal;
 
 mod calibration;
+mod disclosures;
 mod groups;
 mod in_use;
 mod metrics;
@@ -25,18 +27,21 @@ mod provenance;
 mod seats;
 mod strengths;
 mod trend;
+mod verify;
 mod weights;
 
+pub use disclosures::{disclosures, latest};
 pub use fieldmark_api::boards::{
-    AgainstParent, Board, Cell, CellOf, Change, ContributorChange, Direction, EntryOf, Estimate, Expectation,
-    Fixed, Groups, InUse, MetricCell, ModelRow, ModelTrend, Noise, Point, Provenance, Range, Seat, Strength,
-    Strengths, Trend, TrendWindow, Without, WithoutGroups,
+    AgainstParent, Board, Cell, CellOf, Change, ContributorChange, Direction, Disclosures, EntryOf, Estimate,
+    Expectation, Fixed, Groups, InUse, MetricCell, ModelRow, ModelTrend, Noise, Party, Point, Provenance,
+    Publication, Range, Seat, Strength, Strengths, Trend, TrendWindow, Verification, Without, WithoutGroups,
 };
 pub(crate) use metrics::context;
 pub use origin::scoring;
 pub use provenance::provenance;
 pub(crate) use trend::contributor_change;
 pub use trend::{TrendCache, trend};
+pub use verify::{Requirements, VerifyError, proof, verify};
 pub use weights::{WeightsTextError, parse as parse_weights};
 
 /// A number as boards have it.
@@ -63,9 +68,79 @@ pub enum BoardError {
     /// The reader's weights do not fit the board.
     #[error("invalid weights")]
     Weights(#[from] WeightsTextError),
+    /// The records do not fit into a proof.
+    #[error(transparent)]
+    Proof(#[from] fieldmark_protocol::proof::ProofError),
     /// The store failed.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+/// Whether a result ranks for a reader: the reader accepts its committee, and no share of it may be backdated.
+pub(crate) fn ranks(
+    store: &dyn Read,
+    policy: &TrustPolicy,
+    task: &TaskView,
+    batch: &BatchView,
+) -> Result<bool, StoreError> {
+    Ok(policy.strangers(&task.task, &task.author).is_empty()
+        && is_confirmed(store, policy, &task.task, batch)?)
+}
+
+fn is_confirmed(
+    store: &dyn Read,
+    policy: &TrustPolicy,
+    task: &Task,
+    batch: &BatchView,
+) -> Result<bool, StoreError> {
+    if !batch.is_displaced() {
+        return Ok(true);
+    }
+    let trusted = policy.aggregators.iter().chain(&policy.reader).copied().collect();
+    cosignatures::is_confirmed(store, task, batch, &trusted)
+}
+
+/// When the last aggregator published its share, by its own clock; nothing before that.
+pub(crate) fn released_at_ms(store: &dyn Read, batch: &BatchView) -> Result<Option<u64>, StoreError> {
+    let mut at_ms = None;
+    for share in batch.shares().unwrap_or_default() {
+        at_ms = at_ms.max(log::record(store, &share.id)?.map(|record| record.header().created_at_ms));
+    }
+    Ok(at_ms)
+}
+
+/// The command that makes a reader accept these aggregators.
+#[must_use]
+pub fn trust_command(aggregators: &[PublicKey]) -> String {
+    let keys: Vec<String> = aggregators.iter().map(PublicKey::to_string).collect();
+    format!("fieldmark trust add {}", keys.join(" "))
+}
+
+fn publication(
+    store: &dyn Read,
+    inputs: &ledger_board::BoardInputs,
+    policy: &TrustPolicy,
+) -> Result<Publication, StoreError> {
+    let party = |identity: PublicKey| Party {
+        identity,
+        name: inputs.profiles.get(&identity).map(|profile| profile.name.clone()),
+    };
+    let authors: std::collections::BTreeSet<_> = inputs.releases.iter().map(|view| view.author).collect();
+    let task = &inputs.task.task;
+    Ok(Publication {
+        operator: Some(party(inputs.challenge.author)),
+        authors: authors.into_iter().map(party).collect(),
+        opens_at_ms: task.opens_at_ms,
+        closes_at_ms: task.closes_at_ms,
+        released_at_ms: released_at_ms(store, &inputs.batch)?,
+        reports_expected: task.reports_expected,
+        unconfirmed: !is_confirmed(store, policy, task, &inputs.batch)?,
+    })
+}
+
+fn abort_reason(batch: &BatchView) -> Option<String> {
+    let first = batch.aborts.first();
+    first.map(|abort| format!("{}: {}", abort.value.reason.name(), abort.value.detail))
 }
 
 /// The board of a challenge as the reader's trust policy sees it.
@@ -95,7 +170,7 @@ pub fn weighted(
     let released = inputs.batch.phase == Phase::Released;
     let added = sums.as_deref().map(reveal::total);
     let sum = added.as_deref().filter(|_| released);
-    let seats = seats::seats(store, &inputs, added.as_deref(), policy)?;
+    let seats = seats::seats(store, &inputs, sums.as_deref(), policy)?;
     let strengths = sum.and_then(|sum| strengths::of_models(task, &schema, sum));
     let in_use = in_use::of_task(task, &schema, sum);
     let metrics = sum.map(|sum| metrics::of_models(&inputs, &schema, sum));
@@ -112,11 +187,7 @@ pub fn weighted(
         scenario: challenge.scenario.clone(),
         task: inputs.task.id,
         phase: phase_name(&inputs.batch.phase).to_owned(),
-        abort: inputs
-            .batch
-            .aborts
-            .first()
-            .map(|a| format!("{}: {}", a.value.reason.name(), a.value.detail)),
+        abort: abort_reason(&inputs.batch),
         checkpoint: ledger_board::checkpoint(&inputs, policy),
         epsilon: task.privacy.epsilon(),
         delta: task.privacy.delta(),
@@ -130,7 +201,7 @@ pub fn weighted(
             .map(|t| estimate(t.records.value, t.records.interval)),
         notices: notices(&inputs, policy, &seats),
         committee: seats,
-        trusted: policy.accepts(task),
+        trusted: ranks(store, policy, &inputs.task, &inputs.batch)?,
         trust_policy: policy.hash(),
         slices: task.statistics.slices.clone(),
         clean_slice: challenge.clean_slice.clone(),
@@ -151,6 +222,7 @@ pub fn weighted(
         ),
         caveats: CAVEATS.map(str::to_owned).into(),
         inputs: inputs.ids(),
+        publication: publication(store, &inputs, policy)?,
     })
 }
 
@@ -349,7 +421,7 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
     if matches!(task.eligibility, Eligibility::Open) {
         notices.push("Anyone may contribute, so the minimum batch size gives no protection.".to_owned());
     }
-    if !policy.accepts(task) {
+    if !policy.strangers(task, &inputs.task.author).is_empty() {
         notices.push(
             "The trust policy applied to this leaderboard does not include every aggregator of the committee."
                 .to_owned(),
@@ -391,9 +463,6 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
         ));
     }
     notices.extend(origin::notices(&task.statistics));
-    notices.extend(seats::notices(seats, &inputs.batch));
-    if inputs.batch.phase == Phase::Void {
-        notices.push("Two conflicting aggregates were published, so the result is void.".to_owned());
-    }
+    notices.extend(seats::notices(seats, inputs));
     notices
 }

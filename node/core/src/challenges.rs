@@ -19,6 +19,7 @@ use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
+use fieldmark_protocol::submission::{Admission, Rule};
 use fieldmark_protocol::task::{
     Aggregator, EXCHANGE_VERSION, Eligibility, Privacy, RESTRICTED_VERSION, SCORER_VERSION, ScoreKind,
     Statistics, Task, TaskError,
@@ -179,6 +180,17 @@ impl Draft<'_> {
         })?)
     }
 
+    fn rule(&self) -> Rule {
+        Rule {
+            admits: self
+                .submissions
+                .as_deref()
+                .and_then(Admission::parse)
+                .unwrap_or_default(),
+            models_per_author: self.models_per_author.unwrap_or(0),
+        }
+    }
+
     /// The squared sensitivity that the noise is made for.
     fn sensitivity_squared(&self, schema: &Schema) -> u64 {
         match self.feedback {
@@ -202,13 +214,15 @@ impl Draft<'_> {
         let committee = self.committee.iter().map(|text| aggregator(store, text));
         let committee = committee.collect::<Result<_, _>>()?;
         let who = (self.eligible.as_deref(), self.endorsed_by.as_deref());
-        let (mut task, challenge) = Draft(&self.completed(store)?).task_and_challenge(
+        let (mut task, mut challenge) = Draft(&self.completed(store)?).task_and_challenge(
             releases,
             committee,
             eligibility(store, who)?,
             now_ms,
         )?;
         task.version = task.version.max(version(store, &task.statistics)?);
+        let witnesses = self.witnesses.iter().map(|text| identity_of(store, text));
+        challenge.witnesses = witnesses.collect::<Result<_, _>>()?;
         Ok((task, challenge))
     }
 
@@ -266,7 +280,7 @@ impl Draft<'_> {
             metric,
             previous: None,
             witnesses: Vec::new(),
-            submissions: fieldmark_protocol::submission::Rule::default(),
+            submissions: self.rule(),
         };
         Ok((task, challenge))
     }

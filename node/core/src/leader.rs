@@ -65,7 +65,7 @@ impl Leader {
             return Ok(());
         }
         let phase = ledger_batch::batch(&ctx.view, batch)?.phase;
-        let over = matches!(phase, Phase::Released | Phase::Aborted | Phase::Void);
+        let over = matches!(phase, Phase::Released | Phase::Aborted);
         if over || ctx.sound(view).is_err() || self.batches.len() >= BATCHES_MAX {
             return Ok(());
         }

@@ -7,7 +7,7 @@
 //! | `registered` | task and challenge are signed, the window has not opened |
 //! | `open` | reports are taken |
 //! | `closing` | the window ended, by its deadline or because every expected report is in; the committee is at it |
-//! | `closed` | the last word is said: released, void, or transcripts that disagree |
+//! | `closed` | the last word is said: released, or transcripts that disagree |
 //! | `aborted` | ended without a release |
 //!
 //! How far the committee is while it closes, and how it closed, the batch's phase says beside it. Times are
@@ -23,7 +23,7 @@ use fieldmark_protocol::task::Task;
 pub fn stage(task: &Task, phase: Phase, now_ms: u64) -> Stage {
     match phase {
         Phase::Aborted => Stage::Aborted,
-        Phase::Released | Phase::Void | Phase::Disagreement => Stage::Closed,
+        Phase::Released | Phase::Disagreement => Stage::Closed,
         // A transcript says that the window ended, whatever the clock says.
         Phase::Open if now_ms < task.opens_at_ms => Stage::Registered,
         Phase::Open if now_ms < task.closes_at_ms => Stage::Open,
@@ -46,7 +46,7 @@ mod tests {
         for phase in [Phase::Transcripts, Phase::Commitments, Phase::Shares] {
             assert_eq!(at(phase, 1_500), Stage::Closing, "{phase:?}");
         }
-        for phase in [Phase::Released, Phase::Void, Phase::Disagreement] {
+        for phase in [Phase::Released, Phase::Disagreement] {
             assert_eq!(at(phase, 1_500), Stage::Closed, "{phase:?}");
             assert!(!at(phase, 1_500).goes_on());
         }

@@ -70,7 +70,6 @@ impl Reveal {
         let identity = ctx.identity();
         let own_abort = view.aborts.iter().any(|abort| abort.author == identity);
         let over = match view.phase {
-            Phase::Void => true,
             // The word of its identity, as the operator of the challenge, is not yet that of this node.
             Phase::Aborted if ledger_batch::ending(&ctx.view, batch, &ctx.node_key())? == Ending::Aborted => {
                 true
@@ -378,7 +377,8 @@ fn outputs(
 
 /// The leader adds up the shares and publishes the sum, once.
 fn aggregate(ctx: &mut Context<'_>, task: &Task, view: &BatchView) -> Result<(), StoreError> {
-    if task.seat(&ctx.node_key()) != Some(0) || !view.aggregates.is_empty() {
+    // An aggregate vouches for the shares, which a stolen key may have signed.
+    if task.seat(&ctx.node_key()) != Some(0) || !view.aggregates.is_empty() || view.is_displaced() {
         return Ok(());
     }
     let (Some(sums), Some(shares)) = (group_sums(task, view), view.shares()) else {

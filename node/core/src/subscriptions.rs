@@ -153,7 +153,7 @@ impl Subscriptions {
         let mut batch = Batch::new();
         put(&mut batch, &subscription)?;
         if before.is_none() && !history {
-            let mut past = news::news(&ctx.view, &view.model(), &ctx.shared.policy.trust)?;
+            let mut past = news::news(&ctx.view, &view.model(), &reading(ctx))?;
             // Unanswered access requests are delivered to later subscribers too.
             past.extend(access::view::news(&ctx.view, &view.model(), true)?);
             for item in past {
@@ -281,7 +281,7 @@ impl Subscriptions {
 
     fn look(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         for subscription in &self.all {
-            let items = pending(&ctx.view, subscription, &ctx.shared.policy.trust)?;
+            let items = pending(&ctx.view, subscription, &reading(ctx))?;
             for item in &items {
                 if self.told.insert((subscription.id, item.id)) {
                     ctx.event(Event::News {
@@ -358,6 +358,11 @@ fn put(batch: &mut Batch, subscription: &Subscription) -> Result<(), StoreError>
 fn mark(batch: &mut Batch, subscription: &ContentHash, item: &ContentHash, now: u64) {
     let key = key(DELIVERED, &[subscription.as_bytes(), item.as_bytes()]);
     batch.put(Column::Meta, key, now.to_be_bytes());
+}
+
+/// The trust policy with which this node's owner reads results.
+fn reading(ctx: &Context<'_>) -> TrustPolicy {
+    ctx.shared.policy.trust.clone().for_reader(ctx.identity())
 }
 
 #[cfg(test)]

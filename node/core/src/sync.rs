@@ -144,7 +144,7 @@ impl Sync {
                 self.compare(ctx, from)?;
                 Verdict::Ignore
             }
-            Taken::Refused => Verdict::Ignore,
+            Taken::Ended | Taken::Refused => Verdict::Ignore,
         })
     }
 
@@ -166,12 +166,13 @@ impl Sync {
                         ctx.stored(record);
                         Taken::Stored
                     }
-                    _ => Taken::Refused,
+                    _ => Taken::Ended,
                 }
             }
             Ingest::Gap { next } => Taken::Behind(next),
             Ingest::Diverged { from } => Taken::Behind(from),
             Ingest::Uncertified => Taken::Uncertified,
+            Ingest::Ended { .. } => Taken::Ended,
             _ => Taken::Refused,
         })
     }
@@ -242,7 +243,7 @@ impl Sync {
                     if !self.wanted.remove(&record.id()) {
                         continue;
                     }
-                    if let Ingest::Stored(batch) = log::ingest_cited(&ctx.view, &record)? {
+                    if let Ingest::Stored(batch) = log::ingest(&ctx.view, &record)? {
                         ctx.persist(batch);
                         ctx.stored(record);
                     }
@@ -301,6 +302,8 @@ enum Taken {
     /// Records from this position on are to be fetched first.
     Behind(u64),
     Uncertified,
+    /// It lies beyond the end of its log, where later records may still count.
+    Ended,
     Refused,
 }
 

@@ -2,18 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
-use fieldmark_api::boards::{BoardWithSpeed, Provenance, Weighting};
+use fieldmark_api::boards::{BoardWithSpeed, Disclosures, Provenance, Weighting};
 use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_node_core::blobs::provenance::is_provider;
 use fieldmark_node_core::board::{self, Board};
+use fieldmark_node_core::io::Command;
 use fieldmark_pages::SpeedView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_tables::{Table, TableError};
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
 
 use super::extract::{Json, Path, Query};
@@ -36,6 +39,10 @@ pub(super) enum Format {
     Parquet,
     /// Where every cell comes from.
     Provenance,
+    /// Its witnesses, and the operator's related challenges.
+    Disclosures,
+    /// The signed records from which it follows.
+    Proof,
 }
 
 /// A file of a board, under this node's trust policy as its file has it now, or under that of the request.
@@ -53,7 +60,7 @@ macro_rules! board_file {
                 Path(reference): Path<String>,
                 Query(weighting): Query<Weighting>,
             ) -> Result<Response, Failure> {
-                let trust = handle.home.trust_now()?;
+                let trust = handle.trust()?;
                 respond(&handle, reference, trust, weighting, (Format::$format, Audience::Owner)).await
             }
 
@@ -114,6 +121,56 @@ board_file!(
     "The provenance of every leaderboard cell"
 );
 
+board_file!(
+    disclosures,
+    Disclosures,
+    "/challenges/{reference}/disclosures",
+    Disclosures,
+    "application/json",
+    "A leaderboard's witnesses, its operator's related challenges, and each author's number of entries"
+);
+board_file!(
+    proof,
+    Proof,
+    "/challenges/{reference}/board.proof",
+    Vec<u8>,
+    "application/octet-stream",
+    "The signed records from which the leaderboard follows, for `fieldmark verify`"
+);
+
+/// Recomputes a challenge's leaderboard and cosigns it. Returns the disclosures, which then list this identity as a witness.
+#[utoipa::path(post, path = "/challenges/{reference}/cosign", responses((status = OK, body = Disclosures), Failure))]
+pub(super) async fn cosign(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<Disclosures>, Failure> {
+    let challenge = super::read(&handle, move |store| {
+        Ok(tasks::resolve_challenge(store, &reference)?)
+    })
+    .await?;
+    handle.command(Command::Cosign { challenge }).await?;
+    let trust = handle.trust()?;
+    super::read(&handle, move |store| {
+        Ok(Json(board::disclosures(store, &challenge, &trust)?))
+    })
+    .await
+}
+
+/// Middleware of the private API that binds a challenge's name to its operator when the user first refers to it.
+pub(super) async fn bind_name(State(handle): State<NodeHandle>, request: Request, next: Next) -> Response {
+    let rest = request.uri().path().strip_prefix("/api/v1/challenges/");
+    if let Some(reference) = rest.and_then(|rest| rest.split('/').next()) {
+        let reference = percent_decode_str(reference).decode_utf8_lossy().into_owned();
+        let node = handle.clone();
+        let unbound = super::blocking(move || Ok(tasks::name_to_bind(&node.store, &reference)?)).await;
+        // The handler reports whatever fails here.
+        if let Ok(Some((name, operator))) = unbound {
+            drop(handle.command(Command::BindName { name, operator }).await);
+        }
+    }
+    next.run(request).await
+}
+
 /// A board in a format.
 pub(super) async fn respond(
     handle: &NodeHandle,
@@ -125,44 +182,44 @@ pub(super) async fn respond(
     let node = handle.clone();
     super::read(handle, move |store| {
         let id = tasks::resolve_challenge(store, &reference)?;
-        if format == Format::Provenance {
-            let text = pretty(&board::provenance(store, &id, &trust)?)?;
-            return Ok(([(CONTENT_TYPE, "application/json")], text).into_response());
-        }
-        let board = board::weighted(store, &id, &trust, &weighting.w)?;
+        let leaderboard = || Ok::<_, Failure>(board::weighted(store, &id, &trust, &weighting.w)?);
         // The page shows what was measured; other formats are the same on every node unless asked.
-        let asked = weighting.speed || format == Format::Html;
-        let speeds = if asked {
-            speeds(&node, store, &board, audience)?
-        } else {
-            BTreeMap::new()
+        let timed = |board: &Board| match weighting.speed || format == Format::Html {
+            true => speeds(&node, store, board, audience),
+            false => Ok(BTreeMap::new()),
         };
-        rendered(&board, &speeds, weighting.speed, format)
+        let table = || leaderboard().and_then(|board| Ok(export::table(&board, &timed(&board)?)));
+        match format {
+            Format::Provenance => json_file(&board::provenance(store, &id, &trust)?),
+            Format::Disclosures => json_file(&board::disclosures(store, &id, &trust)?),
+            Format::Proof => Ok((
+                [(CONTENT_TYPE, "application/octet-stream")],
+                board::proof(store, &id, &trust)?,
+            )
+                .into_response()),
+            Format::Csv => csv_file(table()?),
+            Format::Parquet => parquet_file(table()?, "board.parquet"),
+            Format::Html => {
+                let (board, disclosures) = (leaderboard()?, board::disclosures(store, &id, &trust)?);
+                Ok(Html(fieldmark_pages::standalone(
+                    &board,
+                    &disclosures,
+                    &shown(&timed(&board)?),
+                ))
+                .into_response())
+            }
+            Format::Json => {
+                let board = leaderboard()?;
+                let speed = weighting.speed.then_some(timed(&board)?.into_values().collect());
+                json_file(&BoardWithSpeed { board, speed })
+            }
+        }
     })
     .await
 }
 
-fn rendered(
-    board: &Board,
-    speeds: &BTreeMap<RecordId, Speed>,
-    with_speed: bool,
-    format: Format,
-) -> Result<Response, Failure> {
-    Ok(match format {
-        Format::Html => Html(fieldmark_pages::standalone(board, &shown(speeds))).into_response(),
-        Format::Csv => csv_file(export::table(board, speeds))?,
-        Format::Parquet => parquet_file(export::table(board, speeds), "board.parquet")?,
-        Format::Json if with_speed => {
-            let text = pretty(&BoardWithSpeed {
-                board: board.clone(),
-                speed: Some(speeds.values().cloned().collect()),
-            })?;
-            ([(CONTENT_TYPE, "application/json")], text).into_response()
-        }
-        Format::Json | Format::Provenance => {
-            ([(CONTENT_TYPE, "application/json")], pretty(board)?).into_response()
-        }
-    })
+fn json_file(value: &impl Serialize) -> Result<Response, Failure> {
+    Ok(([(CONTENT_TYPE, "application/json")], pretty(value)?).into_response())
 }
 
 /// A table as text.

@@ -33,7 +33,7 @@ const DIGITS_MIN: usize = 6;
 /// Lists this node's subscriptions.
 #[utoipa::path(get, path = "/subscriptions", responses((status = OK, body = Subscriptions), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Subscriptions>, Failure> {
-    let trust = handle.home.trust_now()?;
+    let trust = handle.trust()?;
     super::read(&handle, move |store| {
         let mut rows = Vec::new();
         for subscription in subscriptions::subscriptions(store)? {
@@ -109,7 +109,7 @@ pub(super) async fn news_of(
     let mut events = handle.subscribe();
     let until = Instant::now() + Duration::from_secs(wait.wait).min(WAIT_MAX);
     loop {
-        let (id, trust) = (id.clone(), handle.home.trust_now()?);
+        let (id, trust) = (id.clone(), handle.trust()?);
         let (subscription, items) = super::read(&handle, move |store| {
             let subscription = find(store, &id)?;
             let items = subscriptions::pending(store, &subscription, &trust)?;
@@ -212,7 +212,7 @@ async fn of_model(
     handle: &NodeHandle,
     reference: String,
 ) -> Result<(catalogue::ReleaseView, Vec<News>), Failure> {
-    let trust = handle.home.trust_now()?;
+    let trust = handle.trust()?;
     super::read(handle, move |store| {
         let id = super::models::resolve_public(store, &reference)?;
         let view = catalogue::release(store, &id)?;

@@ -30,7 +30,7 @@ macro_rules! trend_file {
                 State(handle): State<NodeHandle>,
                 Path(reference): Path<String>,
             ) -> Result<Response, Failure> {
-                let trust = handle.home.trust_now()?;
+                let trust = handle.trust()?;
                 respond(handle, reference, trust, $render).await
             }
 

@@ -3,34 +3,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use fieldmark_api::boards::{Change, Direction, Fixed, ModelTrend, Trend};
+use fieldmark_api::boards::{Change, Direction, Disclosures, Fixed, ModelTrend, Trend};
 
 use crate::text;
 
 /// Newest windows that a terminal has room for.
 const SHOWN_MAX: usize = 6;
 
-/// A note on the results of windows other than the requested one; nothing if there are none.
-pub(super) fn other_windows(trend: &Trend) -> Option<String> {
-    let mut released = trend
-        .windows
-        .iter()
-        .rev()
-        .filter(|window| window.phase == "released");
-    let latest = released.next()?;
-    if latest.challenge == trend.challenge {
-        return released
-            .next()
-            .map(|_| "earlier windows of this series also have results; show them with --trend".to_owned());
+/// How to see the other windows of a series; nothing if none has a result.
+pub(super) fn other_windows(disclosures: &Disclosures) -> Option<String> {
+    if let Some(latest) = &disclosures.latest {
+        return Some(format!(
+            "this is one window of a series; show the latest result with --latest or `fieldmark leaderboard {}`, or all windows with --trend",
+            text::plain(&latest.name)
+        ));
     }
-    Some(format!(
-        "this is one window of a series; show the latest result with `fieldmark leaderboard {}`, or all windows with --trend",
-        text::plain(&latest.name)
-    ))
+    let mut others = disclosures.other_challenges.iter();
+    let has_results = others.any(|other| other.in_series && other.phase == "released");
+    has_results.then(|| "earlier windows of this series also have results; show them with --trend".to_owned())
 }
 
 /// The table, what is certain, and where contributors differ.
-pub(super) fn trend_text(trend: &Trend) -> String {
+pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
     let windows = &trend.windows;
     let first = windows.len().saturating_sub(SHOWN_MAX);
     let header: Vec<&str> = std::iter::once("model")
@@ -60,11 +54,11 @@ pub(super) fn trend_text(trend: &Trend) -> String {
             Direction::Unclear => return None,
         };
         Some(format!(
-            "{} {did} by {:.4} [{:+.4}, {:+.4}] from {} to {}",
+            "{} {did} by {} [{:+}, {:+}] from {} to {}",
             text::plain(&model.name),
-            change.difference.to_f64().abs(),
-            change.lo.to_f64(),
-            change.hi.to_f64(),
+            Fixed(change.difference.0.saturating_abs()),
+            change.lo,
+            change.hi,
             name(change.from),
             name(change.to)
         ))
@@ -95,7 +89,7 @@ fn rows(model: &ModelTrend, windows: Range<usize>) -> Vec<Vec<String>> {
     if slices.len() > 1 {
         let of = |slice: &String, window| {
             let point = model.points.iter().find(|point| point.window == window)?;
-            Some(text::fraction(point.slices.get(slice)?.score.map(Fixed::to_f64)))
+            Some(super::number(point.slices.get(slice)?.score))
         };
         rows.extend(slices.into_iter().map(|slice| {
             row(format!("  {slice}"), &|window| {
@@ -119,13 +113,10 @@ fn cell(model: &ModelTrend, window: usize) -> String {
         _ if change.is_some_and(|change| change.contributors.is_some()) => " ≠",
         _ => "",
     };
-    match (point.field.score, point.field.lo, point.field.hi) {
-        (Some(score), Some(lo), Some(hi)) => {
-            let [score, lo, hi] = [score, lo, hi].map(Fixed::to_f64);
-            format!("{score:.3} [{lo:.3}, {hi:.3}]{sign}")
-        }
-        _ => "hidden".to_owned(),
-    }
+    point
+        .field
+        .estimate()
+        .map_or_else(|| "hidden".to_owned(), |score| format!("{score}{sign}"))
 }
 
 #[cfg(test)]
@@ -178,7 +169,7 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.contains("a@1 fell by 0.1000 [-0.1200, -0.0800] from w0 to w1"),
+            text.contains("a@1 fell by 0.100 [-0.120, -0.080] from w0 to w1"),
             "{text}"
         );
         let told = "≠ from w0 to w1: 12 → 11 contributors, about 2,000 fewer records";
@@ -186,6 +177,6 @@ mod tests {
             text.contains(told) && text.contains("0.700 [0.690, 0.710] ≠"),
             "{text}"
         );
-        assert!(text.contains("  low-light  0.6500"), "{text}");
+        assert!(text.contains("  low-light  0.650"), "{text}");
     }
 }

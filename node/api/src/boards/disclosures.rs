@@ -38,6 +38,8 @@ pub struct Disclosures {
     pub other_challenges_total: usize,
     /// How many of them have no result, because they were aborted, failed or have not finished.
     pub without_result: usize,
+    /// The position at which the operator's log forked. Its later challenges without a result no longer count.
+    pub operator_forked_at: Option<u64>,
     /// Number of later windows in this series.
     pub later_windows: usize,
     /// The latest window of this series that has a result, if it is a later one.
@@ -130,6 +132,11 @@ impl Disclosures {
             notes.push(format!(
                 "Later windows of this series: {}, none with a result.",
                 self.later_windows
+            ));
+        }
+        if let Some(seq) = self.operator_forked_at {
+            notes.push(format!(
+                "The operator's log forked at record {seq}, so later challenges may be hidden."
             ));
         }
         let total = self.other_challenges_total;

@@ -13,18 +13,21 @@ use super::Seat;
 pub(super) fn seats(
     store: &dyn Read,
     inputs: &BoardInputs,
-    sum: Option<&[i128]>,
+    sums: Option<&[Vec<i128>]>,
     policy: &TrustPolicy,
 ) -> Result<Vec<Seat>, StoreError> {
     let silent = inputs.batch.silent();
+    let strangers = policy.strangers(&inputs.task.task, &inputs.task.author);
+    let sum = sums.map(<[_]>::concat);
     let committee = inputs.task.task.committee.iter().enumerate();
     let seat = |(at, aggregator): (usize, &fieldmark_protocol::task::Aggregator)| {
         Ok(Seat {
             identity: aggregator.identity,
             name: identity::name(store, &aggregator.identity)?,
-            trusted: policy.aggregators.contains(&aggregator.identity),
+            trusted: !strangers.contains(&aggregator.identity),
             silent: silent.contains(&at),
-            faults: faults(inputs, at, sum),
+            faults: faults(inputs, at, sum.as_deref()),
+            key_invalid: inputs.batch.seats.get(at).is_some_and(|seat| seat.is_displaced),
         })
     };
     committee.map(seat).collect()
@@ -63,7 +66,7 @@ fn misadded(batch: &BatchView, at: usize, sum: Option<&[i128]>) -> bool {
         .aggregates
         .iter()
         .filter(|held| held.author == seat.aggregator.identity);
-    batch.phase == Phase::Void && own.into_iter().any(|held| wrong(&held.value.values))
+    batch.aggregates_differ() && own.into_iter().any(|held| wrong(&held.value.values))
 }
 
 fn plural(kind: Kind) -> &'static str {
@@ -76,7 +79,8 @@ fn plural(kind: Kind) -> &'static str {
 }
 
 /// What the faults mean for the board, by name.
-pub(super) fn notices(seats: &[Seat], batch: &BatchView) -> Vec<String> {
+pub(super) fn notices(seats: &[Seat], inputs: &BoardInputs) -> Vec<String> {
+    let batch = &inputs.batch;
     let mut notices: Vec<String> = seats
         .iter()
         .flat_map(|seat| {
@@ -85,6 +89,21 @@ pub(super) fn notices(seats: &[Seat], batch: &BatchView) -> Vec<String> {
                 .map(|fault| format!("Aggregator {} {fault}.", seat.label()))
         })
         .collect();
+    for (seat, view) in seats
+        .iter()
+        .zip(&batch.seats)
+        .filter(|(seat, _)| seat.key_invalid)
+    {
+        let keys = [view.aggregator.identity, view.aggregator.node_key];
+        let what = match inputs.forks.iter().any(|(log, _)| keys.contains(log)) {
+            true => "Log forked afterwards",
+            false => "Key revoked afterwards",
+        };
+        notices.push(format!(
+            "{what} by aggregator {}. Its share is kept, so the result stays.",
+            seat.label()
+        ));
+    }
     if batch.phase == Phase::Disagreement {
         let mut signed: Vec<(&_, Vec<String>)> = Vec::new();
         for (seat, view) in seats.iter().zip(&batch.seats) {

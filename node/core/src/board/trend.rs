@@ -34,6 +34,8 @@ const LAYOUTS_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub struct TrendCache {
     layouts: BTreeMap<ContentHash, Series<RecordId>>,
+    /// The committee's records from which each task's scores were computed.
+    sources: BTreeMap<RecordId, Vec<RecordId>>,
     folded: u64,
 }
 
@@ -44,23 +46,28 @@ impl TrendCache {
         self.folded
     }
 
+    /// Drops a window's whole pool if its result is no longer the one that was folded in, as when a forged share is displaced.
+    fn drop_if_changed(&mut self, window: &Window, batch: &BatchView) {
+        if self
+            .sources
+            .get(&window.task.id)
+            .is_some_and(|records| *records != batch.records())
+        {
+            self.sources.remove(&window.task.id);
+            self.layouts.remove(&layout(&window.task.task));
+        }
+    }
+
     /// The scores of a window, folded in now if they were not before; nothing before its release.
     fn scores(&mut self, window: &Window, batch: &BatchView) -> Result<Option<&WindowScores>, BoardError> {
         let (id, task) = (window.task.id, &window.task.task);
         let layout = layout(task);
         if batch.phase != Phase::Released {
-            // A contradiction may void what was released: then the pool is made anew.
-            let held = self
-                .layouts
-                .get(&layout)
-                .is_some_and(|held| held.window(&id).is_some());
-            if held {
-                self.layouts.remove(&layout);
-            }
             return Ok(None);
         }
         if self.layouts.len() >= LAYOUTS_MAX && !self.layouts.contains_key(&layout) {
             self.layouts.clear();
+            self.sources.clear();
         }
         let known = self
             .layouts
@@ -68,6 +75,7 @@ impl TrendCache {
             .is_some_and(|held| held.window(&id).is_some());
         if !known {
             self.fold(layout, &id, task, batch)?;
+            self.sources.insert(id, batch.records());
         }
         Ok(self.layouts.get(&layout).and_then(|held| held.window(&id)))
     }
@@ -136,13 +144,8 @@ pub fn trend(
     for window in &found {
         batches.push(batch::batch(store, window.task.batch())?);
     }
-    // Windows that are no longer released go first: such a window drops the scores of its whole series.
-    for (window, batch) in found
-        .iter()
-        .zip(&batches)
-        .filter(|(_, b)| b.phase != Phase::Released)
-    {
-        cache.scores(window, batch)?;
+    for (window, batch) in found.iter().zip(&batches) {
+        cache.drop_if_changed(window, batch);
     }
     let mut scores: Vec<Option<WindowScores>> = Vec::new();
     for (window, batch) in found.iter().zip(&batches) {
@@ -152,7 +155,10 @@ pub fn trend(
         .iter()
         .zip(&batches)
         .zip(&scores)
-        .map(|((window, batch), scores)| shown(window, batch, scores.as_ref(), policy));
+        .map(|((window, batch), scores)| {
+            let trusted = super::ranks(store, policy, &window.task, batch);
+            trusted.map(|trusted| shown(window, batch, scores.as_ref(), trusted))
+        });
     let newest = found.last().map(|window| &window.task.task);
     let pooled = newest.map(|task| cache.pooled(task)).unwrap_or_default();
     let mut models = Vec::new();
@@ -173,17 +179,12 @@ pub fn trend(
     }
     Ok(Trend {
         challenge: *challenge,
-        windows: windows.collect(),
+        windows: windows.collect::<Result<_, _>>()?,
         models,
     })
 }
 
-fn shown(
-    window: &Window,
-    batch: &BatchView,
-    scores: Option<&WindowScores>,
-    policy: &TrustPolicy,
-) -> TrendWindow {
+fn shown(window: &Window, batch: &BatchView, scores: Option<&WindowScores>, trusted: bool) -> TrendWindow {
     let task = &window.task.task;
     TrendWindow {
         challenge: window.challenge.id,
@@ -191,7 +192,7 @@ fn shown(
         opens_at_ms: task.opens_at_ms,
         closes_at_ms: task.closes_at_ms,
         phase: phase_name(&batch.phase).to_owned(),
-        trusted: policy.accepts(task),
+        trusted,
         contributors: batch.transcript().map_or(0, |t| t.count),
         records: scores.map(|scores| estimate(scores.records.value, scores.records.interval)),
     }
@@ -386,13 +387,13 @@ mod tests {
     }
 
     #[test]
-    fn a_window_that_became_void_leaves_the_trend() {
+    fn a_wrong_aggregate_is_named_and_its_window_stays_in_the_trend() {
         let (mut field, _, [first, second, third]) = field();
         let mut cache = TrendCache::default();
         of(&field, &first, &mut cache);
         field.contradict(second);
         let kept = of(&field, &third, &mut cache);
-        assert_eq!(kept.windows[1].phase, "void");
+        assert_eq!(kept.windows[1].phase, "released");
         assert_eq!(kept, of(&field, &third, &mut TrendCache::default()));
         let seats = board(&field.store, &second, &field.policy()).unwrap();
         assert!(

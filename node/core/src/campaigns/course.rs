@@ -274,7 +274,7 @@ pub struct Course {
 
 /// Whether a step was released, so that the next can follow. A round whose shares do not fit together was not.
 pub(super) fn is_over(step: &TaskView, batch: &BatchView) -> bool {
-    matches!(batch.phase, Phase::Released | Phase::Void)
+    batch.phase == Phase::Released
         && (step.task.round().is_none() || reveal::sum(&step.task, batch).is_some())
 }
 

@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 
 use fieldmark_ledger::{batch, catalogue, tasks};
-use fieldmark_protocol::challenge::{Challenge, DESCRIPTION_BYTES_MAX, SCENARIO_BYTES_MAX};
+use fieldmark_protocol::challenge::{Challenge, DESCRIPTION_BYTES_MAX, SCENARIO_BYTES_MAX, WITNESSES_MAX};
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::submission::Admission;
 use fieldmark_protocol::task::{
     Aggregator, BATCH_MIN, ELIGIBLE_MAX, Eligibility, ExternalModel, RECORDS_MAX, RELEASES_MAX,
     REPLICATE_GROUPS_MAX, REPORTS_MAX, SKEW_MS, SLICES_MAX, Task, TaskError, WINDOW_MS_MAX,
@@ -39,6 +40,8 @@ impl Spec for ChallengeSpec {
                 checks.list(key, people, (1, ELIGIBLE_MAX), what);
             }
         }
+        checks.list("witnesses", &self.witnesses, (0, WITNESSES_MAX), "witnesses");
+        check_submissions(self, &mut checks);
         checks.epsilon("epsilon", self.epsilon);
         checks.delta(self.delta);
         checks.range("records_max", self.records_max, (1, RECORDS_MAX));
@@ -76,6 +79,22 @@ impl Spec for ChallengeSpec {
     }
 }
 
+fn check_submissions(spec: &ChallengeSpec, checks: &mut Checks) {
+    if let Some(found) = &spec.submissions {
+        checks.need(Admission::parse(found).is_some(), "submissions", || {
+            let known = Admission::ALL.map(|(_, name)| name).join(", ");
+            format!("unknown value '{found}'; expected one of {known}")
+        });
+        checks.need(spec.feedback.is_none(), "submissions", || {
+            "a feedback series takes no submissions; remove this key".to_owned()
+        });
+    }
+    if let Some(most) = spec.models_per_author {
+        let limit = u32::try_from(RELEASES_MAX).unwrap_or(u32::MAX);
+        checks.range("models_per_author", most, (1, limit));
+    }
+}
+
 fn check_slices(slices: &[SliceSpec], checks: &mut Checks) {
     let found = slices.len();
     checks.need((1..=SLICES_MAX).contains(&found), "slice", || {
@@ -110,7 +129,7 @@ impl Draft<'_> {
 
     fn check_clean_slice(&self, checks: &mut Checks) {
         let names: Vec<&str> = self.slice.iter().map(|slice| slice.name.as_str()).collect();
-        if names.is_empty() || names.contains(&self.clean_slice.as_str()) {
+        if names.is_empty() || self.clean_slice.is_empty() || names.contains(&self.clean_slice.as_str()) {
             return;
         }
         let clean = self.clean_slice.trim().to_lowercase();
@@ -227,6 +246,13 @@ impl Draft<'_> {
         for (key, people) in [("eligible", &self.eligible), ("endorsed_by", &self.endorsed_by)] {
             checks.known(key, people.as_deref().unwrap_or_default(), identity)?;
         }
+        checks.known("witnesses", &self.witnesses, identity)?;
+        let is_open = self.eligible.is_none() && self.endorsed_by.is_none();
+        checks.need(!is_open || self.reports_expected == 0 || self.allow_open_early_close, "reports_expected", || {
+            "anyone may contribute, so one party with made-up identities could send every report and close the window to \
+             others; set `eligible` or `endorsed_by`, remove `reports_expected`, or set `allow_open_early_close = true`"
+                .to_owned()
+        });
         checks.0.extend(self.taken(store, operator, now_ms)?);
         Ok(checks.0)
     }

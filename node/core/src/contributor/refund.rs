@@ -163,7 +163,7 @@ impl Contributor {
     /// Finds out what became of a report whose batch was released in spite of an abort.
     fn resume(&mut self, ctx: &mut Context<'_>, contribution: Contribution) -> Result<(), StoreError> {
         let phase = ledger_batch::batch(&ctx.view, contribution.batch())?.phase;
-        if matches!(phase, Phase::Released | Phase::Void) {
+        if phase == Phase::Released {
             let resumed = Contribution {
                 state: State::Outbox,
                 ..contribution
@@ -263,7 +263,7 @@ impl Contributor {
 
 /// Whether a share is public: one that counts, or any of a guardian.
 fn is_public(batch: &BatchView, guardians: &[Guardian]) -> bool {
-    matches!(batch.phase, Phase::Shares | Phase::Released | Phase::Void)
+    matches!(batch.phase, Phase::Shares | Phase::Released)
         || guardians.iter().any(|one| one.ending == Ending::Published)
 }
 

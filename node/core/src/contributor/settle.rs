@@ -27,7 +27,7 @@ impl Contributor {
         match batch.phase {
             // The aggregator that is silent could hold the sum.
             Phase::Shares if contribution.state != State::Joined => commit(ctx, contribution).map(|()| true),
-            Phase::Released | Phase::Void => {
+            Phase::Released => {
                 commit(ctx, contribution)?;
                 self.released(ctx, view, &batch, contribution)
             }

@@ -12,7 +12,6 @@ pub fn phase_name(phase: &Phase) -> &'static str {
         Phase::Shares => "revealing",
         Phase::Released => "released",
         Phase::Aborted => "aborted",
-        Phase::Void => "void",
         Phase::Disagreement => "disagreement",
         _ => "unknown",
     }

@@ -7,16 +7,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use fieldmark_api::boards::{Board, Cell, Estimate, ModelRow, score_label};
+use fieldmark_api::boards::{Board, Cell, ModelRow, score_label};
 use fieldmark_api::marketplace::{
     ConditionScore, FieldEvidence, FieldResult, HistoryPoint, LeaderboardEntry, LeaderboardSummary,
     PublisherStanding, TaskLeaderboard, UntrustedLeaderboards, WorstSlice,
 };
-use fieldmark_ledger::batch::{self, BatchView, Phase};
+use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::series::{self, Window};
-use fieldmark_ledger::{catalogue, log, tasks};
+use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{Eligibility, Task};
+use fieldmark_protocol::task::Eligibility;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{Directory, Reader};
@@ -25,7 +25,7 @@ use crate::board::{self, BoardError, TrendCache};
 /// Most leaderboards that are returned for one release or task.
 const LEADERBOARDS_MAX: usize = 16;
 
-/// The scores of a released window. They never change, so they are computed once.
+/// The scores of a released window. They are computed once for each set of shares.
 #[derive(Debug, PartialEq)]
 struct Scores {
     metric: String,
@@ -33,6 +33,8 @@ struct Scores {
     in_production: bool,
     /// Best first.
     rows: Vec<ModelRow>,
+    /// The sorted records from which they follow.
+    inputs: Vec<RecordId>,
 }
 
 /// A trusted, released window.
@@ -94,14 +96,6 @@ pub struct TaskEvidence {
     pub open_challenges: Vec<RecordId>,
 }
 
-fn estimate(cell: &Cell) -> Option<Estimate> {
-    Some(Estimate {
-        value: cell.score?,
-        lo: cell.lo?,
-        hi: cell.hi?,
-    })
-}
-
 impl Scores {
     fn of(board: Board) -> Self {
         let without_metrics = |row| ModelRow {
@@ -114,11 +108,12 @@ impl Scores {
             contributors: board.contributors,
             in_production: board.in_use.is_some(),
             rows: board.models.into_iter().map(without_metrics).collect(),
+            inputs: board.inputs,
         }
     }
 
     fn scored(&self) -> impl Iterator<Item = &ModelRow> {
-        self.rows.iter().filter(|row| estimate(&row.field).is_some())
+        self.rows.iter().filter(|row| row.field.estimate().is_some())
     }
 
     fn rank(&self, row: &ModelRow) -> usize {
@@ -159,7 +154,7 @@ impl Leaderboard {
             leaderboard,
             rank: self.scores.rank(row),
             rank_set: row.rank,
-            score: estimate(&row.field)?,
+            score: row.field.estimate()?,
             worst_slice: worst.map(|(name, score)| WorstSlice { name, score }),
             origin: row.origin.clone(),
         })
@@ -218,18 +213,21 @@ impl Evidence {
         let (mut trusted, mut aggregators) = (Vec::new(), BTreeMap::new());
         for window in windows {
             let (task, batch) = (&window.task.task, batch::batch(store, window.task.batch())?);
+            let strangers = trust.strangers(task, &window.task.author);
             match batch.phase {
                 Phase::Open => self.pending.push(Pending {
                     id: window.challenge.id,
                     releases: task.statistics.releases.clone(),
                     closes_at_ms: task.closes_at_ms,
-                    trusted: trust.accepts(task),
+                    trusted: strangers.is_empty(),
                     standing,
                 }),
-                Phase::Released if trust.accepts(task) => trusted.push((window, batch)),
-                Phase::Released => {
+                Phase::Released if board::ranks(store, trust, &window.task, &batch)? => {
+                    trusted.push((window, batch))
+                }
+                Phase::Released if !strangers.is_empty() => {
                     let releases = task.statistics.releases.iter();
-                    aggregators.extend(releases.map(|id| (*id, strangers(task, directory.reader))));
+                    aggregators.extend(releases.map(|id| (*id, strangers.clone())));
                 }
                 _ => {}
             }
@@ -245,7 +243,13 @@ impl Evidence {
             {
                 continue;
             }
-            let scores = match known.get(&id) {
+            let is_current = |scores: &&&Arc<Scores>| {
+                batch
+                    .records()
+                    .iter()
+                    .all(|id| scores.inputs.binary_search(id).is_ok())
+            };
+            let scores = match known.get(&id).filter(is_current) {
                 Some(scores) => Arc::clone(scores),
                 None => match board::board(store, &id, trust) {
                     Ok(board) => Arc::new(Scores::of(board)),
@@ -263,7 +267,7 @@ impl Evidence {
                 operator: window.challenge.author,
                 standing,
                 open_to_anyone: matches!(task.eligibility, Eligibility::Open),
-                released_at_ms: released_at_ms(store, batch)?,
+                released_at_ms: board::released_at_ms(store, batch)?.unwrap_or(0),
                 window: (position + 1, trusted.len()),
                 is_latest,
                 current: current.filter(|model| covered.insert(*model)).collect(),
@@ -378,11 +382,10 @@ impl Evidence {
         let Some(first) = left_out.first() else {
             return Ok(UntrustedLeaderboards::default());
         };
-        let keys: Vec<String> = first.iter().map(PublicKey::to_string).collect();
         Ok(UntrustedLeaderboards {
             count: left_out.len(),
             aggregators: directory.publishers(first)?,
-            command: Some(format!("fieldmark trust add {}", keys.join(" "))),
+            command: Some(board::trust_command(first)),
         })
     }
 
@@ -475,23 +478,6 @@ impl Evidence {
     }
 }
 
-/// When the last aggregator published its share, by its own clock.
-fn released_at_ms(store: &dyn Read, batch: &BatchView) -> Result<u64, StoreError> {
-    let mut at_ms = 0;
-    for share in batch.shares().unwrap_or_default() {
-        at_ms = at_ms.max(log::record(store, &share.id)?.map_or(0, |record| record.header().created_at_ms));
-    }
-    Ok(at_ms)
-}
-
-/// The aggregators of a task that the reader does not trust.
-fn strangers(task: &Task, reader: &Reader) -> Vec<PublicKey> {
-    let committee = task.committee.iter().map(|seat| seat.identity);
-    committee
-        .filter(|key| !reader.trust.aggregators.contains(key))
-        .collect()
-}
-
 fn conditions(store: &dyn Read, id: &RecordId, row: &ModelRow) -> Result<Vec<ConditionScore>, StoreError> {
     let Some(view) = tasks::challenge(store, id)? else {
         return Ok(Vec::new());
@@ -531,7 +517,7 @@ fn history(
             name: window.name.clone(),
             opens_at_ms: window.opens_at_ms,
             contributors: window.contributors,
-            score: estimate(&point.field)?,
+            score: point.field.estimate()?,
             rank_set: point.rank,
             change: change.map(|change| change.direction),
         })

@@ -10,7 +10,7 @@ use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::batch::Phase;
 use fieldmark_ledger::board::{self as ledger_board, BoardInputs};
 use fieldmark_ledger::catalogue::{Model, ReleaseView};
-use fieldmark_ledger::{log, tasks};
+use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::ScoreKind;
@@ -35,6 +35,8 @@ pub(super) struct Measured {
     pub(super) aggregate: Aggregate,
     pub(super) at_ms: u64,
     trusted: bool,
+    /// The aggregators that the reader does not accept.
+    strangers: Vec<fieldmark_protocol::PublicKey>,
 }
 
 impl Measured {
@@ -71,20 +73,20 @@ impl Measured {
         }
     }
 
-    /// `87.3%, low-light 71.0%`: a release's score and its worst slice, where they are shown.
+    /// `0.873, low-light 0.710`: a release's score and its worst slice, where they are shown.
     fn scores(&self, release: &RecordId) -> Option<String> {
         let scores = ModelScores::of(&self.aggregate, self.place(release)?);
-        let percent = |score: Micro| format!("{:.1}%", score.to_f64() * 100.0);
+        let shown = |score: Micro| crate::board::Fixed(score.0);
         let extra = &self.inputs.task.task.statistics.extra;
         let kind = match extra.score {
             ScoreKind::Correct => String::new(),
             _ => format!("{} ", extra.metric()),
         };
-        let field = format!("{kind}{}", percent(scores.field.value()?));
+        let field = format!("{kind}{}", shown(scores.field.value()?));
         let worst = scores.worst_slice().filter(|_| scores.slices.len() > 1);
         let worst = worst.and_then(|at| {
             let name = self.inputs.task.task.statistics.slices.get(at)?;
-            Some(format!("{name} {}", percent(scores.slices.get(at)?.value()?)))
+            Some(format!("{name} {}", shown(scores.slices.get(at)?.value()?)))
         });
         Some(
             [Some(field), worst]
@@ -194,17 +196,15 @@ fn measure(
     let Some(aggregate) = (inputs.batch.phase == Phase::Released).then(read).flatten() else {
         return Ok(None);
     };
-    let mut at_ms = 0;
-    for share in inputs.batch.shares().unwrap_or_default() {
-        let record = log::record(store, &share.id)?;
-        at_ms = at_ms.max(record.map_or(0, |record| record.header().created_at_ms));
-    }
-    let trusted = policy.accepts(task);
+    let at_ms = crate::board::released_at_ms(store, &inputs.batch)?.unwrap_or(0);
+    let trusted = crate::board::ranks(store, policy, &inputs.task, &inputs.batch)?;
+    let strangers = policy.strangers(task, &inputs.task.author);
     Ok(Some(Measured {
         inputs,
         aggregate,
         at_ms,
         trusted,
+        strangers,
     }))
 }
 
@@ -218,10 +218,14 @@ fn aggregate(model: &Model, release: &ReleaseView, board: &Measured, previous: O
             || format!("{} contributors", now.contributors),
             |change| change.to_string(),
         );
-    let doubt = if board.trusted {
-        ""
-    } else {
-        "; your trust policy does not accept its committee"
+    let doubt = match board.strangers.as_slice() {
+        _ if board.trusted => String::new(),
+        [] => "; an aggregator's key is no longer valid, and nobody whom you trust confirms the result"
+            .to_owned(),
+        strangers => format!(
+            "; your trust policy does not accept its committee. If you trust these aggregators, run `{}`",
+            crate::board::trust_command(strangers)
+        ),
     };
     let scores = board.scores(&release.id).filter(|_| board.trusted);
     let scores = scores.map_or_else(String::new, |scores| format!(": {scores}"));

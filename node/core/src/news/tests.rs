@@ -94,7 +94,7 @@ fn a_result_is_told_once_for_each_release_that_stands_in_it() {
     assert!(
         results
             .iter()
-            .any(|item| item.title == "digits@2.0.0 was evaluated in tills: 90.0%")
+            .any(|item| item.title == "digits@2.0.0 was evaluated in tills: 0.900")
     );
     assert_eq!(results[0].detail, "5 contributors");
     assert_eq!(results[0].records.len(), 2, "it cites the shares");
@@ -142,8 +142,8 @@ fn a_result_names_score_and_worst_slice_and_who_is_missing_since_the_window_befo
     assert_eq!(
         titles,
         [
-            "digits@1.0.0 was evaluated in ward-eleven: 85.0%, low-light 75.0%",
-            "digits@1.0.0 was evaluated in ward-twelve: 81.0%, low-light 71.0%"
+            "digits@1.0.0 was evaluated in ward-eleven: 0.850, low-light 0.750",
+            "digits@1.0.0 was evaluated in ward-twelve: 0.810, low-light 0.710"
         ]
     );
     assert_eq!(

@@ -229,8 +229,15 @@ impl Sync {
                 if let Some(asked) = asked {
                     state.pace.answered(ctx.now.abs_diff(asked.at_ms));
                 }
-                let upto = asked.map_or(0, |asked| asked.range.upto);
-                self.take_range(ctx, peer, (log, upto), records)?;
+                let range = asked.map_or(
+                    Range {
+                        log,
+                        from: 0,
+                        upto: 0,
+                    },
+                    |asked| asked.range,
+                );
+                self.take_range(ctx, peer, range, records)?;
             }
             (None, Some(asked)) => state.unanswered(asked),
             // It refuses.
@@ -243,10 +250,10 @@ impl Sync {
         &mut self,
         ctx: &mut Context<'_>,
         peer: PublicKey,
-        (log, upto): (PublicKey, u64),
+        Range { log, from, upto }: Range,
         records: wire::Records,
     ) -> Result<(), StoreError> {
-        let mut progress = false;
+        let (mut progress, mut last) = (false, None);
         for record in records.records {
             let Some(record) = checked(ctx, record)? else {
                 return Ok(());
@@ -254,6 +261,7 @@ impl Sync {
             if record.header().log != log {
                 return Ok(());
             }
+            last = Some(record.header().seq);
             let fresh = ctx.now.abs_diff(record.header().created_at_ms) < FRESH_MS;
             let news = (
                 Topic::of(record.header().kind),
@@ -266,19 +274,23 @@ impl Sync {
                         ctx.broadcast(news.0, news.1);
                     }
                 }
-                Taken::Known => {}
+                Taken::Known | Taken::Ended => {}
                 Taken::Behind(next) => return self.fetch_from(ctx, peer, log, next),
                 Taken::Uncertified | Taken::Refused => return Ok(()),
             }
         }
-        let from = next_seq(ctx, &log)?;
-        if let Some(state) = self.peers.get_mut(&peer).filter(|_| progress) {
-            state.learned = true;
-            if upto == 0 || from < upto {
-                return self.fetch(ctx, peer, Range { log, from, upto });
-            }
+        if let Some(state) = self.peers.get_mut(&peer) {
+            state.learned |= progress;
         }
-        Ok(())
+        let next = next_seq(ctx, &log)?;
+        let ended = frontier::has_ended(&ctx.view, &log, last.unwrap_or(0))?;
+        let from = match last {
+            // Records beyond the end of a log do not extend its chain, and two of them can share a position.
+            Some(last) if ended && last >= from => last.max(from.saturating_add(1)),
+            _ if progress && (upto == 0 || next < upto) => next,
+            _ => return Ok(()),
+        };
+        self.fetch(ctx, peer, Range { log, from, upto })
     }
 
     /// Asks a peer for some of the records that others cite, for others each time.
