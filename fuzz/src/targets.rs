@@ -7,6 +7,7 @@ mod frames;
 mod local;
 mod machine;
 mod packages;
+mod proofs;
 mod samples;
 mod shares;
 mod tensors;
@@ -64,6 +65,18 @@ pub const TARGETS: &[Target] = &[
         samples::payloads,
     ),
     named("fork", "a proof of equivocation", wire::fork, samples::forks),
+    named(
+        "proof",
+        "the proof file of a leaderboard",
+        proofs::file,
+        proofs::files,
+    ),
+    named(
+        "proof-payload",
+        "a validly signed payload inside a proof",
+        proofs::signed,
+        proofs::payloads,
+    ),
     named(
         "address",
         "where a node is reached",

@@ -30,6 +30,7 @@ __all__ = [
     "license_text",
     "list_access",
     "predict",
+    "proof",
     "publish",
     "publisher",
     "pull",
@@ -41,6 +42,7 @@ __all__ = [
     "subscribe",
     "task",
     "tasks",
+    "verify",
     "verify_audit",
     "withdraw",
 ]
@@ -58,6 +60,7 @@ leaderboard = _here.leaderboard
 license_text = _here.license_text
 list_access = _here.list_access
 predict = _here.predict
+proof = _here.proof
 publish = _here.publish
 pull = _here.pull
 request_access = _here.request_access
@@ -68,5 +71,6 @@ publisher = _here.publisher
 tasks = _here.tasks
 task = _here.task
 subscribe = _here.subscribe
+verify = _here.verify
 verify_audit = _here.verify_audit
 withdraw = _here.withdraw

@@ -460,18 +460,30 @@ class Node:
         >>> board.loc[board["slice:clean"].idxmax(), "model"]
         'digits-cnn@1.0.0'
         """
-        board = self._ask("leaderboard", challenge, *_option("wait", wait))
-        return Table(
-            {
-                "ranks": model["rank"],
-                "model": model["name"],
-                "score": model["score"],
-                "lo": model["lo"],
-                "hi": model["hi"],
-                **{f"slice:{name}": (model["slices"].get(name) or {}).get("score") for name in board["slices"]},
-            }
-            for model in board["models"]
-        )
+        return _leaderboard(self._ask("leaderboard", challenge, *_option("wait", wait)))
+
+    def proof(self, challenge: str, file: StrPath, *, wait: int | None = None) -> None:
+        """Writes the signed records from which a leaderboard follows to `file`, for `verify`.
+
+        >>> fieldmark.proof("digits-in-the-field", "board.proof")
+        """
+        self._ask("leaderboard", challenge, f"--proof={os.fspath(file)}", *_option("wait", wait))
+
+    def verify(self, file: StrPath, *, witnesses: int = 0, trust: str | Sequence[str] = (), window: str | None = None) -> Row:
+        """Checks every signature of a proof and recomputes its leaderboard, without a node or a network.
+
+        `witnesses` is the fewest independent witnesses to accept. `trust` lists keys or fingerprints: it must include every
+        aggregator, and only those identities count as witnesses. `window` selects another window of the proof's series.
+        Returns the JSON of `fieldmark verify`, with the scores as a table in `leaderboard`. Raises `FieldmarkError` with the
+        code `invalid` if the proof is not valid, and `refused` if it does not meet the requirements.
+
+        >>> fieldmark.proof("digits-in-the-field", "board.proof")
+        >>> fieldmark.verify("board.proof")["leaderboard"][0] == fieldmark.leaderboard("digits-in-the-field")[0]
+        True
+        """
+        trusted = [f"--trust={key}" for key in several(trust)]
+        found: Row = ask(["verify", f"--witnesses={witnesses}", *trusted, *_option("window", window), "--", file])
+        return {**found, "leaderboard": _leaderboard(found["board"])}
 
     def audit(self, *, since: str | datetime.date | None = None) -> Table:
         """Returns the audit log, oldest entry first: what left this node, and changes to trust, policy and budgets.
@@ -520,6 +532,20 @@ class Node:
 
 def _option(name: str, value: object) -> list[str]:
     return [] if value is None else [f"--{name}={value}"]
+
+
+def _leaderboard(board: Row) -> Table:
+    return Table(
+        {
+            "ranks": model["rank"],
+            "model": model["name"],
+            "score": model["score"],
+            "lo": model["lo"],
+            "hi": model["hi"],
+            **{f"slice:{name}": (model["slices"].get(name) or {}).get("score") for name in board["slices"]},
+        }
+        for model in board["models"]
+    )
 
 
 def _access(row: Row) -> Row:

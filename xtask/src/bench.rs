@@ -45,6 +45,8 @@ enum Suite {
     Ranking(programs::Options),
     /// Searches of 100,000 releases with cards, beside a scan of the ledger
     Search(programs::Options),
+    /// Verification of a proof over 1,000 windows
+    Verify(programs::Options),
     /// Model servers under load, client included
     Serving(programs::Options),
     /// Private records, each in a process of its own, beside the same calls in one process; trusted mode, beside `evaluate`
@@ -72,6 +74,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         Suite::Privacy(options) => programs::run(workspace, &programs::PRIVACY, options),
         Suite::Aggregation(options) => programs::run(workspace, &programs::AGGREGATION, options),
         Suite::Search(options) => programs::search(workspace, options),
+        Suite::Verify(options) => programs::run(workspace, &programs::VERIFY, options),
         Suite::Serving(options) => programs::serving(workspace, options),
         Suite::Private(options) => programs::private(workspace, options),
         Suite::Training(options) => training::run(workspace, options),

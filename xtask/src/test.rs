@@ -18,7 +18,7 @@ use crate::layers;
 use crate::process::{self, Stages, seconds};
 use crate::setup;
 use crate::setup::language_models;
-use crate::setup::packages::{CLIENTS, MODULE, TRANSFORMERS};
+use crate::setup::packages::{CLIENTS, MODULE, TRANSFORMERS, VERIFIER};
 use crate::workspace::{FEATURES, PROGRAMS, Workspace};
 
 /// How many tests nextest runs at a time.
@@ -92,7 +92,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
 /// Downloads what tests run besides the workspace's binaries, and returns the variables by which they find it.
 fn prepare(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
     let mut variables = language_models::variables()?;
-    for packages in [CLIENTS, MODULE, TRANSFORMERS] {
+    for packages in [CLIENTS, MODULE, TRANSFORMERS, VERIFIER] {
         variables.push((packages.variable, packages.ensure(workspace)?));
     }
     Ok(variables)

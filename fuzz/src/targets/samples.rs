@@ -7,11 +7,13 @@ use fieldmark_protocol::aggregation::{
 };
 use fieldmark_protocol::campaign::{Campaign, Participation, TaskPosition};
 use fieldmark_protocol::challenge::{Challenge, Slice};
+use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::fork::EquivocationProof;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::report::{Metadata, Receipt, Report};
+use fieldmark_protocol::submission::{Admission, Decision, Rule, Submission};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::wire::{announcement, rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, ReportId, SecretKey, merkle, wire};
@@ -53,6 +55,22 @@ pub(super) fn payloads() -> Vec<Vec<u8>> {
         campaign: RecordId::new([1; 32]),
         leaves: false,
     };
+    let cosignature = Cosignature {
+        challenge: RecordId::new([1; 32]),
+        batch: batch(),
+        records: vec![RecordId::new([2; 32]); 6],
+        operator_records: 7,
+        operator_head: RecordId::new([3; 32]),
+    };
+    let submission = Submission {
+        challenge: RecordId::new([1; 32]),
+        release: RecordId::new([2; 32]),
+    };
+    let decision = Decision {
+        submission: RecordId::new([1; 32]),
+        accepted: false,
+        reason: "too large".into(),
+    };
     vec![
         of(Kind::Profile, b"\x0a\x05alice\x12\x05hello".to_vec()),
         of(Kind::NodeCertificate, first(certificates())),
@@ -69,6 +87,9 @@ pub(super) fn payloads() -> Vec<Vec<u8>> {
         of(Kind::Abort, abort().encode()),
         of(Kind::Campaign, campaign()),
         of(Kind::Participation, participation.encode()),
+        of(Kind::Checkpoint, cosignature.encode()),
+        of(Kind::Submission, submission.encode()),
+        of(Kind::SubmissionDecision, decision.encode()),
     ]
 }
 
@@ -161,8 +182,11 @@ pub(super) fn challenges() -> Vec<Vec<u8>> {
         clean_slice: "clean".into(),
         metric: "accuracy".into(),
         previous: None,
-        witnesses: Vec::new(),
-        submissions: fieldmark_protocol::submission::Rule::default(),
+        witnesses: vec![key(4).public()],
+        submissions: Rule {
+            admits: Admission::Eligible,
+            models_per_author: 2,
+        },
     };
     vec![challenge.encode()]
 }

@@ -11,6 +11,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use fieldmark_tests::{Node, NodeOptions, Participant, Programs};
 use serde_json::Value;
 
+use crate::proofs;
+
 /// What a version left in an archive of its name.
 struct Release {
     name: &'static str,
@@ -136,13 +138,31 @@ impl Release {
         let own = self.asked.iter().map(|(words, file)| (*words, file.to_string()));
         for (words, file) in common.into_iter().chain(own) {
             let words: Vec<&str> = words.split(' ').collect();
-            let before = fs::read(root.join(format!("expected/{file}.json")))?;
-            still_told(&serde_json::from_slice(&before)?, &company.ask(&words)?, &file)?;
+            let before = serde_json::from_slice(&fs::read(root.join(format!("expected/{file}.json")))?)?;
+            still_told(&before, &company.ask(&words)?, &file)?;
+            if let ["leaderboard", name] = words[..] {
+                self.proves(company, name, &before, &root.join(format!("{name}.proof")))?;
+            }
         }
         let (table, said) = self.table;
         let table = root.join(table);
         let added = company.ask(&["dataset", "add", &table.to_string_lossy(), "--name", "again"])?;
         ensure!(added.to_string().contains(said), "{added}");
+        Ok(())
+    }
+
+    /// Checks that the proof of a leaderboard gives the records and rows that the released version showed.
+    fn proves(&self, company: &Participant, name: &str, before: &Value, proof: &Path) -> Result<()> {
+        company.ask(&["leaderboard", name, "--proof", &proof.to_string_lossy()])?;
+        let board = proofs::both_accept(company.programs(), proof, before)?;
+        for field in ["inputs", "models"] {
+            let [before, now] = [before, &board].map(|board| board.get(field).context(field));
+            still_told(before?, now?, field)?;
+        }
+        // One leaderboard is enough, and the first version's is the smallest.
+        if self.name == "bbcf12a" {
+            proofs::both_reject_changes(company.programs(), proof)?;
+        }
         Ok(())
     }
 }

@@ -32,6 +32,8 @@ pub(super) const TRAINING: Program = Program { bench: "training" };
 pub(super) const RANKING: Program = Program { bench: "ranking" };
 /// The search index.
 const SEARCH: Program = Program { bench: "search" };
+/// The proof of a long series.
+pub(super) const VERIFY: Program = Program { bench: "verify" };
 
 /// A server under load.
 pub(super) const SERVING: Program = Program { bench: "serving" };

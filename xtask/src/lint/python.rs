@@ -1,15 +1,16 @@
-//! Python: ruff reads all of it, mypy the module and what builds its wheel. `pyproject.toml` has their settings.
+//! Python: ruff reads all of it, mypy the module, what builds its wheel, and the example verifier. `pyproject.toml` has
+//! their settings.
 
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
 use crate::process;
-use crate::setup::packages::MODULE;
+use crate::setup::packages::{MODULE, VERIFIER};
 use crate::workspace::Workspace;
 
 /// What mypy checks; tests have no types.
-const TYPED: [&str; 2] = ["python/fieldmark", "python/backend.py"];
+const TYPED: [&str; 3] = ["python/fieldmark", "python/backend.py", "docs/examples/verify.py"];
 
 /// Checks all Python files.
 ///
@@ -21,7 +22,8 @@ pub(super) fn run(workspace: &Workspace) -> Result<()> {
     ruff(&["check", "--quiet", "--no-cache"])?;
     ruff(&["format", "--quiet", "--no-cache", "--check"]).context("run `ruff format`")?;
     let mut mypy = in_root(workspace, "python3");
-    mypy.env("PYTHONPATH", &packages)
+    let path = std::env::join_paths([packages, VERIFIER.ensure(workspace)?])?;
+    mypy.env("PYTHONPATH", path)
         .args(["-m", "mypy", "--no-error-summary", "--cache-dir=/dev/null"]);
     process::run(mypy.args(TYPED))
 }

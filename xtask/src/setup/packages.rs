@@ -40,6 +40,14 @@ pub(crate) const MODULE: Packages = Packages {
     prefix: "module",
 };
 
+/// What `docs/examples/verify.py` imports.
+pub(crate) const VERIFIER: Packages = Packages {
+    variable: "FIELDMARK_VERIFIER",
+    title: "Python packages for the example verifier (6 MB)",
+    requirements: "tests/verifier/requirements.txt",
+    prefix: "verifier",
+};
+
 /// What runs Transformers models, and the libraries that they are compared with.
 pub(crate) const TRANSFORMERS: Packages = Packages {
     variable: "FIELDMARK_TRANSFORMERS",

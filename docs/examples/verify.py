@@ -1,0 +1,299 @@
+"""Checks the signatures of a Fieldmark proof and recomputes its field and slice scores, following docs/protocol.md.
+
+    pip install blake3 pynacl
+    python verify.py board.proof
+
+It prints JSON, or exits with 1. It refuses a proof with a fork or with a record signed beyond a revocation, and computes no
+confidence intervals: `fieldmark verify` handles both. Compare the printed keys with those that you trust.
+"""
+
+import json
+import sys
+from dataclasses import dataclass
+from math import floor, isqrt, sqrt
+from pathlib import Path
+from typing import Any
+
+from blake3 import blake3
+from nacl.exceptions import CryptoError
+from nacl.signing import VerifyKey
+
+MAGIC = b"fieldmark-proof 1\n"
+BYTES_MAX, ENTRIES_MAX = 256 << 20, 200_000
+MODULUS = 2**128 - 28 * 2**64 + 1
+CERTIFICATE, REVOCATION, RELEASE, TASK, CHALLENGE, TRANSCRIPT, COMMITMENT, SHARE, RESTRICTED = 2, 3, 4, 6, 7, 9, 10, 11, 19
+
+
+class Invalid(Exception):
+    """The proof is invalid, or uses something that this program does not implement."""
+
+
+def require(condition: object, message: str) -> None:
+    if not condition:
+        raise Invalid(message)
+
+
+class Reader:
+    """Consumes bytes."""
+
+    def __init__(self, data: bytes) -> None:
+        self.rest = memoryview(data)
+
+    def take(self, count: int) -> bytes:
+        require(count <= len(self.rest), "truncated")
+        taken, self.rest = self.rest[:count], self.rest[count:]
+        return bytes(taken)
+
+    def varint(self) -> int:
+        value = 0
+        for shift in range(0, 70, 7):
+            byte = self.take(1)[0]
+            value |= (byte & 127) << shift
+            if byte < 128:
+                return value
+        raise Invalid("varint too long")
+
+
+class Message:
+    """A Protocol Buffers message, by field number."""
+
+    def __init__(self, data: bytes) -> None:
+        self.fields: dict[int, list[Any]] = {}
+        reader = Reader(data)
+        while reader.rest:
+            number, wire_type = divmod(reader.varint(), 8)
+            require(wire_type in (0, 2), f"unsupported wire type {wire_type}")
+            value = reader.varint()
+            self.fields.setdefault(number, []).append(reader.take(value) if wire_type == 2 else value)
+
+    def repeated(self, number: int) -> list[bytes]:
+        values = self.fields.get(number, [])
+        require(all(isinstance(value, bytes) for value in values), f"field {number} is not bytes")
+        return values
+
+    def data(self, number: int) -> bytes:
+        value, *others = self.repeated(number) or [b""]
+        require(not others, f"field {number} is repeated")
+        return value
+
+    def integer(self, number: int, bits: int = 32) -> int:
+        value, *others = self.fields.get(number, [0])
+        require(not others and isinstance(value, int) and value < 2**bits, f"field {number} is not one {bits}-bit integer")
+        return int(value)
+
+
+@dataclass
+class Record:
+    """A signed header, and its payload if the proof has it."""
+
+    id: bytes
+    author: bytes
+    log: bytes
+    seq: int
+    prev: bytes
+    kind: int
+    payload: bytes | None
+
+    def body(self) -> Message:
+        require(self.payload is not None, f"the payload of record {self.id.hex()} is withheld")
+        return Message(self.payload or b"")
+
+
+def check_signature(key: bytes, domain: bytes, message: bytes, signature: bytes) -> None:
+    try:
+        VerifyKey(key).verify(b"fieldmark/v1/" + domain + b"\0" + message, signature)
+    except CryptoError:
+        raise Invalid("invalid signature") from None
+
+
+def read_entry(reader: Reader) -> Record:
+    tag = reader.take(1)[0]
+    require(tag in (1, 2), "a log forked; use `fieldmark verify`" if tag == 3 else f"unknown type {tag}")
+    raw, signature, *rest = (reader.take(int.from_bytes(reader.take(2), "big")) for _ in range(3 if tag == 1 else 2))
+    header, payload = Message(raw), rest[0] if rest else None
+    check_signature(header.data(2), b"record", raw, signature)
+    require(payload is None or blake3(payload).digest() == header.data(6), "the payload does not match its hash")
+    seq, kind = header.integer(3, 64), header.integer(5)
+    return Record(blake3(raw).digest(), header.data(1), header.data(2), seq, header.data(4), kind, payload)
+
+
+class Proof:
+    """The records of a proof whose signatures are valid."""
+
+    def __init__(self, data: bytes) -> None:
+        require(data.startswith(MAGIC) and len(data) <= BYTES_MAX, "not a Fieldmark proof of version 1, or too large")
+        require(blake3(data[:-32]).digest() == data[-32:], "the checksum does not match")
+        reader = Reader(data[len(MAGIC) : -32])
+        self.challenge = reader.take(32)
+        self.records: list[Record] = []
+        while reader.rest:
+            try:
+                require(len(self.records) < ENTRIES_MAX, "too many entries")
+                self.records.append(read_entry(reader))
+            except Invalid as error:
+                raise Invalid(f"entry {len(self.records) + 1}: {error}") from None
+        places = {(record.log, record.seq) for record in self.records}
+        require(len(places) == len(self.records), "two entries have the same position in a log; use `fieldmark verify`")
+
+    def signed(self, kind: int, author: bytes, log: bytes) -> list[Record]:
+        return [record for record in self.records if (record.kind, record.author, record.log) == (kind, author, log)]
+
+    def counted(self, record: Record) -> Record:
+        """Returns the record if its key was certified by its author, and not revoked at that position."""
+        author, key = record.author, record.log
+        if key != author:
+            certificates, revocations = (
+                [body for body in map(Record.body, self.signed(kind, author, author)) if body.data(1) == key]
+                for kind in (CERTIFICATE, REVOCATION)
+            )
+            require(certificates, f"key {key.hex()} has no certificate")
+            for body in certificates:
+                agreed = author + key + body.data(2) + body.integer(3).to_bytes(4, "big")
+                check_signature(key, b"possession", agreed, body.data(4))
+            is_valid = all(record.seq < body.integer(3, 64) for body in revocations)
+            require(is_valid, f"key {key.hex()} was revoked; use `fieldmark verify`")
+        return record
+
+    def get(self, record_id: bytes, *kinds: int) -> Record:
+        found = [record for record in self.records if record.id == record_id and record.kind in kinds]
+        require(found, f"record {record_id.hex()} is missing")
+        return self.counted(found[0])
+
+    def check_chain(self, log: bytes) -> int:
+        """Checks that the operator's log has no gap and withholds no challenge, and returns its length."""
+        chain, previous = sorted((record for record in self.records if record.log == log), key=lambda r: r.seq), b""
+        for seq, record in enumerate(chain):
+            require((record.seq, record.prev) == (seq, previous), f"record {seq} of the operator's log is missing")
+            is_withheld = record.payload is None and record.kind in (REVOCATION, TASK, CHALLENGE)
+            require(not is_withheld, f"the payload of record {seq} of the operator's log is withheld")
+            previous = record.id
+        return len(chain)
+
+    def result(self, seat: Message, task: bytes, window: int) -> tuple[bytes, bytes]:
+        """Returns an aggregator's transcript, and the share that opens its commitment."""
+
+        def only(kind: int) -> Record:
+            records = self.signed(kind, seat.data(1), seat.data(2))
+            found = [r for r in records if (r.body().data(1), r.body().integer(2, 64)) == (task, window)]
+            require(len(found) == 1, f"expected exactly one record of kind {kind} by aggregator {seat.data(1).hex()}")
+            return self.counted(found[0])
+
+        transcript, commitment, share = only(TRANSCRIPT).payload or b"", only(COMMITMENT).body(), only(SHARE).body()
+        require(commitment.data(3) == blake3(transcript).digest(), "a commitment refers to another transcript")
+        require(len(share.data(4)) == 32, "a nonce does not have 32 bytes")
+        opened = blake3(task + window.to_bytes(8, "big") + share.data(3), key=share.data(4)).digest()
+        require(opened == commitment.data(4), "a share does not open its commitment")
+        return transcript, share.data(3)
+
+
+class Layout:
+    """The length and weights of a task's vector."""
+
+    def __init__(self, statistics: Message) -> None:
+        self.models = m = len(statistics.repeated(1)) + len(statistics.repeated(15))
+        self.slices = s = len(statistics.repeated(2))
+        paired, calibration, by_slice, self.missing = (bool(statistics.integer(number)) for number in (4, 5, 13, 14))
+        require(1 <= m <= 16 and 1 <= s <= 32 and not (self.missing and (paired or calibration)), "invalid statistics")
+        kind, packed, collected = statistics.integer(6), Reader(statistics.data(7)), set()
+        while packed.rest:
+            collected.add(packed.varint())
+        classes, groups, bins = len(statistics.repeated(8)), len(statistics.repeated(10)), statistics.integer(11)
+        require(kind <= 6 and collected <= set(range(1, 12)), "unknown score kind or statistic")
+        steps = [2 if self.missing else 1, 64, 64, 2 * max(m - 1, 1), 2, 1000, 1000][kind]
+
+        pairs, t = m * (m - 1) // 2, s if by_slice else 1
+        cells = {1: classes**2, 2: 3 * bins, 3: 1, 4: 1, 6: 2 * bins, 9: classes or bins, 10: 10, 11: 1}
+        sizes = {key: m * t * count for key, count in cells.items()} | {5: (3 * m + 2) * t, 7: 2 * pairs, 8: 4 * m * groups}
+        self.length = 1 + m * s + paired * (m * (s > 1 or steps > 1) + pairs) + calibration * m + self.missing * s
+        self.length += sum(sizes[key] for key in collected)
+
+        w = 20 * s * s
+        r = max(1, isqrt(isqrt(36 * m * s * isqrt(s * 10**6) * w**4 // 10**5)))
+        if kind or self.missing or by_slice or collected or classes or groups or bins:
+            while 4 * (r * r + m * s * w * w) <= 2**38:
+                r, w = 2 * r, 2 * w
+        self.records_weight, self.views_weight, self.amplitude = r, w, max(1, w // steps) * steps
+
+    def total(self, shares: list[bytes], groups: int) -> list[int]:
+        """Adds the shares of all aggregators and replicate groups."""
+        require(all(len(share) == 16 * groups * self.length for share in shares), "a share has the wrong length")
+        elements = [[int.from_bytes(share[at : at + 16], "little") for at in range(0, len(share), 16)] for share in shares]
+        require(all(element < MODULUS for share in elements for element in share), "a share is not in the field")
+        sums = [sum(column) % MODULUS for column in zip(*elements, strict=True)]
+        signed = [value - MODULUS if value > MODULUS // 2 else value for value in sums]
+        total = [sum(signed[at :: self.length]) for at in range(self.length)]
+        require(all(abs(value) < 2**80 for value in total), "the shares do not belong together")
+        return total
+
+    def scores(self, total: list[int], sigma: float, model: int) -> tuple[float | None, list[float | None]]:
+        """Returns a model's field score and slice scores, with None for a hidden one."""
+
+        def count(at: int, weight: int) -> tuple[float, bool, bool]:
+            value, deviation = total[at] / weight, sigma / weight
+            is_estimable = value >= max(1, 5 * deviation)
+            return value, is_estimable, is_estimable and value - 1.959963984540054 * deviation >= 20
+
+        def score(offset: float) -> float:
+            return floor(min(max(0.5 + offset, 0), 1) * 1e6 + 0.5) / 1e6
+
+        records, offsets, slices, is_shown = count(0, self.records_weight), [], [], True
+        for at in range(self.slices):
+            views, is_estimable, is_enough = (
+                count(1 + self.models * self.slices + at, self.views_weight) if self.missing else records
+            )
+            offsets.append(total[1 + model * self.slices + at] / (2 * self.amplitude) / max(views, 1))
+            slices.append(score(offsets[-1]) if is_enough else None)
+            is_shown &= is_estimable
+        return score(sum(offsets) / self.slices) if is_shown and records[2] else None, slices
+
+
+def verify(data: bytes) -> dict[str, Any]:
+    """Returns the scores that follow from a proof, in the task's order of models, or raises Invalid."""
+    proof = Proof(data)
+    challenge = proof.get(proof.challenge, CHALLENGE)
+    operator_records = proof.check_chain(challenge.log)
+    task_id = challenge.body().data(3)
+    task = proof.get(task_id, TASK).body()
+    require(1 <= task.integer(2) <= 7, "unknown task version")
+    seats, statistics, groups = [Message(seat) for seat in task.repeated(3)], Message(task.data(4)), max(1, task.integer(22))
+    require(2 <= len(seats) == len({seat.data(1) for seat in seats}) <= 5, "a committee has 2 to 5 different aggregators")
+
+    results = [proof.result(seat, task_id, task.integer(11, 64)) for seat in seats]
+    require(len({transcript for transcript, _ in results}) == 1, "the aggregators' transcripts differ")
+    transcript = Message(results[0][0])
+    require(transcript.integer(3, 64) >= task.integer(7) * groups, "fewer reports than the minimum batch")
+    require(len(transcript.data(6)) == (32 if groups > 1 else 0), "the transcript does not match the replicate groups")
+
+    models = []
+    for release in statistics.repeated(1):
+        body = proof.get(release, RELEASE, RESTRICTED).body()
+        models.append((release, f"{body.data(1).decode()}@{body.data(2).decode()}"))
+    for external in statistics.repeated(15):
+        models.append((blake3(b"fieldmark/v1/external-model\0" + external).digest(), Message(external).data(1).decode()))
+    layout, rows = Layout(statistics), []
+    total = layout.total([share for _, share in results], groups)
+    sigma = sqrt(Message(task.data(5)).integer(5, 64) * len(seats) * groups)
+    for at, (release, name) in enumerate(models):
+        field, slices = layout.scores(total, sigma, at)
+        cells = {key.decode(): {"score": score} for key, score in zip(statistics.repeated(2), slices, strict=True)}
+        rows.append({"release": release.hex(), "name": name, "score": field, "slices": cells})
+    return {
+        "challenge": challenge.id.hex(),
+        "name": challenge.body().data(1).decode(),
+        "operator": challenge.author.hex(),
+        "operator_records": operator_records,
+        "aggregators": [seat.data(1).hex() for seat in seats],
+        "signatures": len(proof.records),
+        "contributors": transcript.integer(3, 64),
+        "models": rows,
+    }
+
+
+if __name__ == "__main__":
+    if len(sys.argv) != 2:
+        sys.exit("usage: python verify.py PROOF")
+    try:
+        with Path(sys.argv[1]).open("rb") as file:
+            print(json.dumps(verify(file.read(BYTES_MAX + 1)), indent=2))
+    except (Invalid, OSError, UnicodeDecodeError) as failure:
+        sys.exit(f"{sys.argv[1]}: {failure}")
