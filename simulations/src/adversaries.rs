@@ -8,7 +8,7 @@ mod drops_accepted;
 mod lies_in_its_log;
 mod lies_to_helpers;
 mod replays;
-mod sends_more;
+pub(crate) mod sends_more;
 mod spoils_shares;
 mod spoils_work;
 
@@ -87,7 +87,7 @@ pub(crate) fn of(deed: Deed, seed: u64, participant: &Participant) -> Box<dyn Ad
         Deed::InvalidProof => Box::new(spoils_work::SpoilsReport::proof()),
         Deed::OutOfRange => Box::new(spoils_work::SpoilsReport::value()),
         Deed::TwoReports => Box::new(sends_more::SendsMore::two_reports(draws)),
-        Deed::Sybils => Box::new(sends_more::SendsMore::sybils(draws)),
+        Deed::Sybils => Box::new(sends_more::SendsMore::sybils(draws, &accomplices())),
     }
 }
 

@@ -10,6 +10,7 @@ mod budgets;
 mod campaigns;
 mod committee;
 mod ledgers;
+pub(crate) mod results;
 #[cfg(test)]
 mod tests;
 
@@ -51,6 +52,8 @@ pub(crate) struct Evidence {
     pub(crate) uploads: BTreeMap<ReportId, PublicKey>,
     /// Who ever uploaded a report to which batch.
     pub(crate) reported: BTreeSet<(BatchId, PublicKey)>,
+    /// The first complete result of each batch on each host.
+    pub(crate) results: results::Results,
     /// Measurements that nobody else may hold.
     pub(crate) secrets: Secrets,
     /// Identities that forked their log.
@@ -120,12 +123,14 @@ impl Evidence {
 pub(crate) fn check(evidence: &Evidence) -> Violations {
     type Checker = fn(&Evidence) -> Result<Violations, StoreError>;
     type OfBatch = fn(&Evidence, &Task, &BatchView) -> Result<Violations, StoreError>;
-    let checkers: [(&str, Checker); 11] = [
+    let checkers: [(&str, Checker); 13] = [
         ("convergence", ledgers::converged),
         ("forks", ledgers::forks_are_proven),
         ("acknowledged records", ledgers::acknowledged_are_held),
         ("audit", audit::logs_are_complete),
         ("boards", ledgers::boards_are_equal),
+        ("results", results::stay),
+        ("cosignatures", results::cosignatures_agree),
         ("outcome", ended_as_expected),
         ("secrecy", committee::nobody_learns_a_report),
         ("campaign", campaigns::anybody_can_recompute),

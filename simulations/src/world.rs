@@ -9,6 +9,8 @@ mod between;
 mod damage;
 mod faults;
 #[cfg(test)]
+mod leaderboards;
+#[cfg(test)]
 mod meeting;
 mod outputs;
 mod settle;
@@ -27,6 +29,7 @@ use fieldmark_protocol::{PublicKey, ReportId};
 use crate::acquaintance::Acquaintance;
 use crate::adversaries::{self, Adversary};
 use crate::checkers::Evidence;
+use crate::checkers::results::Results;
 use crate::disk::Disk;
 use crate::draws::Draws;
 use crate::equivocator;
@@ -160,6 +163,7 @@ pub(crate) struct World {
     secrets: Secrets,
     uploads: BTreeMap<ReportId, PublicKey>,
     reported: BTreeSet<(BatchId, PublicKey)>,
+    results: Results,
     last_record_ms: u64,
     violations: Vec<String>,
     counters: Counters,
@@ -222,6 +226,7 @@ impl World {
             secrets: Secrets::default(),
             uploads: BTreeMap::new(),
             reported: BTreeSet::new(),
+            results: Results::new(),
             last_record_ms: 0,
             violations: Vec::new(),
             counters: Counters::default(),

@@ -1,18 +1,21 @@
 //! Contributors that send more than the one report they may: two different ones under one identity, or one
-//! each for ten identities in one body.
+//! each for several identities of one party.
 
 use fieldmark_node_core::compute::{Job, JobResult};
+use fieldmark_node_core::context::Keys;
 use fieldmark_node_core::io::Output;
 use fieldmark_protocol::wire;
 use fieldmark_protocol::wire::rpc_request;
 
-use super::craft::{self, Order};
+use super::craft::Order;
 use super::{Adversary, Scene, further, request};
 use crate::draws::Draws;
+use crate::participant::Participant;
 
 #[derive(Debug)]
-pub(super) struct SendsMore {
-    sybils: bool,
+pub(crate) struct SendsMore {
+    /// Its other identities; none if it reports twice under its own.
+    sybils: Vec<Keys>,
     draws: Draws,
     more: Vec<wire::Report>,
 }
@@ -20,15 +23,15 @@ pub(super) struct SendsMore {
 impl SendsMore {
     pub(super) fn two_reports(draws: Draws) -> Self {
         Self {
-            sybils: false,
+            sybils: Vec::new(),
             draws,
             more: Vec::new(),
         }
     }
 
-    pub(super) fn sybils(draws: Draws) -> Self {
+    pub(crate) fn sybils(draws: Draws, identities: &[Participant]) -> Self {
         Self {
-            sybils: true,
+            sybils: identities.iter().map(|other| other.keys.clone()).collect(),
             ..Self::two_reports(draws)
         }
     }
@@ -50,19 +53,16 @@ impl Adversary for SendsMore {
         };
         self.more.clear();
         scene.sent.push((order.metadata.report_id, order.values.clone()));
-        let senders = if self.sybils {
-            craft::accomplices()
-                .into_iter()
-                .map(|participant| participant.keys)
-                .collect()
-        } else {
+        let senders = if self.sybils.is_empty() {
             vec![scene.keys.clone()]
+        } else {
+            self.sybils.clone()
         };
         for keys in senders {
-            let values = if self.sybils {
-                order.values.clone()
-            } else {
+            let values = if self.sybils.is_empty() {
                 vec![0; order.values.len()]
+            } else {
+                order.values.clone()
             };
             let another = order.another(&keys, self.id(), values);
             if let Some(report) = another.report(&keys) {

@@ -6,6 +6,7 @@ use fieldmark_fl::budget::Filter;
 use fieldmark_fl::privacy::{Delta, Epsilon, Relation};
 use fieldmark_ledger::log;
 use fieldmark_node_core::contributor::charge_id;
+use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::fork::EquivocationProof;
 use fieldmark_protocol::machine::{Batch, Column, Read, Store};
 use fieldmark_protocol::{Kind, Record, RecordId, ReportId, wire};
@@ -154,6 +155,52 @@ fn boards_that_differ_are_seen() {
             .into_iter()
             .find(|(_, value)| Record::decode_stored(value).unwrap().header().kind == Kind::AggregateShare);
         delete(company, Column::Records, &share.unwrap().0);
+    });
+}
+
+#[test]
+fn a_result_that_is_lost_or_replaced_is_seen() {
+    planted("results: company-0 lost the result", |evidence, batch| {
+        let company = witness(evidence, Role::Company(0));
+        let share = batch::batch(&company.store, batch)
+            .unwrap()
+            .records()
+            .pop()
+            .unwrap();
+        delete(company, Column::Records, share.as_bytes());
+    });
+    planted("results: company-0 replaced the result", |evidence, batch| {
+        let host = witness(evidence, Role::Company(0)).host;
+        evidence.results.get_mut(&(host, batch)).unwrap()[2] = RecordId::new([7; 32]);
+    });
+}
+
+#[test]
+fn a_cosignature_of_another_result_is_seen() {
+    planted("cosignatures: company-0 cosigned a result", |evidence, batch| {
+        let challenge = evidence.posed.unwrap().challenge;
+        let company = witness(evidence, Role::Company(0));
+        let cosignature = Cosignature {
+            challenge,
+            batch,
+            records: vec![RecordId::new([7; 32])],
+            operator_records: 1,
+            operator_head: challenge,
+        };
+        let key = &company.participant.keys.node;
+        let prev = log::last(&company.store, &key.public()).unwrap();
+        let record = Record::sign(
+            key,
+            company.identity,
+            prev,
+            Kind::Checkpoint,
+            cosignature.encode(),
+            0,
+        );
+        let log::Ingest::Stored(writes) = log::ingest(&company.store, &record).unwrap() else {
+            panic!("the cosignature was not stored");
+        };
+        company.store.commit(&writes).unwrap();
     });
 }
 

@@ -3,10 +3,11 @@
 use fieldmark_node_core::blobs::{FetchFailure, Provider};
 use fieldmark_node_core::compute::{Job, JobResult};
 use fieldmark_node_core::io::{Command, Event, Input, JobId, Output};
-use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::{Kind, RecordId};
 
 use super::{Happening, World};
+use crate::checkers::results;
 use crate::equivocator;
 use crate::participant::HostId;
 use crate::scenario::When;
@@ -72,6 +73,14 @@ impl World {
             Event::Record { id, kind } => {
                 self.last_record_ms = self.now;
                 self.log(at, format_args!("record {kind} {}", id.short()));
+                if let Some(host) = self
+                    .hosts
+                    .get(at)
+                    .filter(|_| *kind == Kind::AggregateShare.name())
+                    && let Ok(Some(view)) = results::completed_by(host.disk(), id)
+                {
+                    self.results.entry((at, view.batch)).or_insert(view.records());
+                }
             }
             Event::Fork { log, seq } => {
                 self.last_record_ms = self.now;

@@ -70,7 +70,7 @@ impl World {
                 let is_stuck = view.phase == Phase::Shares && is_late;
                 let ended = match view.phase {
                     Phase::Released => summed,
-                    Phase::Aborted | Phase::Void => true,
+                    Phase::Aborted => true,
                     _ => is_stuck,
                 };
                 if is_stuck {
@@ -142,6 +142,7 @@ impl World {
             others,
             uploads: self.uploads,
             reported: self.reported,
+            results: self.results,
             secrets: self.secrets,
             equivocators,
             acknowledged: self.workload.acknowledged,
