@@ -10,11 +10,13 @@ pub(crate) mod explain;
 pub(crate) mod export;
 pub(crate) mod issues;
 pub(crate) mod language;
+pub(crate) mod leaderboard;
 pub(crate) mod models;
 pub(crate) mod network;
 pub(crate) mod serve;
 pub(crate) mod serving;
 pub(crate) mod simulate;
+pub(crate) mod site;
 pub(crate) mod subscriptions;
 
 use std::path::PathBuf;
@@ -165,9 +167,17 @@ pub(crate) enum Command {
     Campaign(campaigns::Campaign),
     /// Show a challenge's leaderboard
     #[command(
-        after_help = "Examples:\n  fieldmark leaderboard digits-in-the-field --wait 60 --html board.html\n  fieldmark leaderboard digits-in-the-field --weights low-light:2,blur:0\n  fieldmark leaderboard digits-in-the-field --format parquet --out board.parquet"
+        after_help = "Examples:\n  fieldmark leaderboard digits-in-the-field --wait 60 --html board.html\n  fieldmark leaderboard digits-in-the-field --weights low-light:2,blur:0\n  fieldmark leaderboard digits-in-the-field --format parquet --out board.parquet\n  fieldmark leaderboard digits-in-the-field --latest --proof board.proof"
     )]
-    Leaderboard(challenges::Leaderboard),
+    Leaderboard(leaderboard::Leaderboard),
+    /// Verify a leaderboard's proof offline
+    #[command(
+        after_help = "Examples:\n  fieldmark verify board.proof\n  fieldmark verify board.proof --witnesses 2 --json"
+    )]
+    Verify(leaderboard::Verify),
+    /// Write leaderboards as a static website
+    #[command(after_help = "Examples:\n  fieldmark site ./public\n  fieldmark site ./public --watch")]
+    Site(site::Site),
     /// Subscribe to a model's results, drift alerts, issues, releases and withdrawals
     #[command(
         after_help = "Examples:\n  fieldmark subscribe digits-cnn --follow\n  fieldmark subscribe digits-cnn --webhook https://hooks.example.org/fieldmark"

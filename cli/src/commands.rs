@@ -43,9 +43,11 @@ pub(crate) mod search;
 mod servables;
 pub(crate) mod serve;
 pub(crate) mod simulate;
+pub(crate) mod site;
 mod sources;
 mod spec_files;
 pub(crate) mod subscriptions;
+pub(crate) mod verify;
 
 use std::path::PathBuf;
 

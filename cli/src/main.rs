@@ -2,7 +2,7 @@
 //!
 //! Commands that concern a running node talk to its private API over loopback HTTP; `init`, `trust`, `join`,
 //! `identity`, `audit`, `import`, `check`, `run`, `dataset views`, `challenge plan`, `campaign plan`, `doctor`, `simulate`, `privacy`,
-//! `webhook verify` and `completions` work without one.
+//! `verify`, `webhook verify` and `completions` work without one.
 //! No command asks a question, but `join` for a line and `identity` for a passphrase. Everything is written through
 //! [`output::Output`]; every error says what, where, why and what to do, and has a documented exit code
 //! ([`failure::Exit`]).
@@ -94,6 +94,8 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Challenge(args) => commands::challenges::challenge(global, args, out),
         Command::Campaign(args) => commands::campaigns::campaign(global, args, out),
         Command::Leaderboard(args) => commands::leaderboard::leaderboard(global, args, out),
+        Command::Verify(args) => commands::verify::verify(args, out),
+        Command::Site(args) => commands::site::site(global, args, out),
         Command::Subscribe(args) => commands::subscriptions::subscribe(global, args, out),
         Command::Unsubscribe(args) => commands::subscriptions::unsubscribe(global, args, out),
         Command::Subscriptions => commands::subscriptions::list(global, out),

@@ -44,6 +44,8 @@ mod report;
 mod runs;
 mod search;
 mod served;
+mod site;
+mod submissions;
 #[cfg(test)]
 pub(crate) mod testing;
 mod trends;
@@ -169,6 +171,8 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(preview::preview))
         .routes(routes!(receipts::receipt))
         .routes(routes!(next::next))
+        .routes(routes!(submissions::list, submissions::submit))
+        .routes(routes!(submissions::decide))
         .routes(routes!(windows::enrol, windows::leave))
         .routes(routes!(trends::json::own, trends::json::under))
         .routes(routes!(trends::csv::own, trends::csv::under))
@@ -178,6 +182,11 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(boards::csv::own, boards::csv::under))
         .routes(routes!(boards::parquet::own, boards::parquet::under))
         .routes(routes!(boards::provenance::own, boards::provenance::under))
+        .routes(routes!(boards::proof::own, boards::proof::under))
+        .routes(routes!(boards::disclosures::own, boards::disclosures::under))
+        .routes(routes!(boards::cosign))
+        .routes(routes!(site::files))
+        .routes(routes!(site::file))
         .routes(routes!(campaigns::list, campaigns::create))
         .routes(routes!(campaigns::show))
         .routes(routes!(campaigns::join))
@@ -198,6 +207,7 @@ pub fn api(handle: NodeHandle) -> Router {
     let guarded = Router::new()
         .nest("/api/v1", routes)
         .fallback(|| async { Failure::not_found("the API is under /api/v1") })
+        .layer(middleware::from_fn_with_state(handle.clone(), boards::bind_name))
         .layer(middleware::from_fn(audit::attribute))
         .layer(middleware::from_fn_with_state(guard.clone(), guard::check));
     // The page holds no data: it asks the API with the token that only its owner gives it.
@@ -233,6 +243,7 @@ pub fn pages(handle: NodeHandle) -> Router {
         .route("/challenges/{id}/board.json", exported(Format::Json))
         .route("/challenges/{id}/board.csv", exported(Format::Csv))
         .route("/challenges/{id}/board.parquet", exported(Format::Parquet))
+        .route("/challenges/{id}/board.proof", exported(Format::Proof))
         .route("/challenges/{id}/trend.json", get(pages::trend))
         .route("/challenges/{id}/provenance.json", exported(Format::Provenance))
         .route("/campaigns", get(pages::campaigns))

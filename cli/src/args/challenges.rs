@@ -1,8 +1,8 @@
-//! `fieldmark challenge …` and `fieldmark leaderboard`: challenges and what came of them.
+//! `fieldmark challenge …`: creating, joining and entering challenges.
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 
 use super::models::RunnerArgs;
 
@@ -34,11 +34,12 @@ pub(crate) enum ChallengeAction {
     #[command(
         after_help = "Examples:\n  fieldmark challenge join digits-in-the-field --dataset ward-7 --dry-run\n  \
                       fieldmark challenge join digits-in-the-field --dataset ward-7\n  \
+                      fieldmark challenge join digits-in-the-field --dataset ward-7 --follow --epsilon-max 4\n  \
                       fieldmark challenge join support-tickets --dataset tickets.csv --trust-models\n  \
                       fieldmark challenge join support-calls --dataset calls.csv --scores scores.csv"
     )]
     Join(Box<Join>),
-    /// Withdraw from a challenge before the report is sent, at no cost
+    /// Withdraw from a challenge before the report is sent, at no cost, and stop following it
     #[command(after_help = "Example:\n  fieldmark challenge leave digits-in-the-field")]
     Leave(ChallengeReference),
     /// Show proof that this node's report was received and counted
@@ -49,6 +50,23 @@ pub(crate) enum ChallengeAction {
         after_help = "Example:\n  fieldmark challenge next digits-in-the-field --add digits-vit --withdraw digits-logistic"
     )]
     Next(Next),
+    /// Submit your model to a challenge's next window
+    #[command(after_help = "Example:\n  fieldmark challenge submit digits-in-the-field digits-vit")]
+    Submit(Entry),
+    /// List the models submitted to a challenge
+    #[command(after_help = "Example:\n  fieldmark challenge submissions digits-in-the-field")]
+    Submissions(ChallengeReference),
+    /// Accept a submitted model for the next window
+    #[command(after_help = "Example:\n  fieldmark challenge accept digits-in-the-field digits-vit")]
+    Accept(Entry),
+    /// Refuse a submitted model, with a public reason
+    #[command(
+        after_help = "Example:\n  fieldmark challenge refuse digits-in-the-field digits-vit --reason 'too slow'"
+    )]
+    Refuse(Refuse),
+    /// Cosign a challenge's result as a witness
+    #[command(after_help = "Example:\n  fieldmark challenge cosign digits-in-the-field")]
+    Cosign(ChallengeReference),
     /// Abort a challenge before any result is public
     #[command(
         after_help = "Example:\n  fieldmark challenge abort digits-in-the-field --reason 'wrong slice'"
@@ -134,6 +152,14 @@ pub(crate) struct Join {
     /// Shows what would be sent and to whom, the most it could reveal, its privacy cost, and how long it takes on this machine.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Also join each later window when it opens, if its terms are the same
+    ///
+    /// Later windows may have other models. They are evaluated in isolated mode. `challenge leave` ends the consent.
+    #[arg(long, requires = "epsilon_max", conflicts_with_all = ["trust_models", "scores"])]
+    pub(crate) follow: bool,
+    /// With --follow: upper bound on the total ε (epsilon) of all windows per record
+    #[arg(long, value_name = "EPSILON", requires = "follow", conflicts_with_all = ["trust_models", "scores"], value_parser = crate::text::finite)]
+    pub(crate) epsilon_max: Option<f64>,
     /// Score the records as `evaluate` does, with a GPU, batches and your own servers
     ///
     /// The privacy guarantee then assumes that the model scores each record from that record alone, and does not signal through
@@ -204,45 +230,19 @@ pub(crate) struct Abort {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Leaderboard {
+pub(crate) struct Entry {
     #[command(flatten)]
     pub(crate) challenge: ChallengeReference,
-    /// Wait up to this long for the result
-    #[arg(long, value_name = "SECONDS")]
-    pub(crate) wait: Option<u64>,
-    /// Also write the leaderboard as a single HTML file
-    #[arg(long, value_name = "FILE")]
-    pub(crate) html: Option<PathBuf>,
-    /// Use this trust policy instead of the node's
-    #[arg(long, value_name = "FILE")]
-    pub(crate) trust_policy: Option<PathBuf>,
-    /// Measure each model's latency on this machine, using its public sample input
-    ///
-    /// Prints only the timings, or adds them to the leaderboard with --format or --html.
-    #[arg(long, conflicts_with = "wait")]
-    pub(crate) speed: bool,
-    /// Show how scores changed across windows instead of the leaderboard
-    #[arg(long, conflicts_with_all = ["speed", "html", "weights", "wait"])]
-    pub(crate) trend: bool,
-    /// Slice weights for field scores and ranks, such as low-light:2,blur:0; unlisted slices have weight 1
-    #[arg(long, value_name = "SLICE:WEIGHT,…")]
-    pub(crate) weights: Option<String>,
-    /// Export in this format, to stdout or --out
-    #[arg(long, value_enum)]
-    pub(crate) format: Option<BoardFormat>,
-    /// Output file for --format
-    #[arg(long, value_name = "FILE", requires = "format")]
-    pub(crate) out: Option<PathBuf>,
+    /// Model name, NAME@VERSION or release ID prefix
+    #[arg(value_name = "MODEL")]
+    pub(crate) model: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum BoardFormat {
-    /// One row per cell
-    Csv,
-    /// The node's JSON, byte-identical on all nodes that have the same records
-    Json,
-    /// The same table as csv; requires --out
-    Parquet,
-    /// The provenance of every cell, as JSON
-    Provenance,
+#[derive(Debug, Args)]
+pub(crate) struct Refuse {
+    #[command(flatten)]
+    pub(crate) entry: Entry,
+    /// Reason for refusing (public)
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reason: String,
 }

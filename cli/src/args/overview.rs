@@ -28,7 +28,15 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
     ),
     (
         "Challenges and leaderboards",
-        &["challenge", "leaderboard", "data", "budget", "simulate"],
+        &[
+            "challenge",
+            "leaderboard",
+            "verify",
+            "site",
+            "data",
+            "budget",
+            "simulate",
+        ],
     ),
     ("Training and feedback", &["campaign", "feedback", "label"]),
     (

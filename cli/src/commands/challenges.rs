@@ -1,6 +1,7 @@
-//! `challenge`: list, show, next, abort. `create`, `plan` and `join` have their own files.
+//! `challenge`: list, show, next, abort. `create`, `plan`, `join` and submissions have their own files.
 
 mod dataset;
+mod entering;
 mod join;
 mod plan;
 pub(super) mod pose;
@@ -10,7 +11,7 @@ pub(crate) mod sites;
 
 use fieldmark_api::challenges::{
     AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeRow, ChallengeSeat, Challenges,
-    ModelFailures, NextWindow, OwnContribution, Recurring, RegisteredWindow, ShownReceipt,
+    ModelFailures, NextWindow, OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow,
 };
 use fieldmark_protocol::PublicKey;
 
@@ -32,6 +33,11 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::Leave(args) => leave(global, &args.reference, out),
         ChallengeAction::Receipt(args) => receipt(global, &args.reference, out),
         ChallengeAction::Next(args) => next(global, args, out),
+        ChallengeAction::Submit(args) => entering::submit(global, args, out),
+        ChallengeAction::Submissions(args) => entering::list(global, &args.reference, out),
+        ChallengeAction::Accept(args) => entering::decide(global, args, None, out),
+        ChallengeAction::Refuse(args) => entering::decide(global, &args.entry, Some(&args.reason), out),
+        ChallengeAction::Cosign(args) => super::verify::cosign(global, &args.reference, out),
         ChallengeAction::Abort(args) => abort(global, &args.challenge.reference, &args.reason, out),
     }
 }
@@ -105,9 +111,13 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
         "share",
         "faults",
     ];
+    let consent = challenge.consent.as_ref().map(entering::consent_text);
     format!(
-        "{}{}{}\n\n{}\n\n{}{}",
+        "{}{}{}{}\n\n{}\n\n{}{}",
         summary(challenge),
+        consent
+            .map(|consent| format!("\n\n{consent}"))
+            .unwrap_or_default(),
         challenge
             .contribution
             .as_ref()
@@ -323,6 +333,12 @@ fn next(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
         window_seconds: args.window_seconds,
     };
     let found = Client::connect(global)?.post::<RegisteredWindow>(&path, &ask)?;
+    let models = |rows: &[SubmissionRow]| {
+        rows.iter()
+            .map(|row| row.model.as_str())
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     out.result(&found, || {
         text::fields(&[
             ("challenge", found.name.clone()),
@@ -340,6 +356,8 @@ fn next(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
                     found.left.len()
                 ),
             ),
+            ("submissions entered", models(&found.submitted)),
+            ("accepted, but no room", models(&found.waiting)),
         ])
     })
 }

@@ -6,6 +6,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::runs::Progress;
 
+mod entering;
 mod modes;
 mod plan;
 mod preview;
@@ -13,6 +14,10 @@ mod receipt;
 mod spec;
 mod speed;
 
+pub use entering::{
+    DecideSubmission, SkippedWindow, StandingConsent, SubmissionRow, SubmissionState, Submissions,
+    SubmitModel,
+};
 pub use modes::{Allowance, LocalCounts, Mode, ModelFailures, RunTime, RunTimeWith, ScoredSums};
 pub use plan::{
     EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, SiteSpec, StatisticRow, Verdict,
@@ -167,10 +172,13 @@ pub struct ChallengeDetail {
     /// Status of this node's contribution, if it has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contribution: Option<OwnContribution>,
+    /// This node's standing consent to the challenge's series of windows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consent: Option<StandingConsent>,
 }
 
 /// Status of this node's contribution to a challenge.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct OwnContribution {
     /// `joined`, `reserved`, `charged`, `outbox`, `uploaded`, `counted`, `refunded`, `failed`, …
     pub state: String,
@@ -299,10 +307,13 @@ pub struct JoinChallenge {
     /// For trusted mode: the sums that `fieldmark challenge join` computed. Without them, the node evaluates in isolated mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scored: Option<ScoredSums>,
+    /// Also join every later window on the same terms, in isolated mode, while the series' total ε per record stays within this bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epsilon_max: Option<f64>,
 }
 
 /// A challenge that this node has joined.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JoinedChallenge {
     /// ID of the Challenge record.
     pub challenge: RecordId,
@@ -310,8 +321,11 @@ pub struct JoinedChallenge {
     pub task: RecordId,
     /// Name of the dataset.
     pub dataset: String,
-    /// Always true.
+    /// False only if `epsilon_max` gave consent for later windows without joining this one.
     pub joined: bool,
+    /// The standing consent, if `epsilon_max` was given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub consent: Option<StandingConsent>,
     /// Status of the contribution, if the node had already joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<String>,
@@ -377,4 +391,10 @@ pub struct RegisteredWindow {
     pub models: Vec<RecordId>,
     /// Models from the previous window that are not in this one. Their earlier results are kept.
     pub left: Vec<RecordId>,
+    /// Accepted submissions that entered this window.
+    #[serde(default)]
+    pub submitted: Vec<SubmissionRow>,
+    /// Accepted submissions for which this window had no room.
+    #[serde(default)]
+    pub waiting: Vec<SubmissionRow>,
 }

@@ -238,6 +238,14 @@ pub enum Command {
         /// Why, for people.
         detail: String,
     },
+    /// Cosign the result of a challenge as a witness.
+    Cosign { challenge: RecordId },
+    /// Bind a challenge's name to the operator under whom this node's user first used it.
+    BindName { name: String, operator: PublicKey },
+    /// Submit a model to a challenge's next window, or decide on a submission.
+    Submission(crate::challenges::submissions::Request),
+    /// Give or end standing consent to the windows of a challenge.
+    Consent(crate::consent::Request),
     /// Tell the node of a dataset, or of a new version of one.
     AddDataset {
         dataset: Dataset,

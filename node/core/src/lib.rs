@@ -15,6 +15,7 @@ pub mod campaigns;
 pub mod challenges;
 pub mod company_policy;
 pub mod compute;
+pub mod consent;
 pub mod context;
 pub mod contributor;
 pub mod datasets;
@@ -47,6 +48,7 @@ pub mod spec_file;
 pub mod spending;
 pub mod subscriptions;
 pub mod sync;
+mod witness;
 
 #[cfg(test)]
 mod testing;

@@ -22,7 +22,7 @@ use prost::Message as _;
 use crate::author::{self, Signer};
 use crate::context::Context;
 use crate::io::Event;
-use crate::{blobs, budgets, contributor, datasets};
+use crate::{blobs, budgets, consent, contributor, datasets};
 
 const NOTES: &[u8] = b"unreadable/";
 /// Bytes of a batch in a key: the task's id and the window's number.
@@ -131,6 +131,9 @@ pub(crate) fn set_aside(ctx: &mut Context<'_>, damage: &Damage) -> Result<bool, 
         [json, vec![b'\n'], kept].concat(),
     );
     ctx.persist(batch);
+    if let Some(entry) = consent::lost(damage) {
+        ctx.audit(entry);
+    }
     ctx.event(Event::SetAside(noted));
     Ok(true)
 }
@@ -166,6 +169,9 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
                 contributor::give_up(&mut writes, batch, &damage.key);
             }
             "this node will not report to that batch again; any charge for it is not refunded"
+        }
+        _ if consent::lost(damage).is_some() => {
+            "a standing consent to a challenge's windows has ended; to renew it, join the challenge with --follow again"
         }
         _ if damage.key.starts_with(b"access/") => {
             "a customer's requests and grants were lost, and return when the other party connects; repeat any revocation that \

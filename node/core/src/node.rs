@@ -18,7 +18,9 @@ use crate::audit::{Audit, Cause};
 use crate::author::{self, Introduction};
 use crate::blobs::Blobs;
 use crate::campaigns::Campaigns;
+use crate::challenges::submissions;
 use crate::compute::JobResult;
+use crate::consent::Consents;
 use crate::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
 use crate::contributor::{self, Contributor};
 use crate::feedback::Feedback;
@@ -40,6 +42,7 @@ use crate::seat::{self, Concluded};
 use crate::served::{self, NewRequest, labels, traffic};
 use crate::subscriptions::Subscriptions;
 use crate::sync::Sync;
+use crate::witness;
 
 /// Longest time a node goes without being called, in milliseconds.
 pub const IDLE_MS_MAX: u64 = 5_000;
@@ -81,6 +84,7 @@ struct Machines {
     reveal: Reveal,
     subscriptions: Subscriptions,
     feedback: Feedback,
+    consents: Consents,
     campaigns: Campaigns,
     grants: Grants,
 }
@@ -189,6 +193,7 @@ impl Machines {
         self.blobs.start(ctx)?;
         self.leader.start(ctx)?;
         self.reveal.start(ctx)?;
+        witness::start(ctx)?;
         self.subscriptions.start(ctx)?;
         self.feedback.start(ctx)?;
         self.campaigns.start(ctx)?;
@@ -396,6 +401,8 @@ impl Machines {
         handled
     }
 
+    // One line per command.
+    #[rustfmt::skip]
     fn command(&mut self, ctx: &mut Context<'_>, id: CommandId, command: Command) -> Result<(), StoreError> {
         let news = &mut self.subscriptions;
         let result = match command {
@@ -407,20 +414,13 @@ impl Machines {
             Command::Tidy { at_once } => self.tidy(ctx, at_once)?,
             Command::CreateChallenge { task, challenge } => author::create_challenge(ctx, &task, &challenge)?,
             Command::Abort { batch, detail } => author::abort(ctx, batch, &detail)?,
-            Command::AddDataset {
-                dataset,
-                sketch,
-                budget,
-            } => crate::datasets::add(ctx, &dataset, &sketch, &budget)?,
-            Command::LimitBudget {
-                epsilon,
-                delta,
-                raise,
-            } => crate::budgets::set_organisation_limit(ctx, epsilon, delta, raise)?,
-            Command::Refund {
-                task,
-                one_that_aborted_is_honest,
-            } => self.contributor.refund(ctx, task, one_that_aborted_is_honest)?,
+            Command::Cosign { challenge } => witness::cosign(ctx, challenge)?,
+            Command::BindName { name, operator } => Ok(witness::bind_name(ctx, &name, &operator)),
+            Command::Submission(request) => submissions::request(ctx, request)?,
+            Command::Consent(request) => self.consents.request(ctx, &mut self.contributor, &mut self.blobs, request)?,
+            Command::AddDataset { dataset, sketch, budget } => crate::datasets::add(ctx, &dataset, &sketch, &budget)?,
+            Command::LimitBudget { epsilon, delta, raise } => crate::budgets::set_organisation_limit(ctx, epsilon, delta, raise)?,
+            Command::Refund { task, one_that_aborted_is_honest } => self.contributor.refund(ctx, task, one_that_aborted_is_honest)?,
             Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, task, &dataset)?,
             Command::Leave { task } => self.contributor.leave(ctx, task)?,
             Command::JoinScored { dataset, scored } => self.join_scored(ctx, &dataset, scored)?,
@@ -428,16 +428,8 @@ impl Machines {
             Command::OpenIssue(issue) => issues::open(ctx, &issue)?,
             Command::Comment { issue, body, opens } => issues::comment(ctx, issue, &body, opens)?,
             Command::Endorse(endorsement) => author::endorse(ctx, &endorsement)?,
-            Command::Revoke {
-                node_key,
-                records,
-                reason,
-            } => author::revoke(ctx, node_key, records, &reason)?,
-            Command::Subscribe {
-                release,
-                channel,
-                history,
-            } => news.subscribe(ctx, release, channel, history)?,
+            Command::Revoke { node_key, records, reason } => author::revoke(ctx, node_key, records, &reason)?,
+            Command::Subscribe { release, channel, history } => news.subscribe(ctx, release, channel, history)?,
             Command::Unsubscribe { subscription } => news.unsubscribe(ctx, subscription)?,
             Command::ConfirmNews { subscription, items } => news.confirm(ctx, subscription, &items)?,
             Command::Serve { release, requests } => self.serve(ctx, release, requests)?,
@@ -530,6 +522,7 @@ impl Machines {
             self.sync.stored(ctx, &record)?;
             self.campaigns.stored(ctx, &record)?;
             self.grants.stored(&record);
+            self.consents.stored(&record);
             if record.header().kind == Kind::Task
                 && let Some(task) = tasks::task(&ctx.view, &record.id())?
             {
@@ -541,6 +534,7 @@ impl Machines {
             if let Some(batch) = concerns(&record) {
                 self.batch_moved(ctx, batch)?;
             }
+            witness::stored(ctx, &record)?;
         }
         Ok(())
     }
@@ -571,6 +565,7 @@ impl Machines {
         self.leader.tick(ctx)?;
         self.subscriptions.tick(ctx)?;
         self.feedback.tick(ctx, &mut self.contributor, &mut self.blobs)?;
+        self.consents.tick(ctx, &mut self.contributor, &mut self.blobs)?;
         self.campaigns.tick(ctx, &mut self.contributor, &mut self.blobs)?;
         for batch in self.reveal.active() {
             if self.reveal.advance(ctx, batch)? {
@@ -594,6 +589,7 @@ impl Machines {
             self.contributor.deadline(),
             self.subscriptions.deadline(ctx.shared.ledger_revision),
             self.feedback.deadline(),
+            self.consents.deadline(),
             self.campaigns.deadline(),
             self.grants.deadline(ctx),
         ];

@@ -64,6 +64,7 @@ pub(super) async fn show(
         let found = find(store, &reference)?;
         Ok(Json(ChallengeDetail {
             contribution: super::joining::own(&node, &found.task)?,
+            consent: fieldmark_node_core::consent::standing(store, &found.challenge.id)?,
             ..detail(store, &found, &trust)?
         }))
     })
@@ -341,6 +342,7 @@ pub(super) fn detail(
         protected: trust.protects(task),
         aborts: aborts(&found.batch),
         contribution: None,
+        consent: None,
     })
 }
 

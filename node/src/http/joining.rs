@@ -2,14 +2,15 @@
 
 use axum::extract::State;
 use fieldmark_api::challenges::{
-    ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith,
+    ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith, ScoredSums,
 };
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::challenges::Draft;
 use fieldmark_node_core::contributor::{self, State as Step};
 use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply};
 use fieldmark_node_core::spec_file::Refused;
-use fieldmark_node_core::{blobs, datasets};
+use fieldmark_node_core::{blobs, consent, datasets};
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::Task;
 
@@ -21,14 +22,18 @@ use crate::evaluate;
 use crate::handle::NodeHandle;
 
 /// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
-/// window, or to the next one to open.
+/// window, or to the next one to open. With `epsilon_max`, the node also joins later windows.
 #[utoipa::path(
     post, path = "/challenges/{reference}/join", responses((status = OK, body = JoinedChallenge), Failure)
 )]
 pub(super) async fn join(
     State(handle): State<NodeHandle>,
     Path(reference): Path<String>,
-    Json(JoinChallenge { dataset, scored }): Json<JoinChallenge>,
+    Json(JoinChallenge {
+        dataset,
+        scored,
+        epsilon_max,
+    }): Json<JoinChallenge>,
 ) -> Result<Json<JoinedChallenge>, Failure> {
     let (found, named) = super::read(&handle, move |store| {
         let found = find_to_join(store, &reference)?;
@@ -49,16 +54,16 @@ pub(super) async fn join(
     }
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
-    let command = match scored {
-        None => Command::Join { task, dataset },
-        Some(scored) if scored.task == task => Command::JoinScored { dataset, scored },
-        Some(_) => {
-            let message =
-                "the window closed while the records were scored; nothing was charged, so join the next one";
-            return Err(CommandError::new("conflict", message).into());
-        }
+    let challenge = found.challenge.id;
+    let reply = handle
+        .command(command((challenge, task), dataset, scored, epsilon_max)?)
+        .await?;
+    let joined = matches!(reply, Reply::Joined | Reply::JoinedBefore(_));
+    let consent = match epsilon_max {
+        Some(_) => super::read(&handle, move |store| Ok(consent::standing(store, &challenge)?)).await?,
+        None => None,
     };
-    let before = match handle.command(command).await? {
+    let before = match reply {
         Reply::JoinedBefore(before) => Some(before),
         _ => None,
     };
@@ -70,17 +75,43 @@ pub(super) async fn join(
             .unwrap_or_default(),
     };
     Ok(Json(JoinedChallenge {
-        challenge: found.challenge.id,
+        challenge,
         task,
         dataset: name,
-        joined: true,
+        joined,
+        consent,
         before: before.as_ref().map(|before| before.name().to_owned()),
         told: before.map(|before| before.describe(&named)),
         notes,
     }))
 }
 
-/// Ends this node's contribution to a challenge before its report is sent. Nothing is charged.
+fn command(
+    (challenge, task): (RecordId, RecordId),
+    dataset: String,
+    scored: Option<ScoredSums>,
+    epsilon_max: Option<f64>,
+) -> Result<Command, CommandError> {
+    match (scored, epsilon_max) {
+        (None, None) => Ok(Command::Join { task, dataset }),
+        (None, Some(epsilon_max)) => Ok(Command::Consent(consent::Request::Give {
+            challenge,
+            dataset,
+            epsilon_max,
+        })),
+        (Some(_), Some(_)) => Err(CommandError::new(
+            "invalid",
+            "standing consent uses isolated mode; omit either scored or epsilon_max",
+        )),
+        (Some(scored), None) if scored.task == task => Ok(Command::JoinScored { dataset, scored }),
+        (Some(_), None) => Err(CommandError::new(
+            "conflict",
+            "the window closed while the records were scored; nothing was charged, so join the next one",
+        )),
+    }
+}
+
+/// Ends this node's contribution to a challenge before its report is sent, at no cost. Also ends a standing consent to its series.
 #[utoipa::path(
     post, path = "/challenges/{reference}/leave", responses((status = OK, body = OwnContribution), Failure)
 )]
@@ -88,11 +119,26 @@ pub(super) async fn leave(
     State(handle): State<NodeHandle>,
     Path(reference): Path<String>,
 ) -> Result<Json<OwnContribution>, Failure> {
-    let view = super::read(&handle, move |store| find_to_join(store, &reference))
-        .await?
-        .task;
-    handle.command(Command::Leave { task: view.id }).await?;
-    Ok(Json(own(&handle, &view)?.ok_or_else(super::models::unexpected)?))
+    let (view, challenge, follows) = super::read(&handle, move |store| {
+        let found = find_to_join(store, &reference)?;
+        let follows = consent::standing(store, &found.challenge.id)?.is_some();
+        Ok((found.task, found.challenge.id, follows))
+    })
+    .await?;
+    if !follows {
+        handle.command(Command::Leave { task: view.id }).await?;
+        return Ok(Json(own(&handle, &view)?.ok_or_else(super::models::unexpected)?));
+    }
+    handle
+        .command(Command::Consent(consent::Request::End { challenge }))
+        .await?;
+    let mut left = own(&handle, &view)?.unwrap_or_else(|| OwnContribution {
+        state: "left".to_owned(),
+        ..OwnContribution::default()
+    });
+    "the standing consent has ended; reports that had not been sent were withdrawn at no cost"
+        .clone_into(&mut left.detail);
+    Ok(Json(left))
 }
 
 /// The registered dataset of this name, if the task reads a file.

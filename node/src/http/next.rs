@@ -10,7 +10,7 @@ use super::extract::{Json, Path};
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 
-/// Registers the next window of a challenge with the same settings, optionally adding models.
+/// Registers the next window of a challenge with the same settings. It adds the accepted submissions and any models named.
 #[utoipa::path(
     post, path = "/challenges/{reference}/next", responses((status = OK, body = RegisteredWindow), Failure)
 )]
@@ -24,6 +24,8 @@ pub(super) async fn next(
         task,
         challenge,
         left,
+        submitted,
+        waiting,
     } = super::read(&handle, move |store| {
         Ok(compose::next(store, &reference, &operator, &ask, now_ms())?)
     })
@@ -47,5 +49,7 @@ pub(super) async fn next(
         closes_at_ms: task.closes_at_ms,
         models: task.statistics.models(),
         left,
+        submitted,
+        waiting,
     }))
 }

@@ -13,7 +13,7 @@ use fieldmark_protocol::task::Task;
 use serde_json::json;
 
 use super::dataset::{self, Named};
-use super::{preview, tell};
+use super::{entering, preview, tell};
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::challenges::Join;
@@ -77,15 +77,11 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let body = JoinChallenge {
         dataset: name.clone(),
         scored,
+        epsilon_max: args.epsilon_max,
     };
     let path = format!("challenges/{}/join", encoded(&args.challenge.reference));
     let joined = joining.client.post::<JoinedChallenge>(&path, &body)?;
-    let own = joined
-        .told
-        .is_none()
-        .then(|| joining.await_trial(&joined))
-        .transpose()?
-        .flatten();
+    let own = joining.outcome(&joined)?;
     let mut value = serde_json::to_value(&joined)?;
     if let (Some(fields), Some(own)) = (value.as_object_mut(), &own) {
         fields.insert("contribution".to_owned(), json!(own));
@@ -93,9 +89,16 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     if let (Some(fields), Some(warnings)) = (value.as_object_mut(), warnings) {
         fields.insert("warnings".to_owned(), json!(warnings));
     }
-    out.result(&value, || match &joined.told {
-        Some(told) => text::plain(told),
-        None => joining.joined_text(name, own.as_ref()),
+    out.result(&value, || {
+        let window = match &joined.told {
+            Some(told) => text::plain(told),
+            None if joined.joined => joining.joined_text(name, own.as_ref()),
+            None => "the node joins the next window when it opens".to_owned(),
+        };
+        match &joined.consent {
+            Some(consent) => format!("{window}\n\n{}", entering::consent_text(consent)),
+            None => window,
+        }
     })?;
     if let Some(own) = own.filter(|own| own.mode == Mode::Isolated) {
         tell(&own.warnings, out);
@@ -114,7 +117,11 @@ impl<'a> Joining<'a> {
             .and_then(|bytes| Task::decode(&bytes).ok());
         let task = task.context("the running node is older than this command; restart it")?;
         let is_chosen = args.trust_models || !args.scores.is_empty();
-        let mode = if is_chosen { Mode::Trusted } else { challenge.mode };
+        let mode = match (args.follow, is_chosen) {
+            (true, _) => Mode::Isolated,
+            (false, true) => Mode::Trusted,
+            (false, false) => challenge.mode,
+        };
         let has_options = !args.servers.endpoint.is_empty() || !args.runner.is_default();
         if mode == Mode::Isolated && has_options {
             let message = "options for servers, devices and runners apply only with --trust-models; in isolated mode the node \
@@ -196,6 +203,23 @@ impl<'a> Joining<'a> {
             Some(&dataset.name),
         )?;
         trusted.score(&host::new(self.global, &args.runner, self.out))
+    }
+
+    /// The contribution that joining started, if it started one.
+    fn outcome(&self, joined: &JoinedChallenge) -> anyhow::Result<Option<OwnContribution>> {
+        anyhow::ensure!(
+            !self.args.follow || joined.consent.is_some(),
+            "the running node is older than this command, and joined only this window; restart it, and join again"
+        );
+        if !joined.joined || joined.told.is_some() {
+            return Ok(None);
+        }
+        let own = self.await_trial(joined);
+        if own.is_err() && self.args.follow {
+            self.out
+                .note("the standing consent to later windows remains; `fieldmark challenge leave` ends it");
+        }
+        own
     }
 
     /// Waits until the node has planned the report, so that what cannot fit the window is refused by this command. It does not wait

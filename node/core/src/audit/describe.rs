@@ -72,6 +72,9 @@ pub(super) fn record(store: &dyn Read, record: &Record, user: Option<Cause>) -> 
         .transpose()?
         .flatten();
     let what = match (&body, &task) {
+        (Some(Body::Cosignature(_)), Some(view)) => {
+            format!("cosignature of the result of {}", task_name(&view.task))
+        }
         (_, Some(view)) => format!("{} for {}", kind.name(), task_name(&view.task)),
         (Some(body), None) => summary(store, body)?.unwrap_or_else(|| kind.name().to_owned()),
         (None, None) => kind.name().to_owned(),
@@ -105,6 +108,15 @@ fn summary(store: &dyn Read, body: &Body) -> Result<Option<String>, StoreError> 
                 "endorsed"
             };
             format!("{verb} {} as {}", endorsement.subject.short(), endorsement.role)
+        }
+        Body::Submission(submission) => format!(
+            "submission of {} to challenge {}",
+            release_name(store, &submission.release)?,
+            submission.challenge.short()
+        ),
+        Body::Decision(decision) => {
+            let verb = if decision.accepted { "accepted" } else { "refused" };
+            format!("{verb} submission {}", decision.submission.short())
         }
         Body::Campaign(campaign) => format!("campaign '{}'", campaign.name()),
         Body::Participation(participation) => {

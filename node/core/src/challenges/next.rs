@@ -1,8 +1,8 @@
-//! The next window of a challenge: everything as before, with late models and without those that left.
+//! The next window of a challenge: everything as before, with late models and accepted submissions, and without those that left.
 
 use std::time::Duration;
 
-use fieldmark_api::challenges::NextWindow;
+use fieldmark_api::challenges::{NextWindow, SubmissionRow, SubmissionState};
 use fieldmark_fl::privacy::PrivacyError;
 use fieldmark_fl::schema::{Schema, SchemaError};
 use fieldmark_ledger::catalogue::{self, ResolveError};
@@ -10,10 +10,11 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{ExternalModel, Extra, Statistics, Task};
+use fieldmark_protocol::task::{ExternalModel, Extra, RELEASES_MAX, Statistics, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use crate::params::{promise, schema_params};
+use super::submissions;
+use crate::params::{self, promise, schema_params};
 
 /// Why there is no next window.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +64,10 @@ pub struct Next {
     pub challenge: Challenge,
     /// Models of the previous window that are not in it.
     pub left: Vec<RecordId>,
+    /// Accepted submissions that enter it.
+    pub submitted: Vec<SubmissionRow>,
+    /// Accepted submissions for which it has no room.
+    pub waiting: Vec<SubmissionRow>,
 }
 
 /// The next window of the challenge that `reference` names, for its `operator`.
@@ -87,13 +92,19 @@ pub fn next(
             operator: last.challenge.author,
         });
     }
-    compose(store, &first.challenge.challenge.name, last, ask, now_ms)
+    compose(
+        store,
+        &first.challenge.challenge.name,
+        (&windows, last),
+        ask,
+        now_ms,
+    )
 }
 
 fn compose(
     store: &dyn Read,
     name: &str,
-    last: &Window,
+    (windows, last): (&[Window], &Window),
     ask: &NextWindow,
     now_ms: u64,
 ) -> Result<Next, NextError> {
@@ -104,9 +115,6 @@ fn compose(
     let (external, ask, left_external) = external(&before.statistics.extra, ask)?;
     let (releases, mut left) = models(store, before, &ask)?;
     left.extend(left_external);
-    if releases.is_empty() && external.is_empty() {
-        return Err(NextError::Empty);
-    }
     let window = before.window.saturating_add(1);
     let length = before.closes_at_ms.saturating_sub(before.opens_at_ms);
     let length = ask.window_seconds.map_or(length, |seconds| {
@@ -130,6 +138,61 @@ fn compose(
         window,
         ..before.clone()
     };
+    let (submitted, waiting) = enter(store, before, &mut task, submissions::rows(store, windows)?)?;
+    if task.statistics.models().is_empty() {
+        return Err(NextError::Empty);
+    }
+    adapt(store, before, &mut task)?;
+    let challenge = Challenge {
+        name,
+        previous: Some(last.challenge.id),
+        ..last.challenge.challenge.clone()
+    };
+    Ok(Next {
+        task,
+        challenge,
+        left,
+        submitted,
+        waiting,
+    })
+}
+
+/// Adds the accepted submissions that fit, the operator's explicit choices first. Returns those added and those that have to wait.
+fn enter(
+    store: &dyn Read,
+    before: &Task,
+    task: &mut Task,
+    mut rows: Vec<SubmissionRow>,
+) -> Result<(Vec<SubmissionRow>, Vec<SubmissionRow>), NextError> {
+    rows.retain(|row| {
+        row.state == SubmissionState::Accepted && !task.statistics.releases.contains(&row.release)
+    });
+    rows.sort_by_key(|row| (!row.decided, row.submitted_at_ms));
+    let (mut entered, mut waiting) = (Vec::new(), Vec::new());
+    for row in rows {
+        let mut larger = task.clone();
+        larger.statistics.releases.push(row.release);
+        // More models can also make the report too long, and a submission must not block the window.
+        let fits = larger.statistics.models().len() <= RELEASES_MAX
+            && match adapt(store, before, &mut larger) {
+                Err(NextError::Store(error)) => return Err(error.into()),
+                adapted => adapted.is_ok() && larger.check().is_ok() && params::check(&larger).is_ok(),
+            };
+        if fits {
+            task.statistics.releases.push(row.release);
+            entered.push(SubmissionRow {
+                state: SubmissionState::Entered,
+                ..row
+            });
+        } else {
+            waiting.push(row);
+        }
+    }
+    Ok((entered, waiting))
+}
+
+/// Sets the text limit, version and noise that the task's models need.
+fn adapt(store: &dyn Read, before: &Task, task: &mut Task) -> Result<(), NextError> {
     let mut added = task.statistics.clone();
     added
         .releases
@@ -142,17 +205,7 @@ fn compose(
         }
     }
     task.version = (task.version.max(extra.least_version())).max(super::version(store, &added)?);
-    calibrate(&mut task)?;
-    let challenge = Challenge {
-        name,
-        previous: Some(last.challenge.id),
-        ..last.challenge.challenge.clone()
-    };
-    Ok(Next {
-        task,
-        challenge,
-        left,
-    })
+    calibrate(task)
 }
 
 /// When the previous window's batch is over, whatever its deadline: at once if its committee concluded it.
