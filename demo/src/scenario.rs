@@ -96,9 +96,10 @@ fn run_in_folder(programs: &Programs, usual: &Path, options: &Options, interrupt
     let mut run = Run::begin(programs, &folder, interrupt);
     let network = steps::run(&mut run, options.seed, options.training)?;
     say(format_args!(
-        "\nboard   {}\npage    {}\nrun     {}\nlogs    {}\ntotal   {}",
+        "\nboard   {}\npage    {}\nsite    {}\nrun     {}\nlogs    {}\ntotal   {}",
         folder.board_json().display(),
         folder.board_html().display(),
+        folder.site().join("index.html").display(),
         folder.run_json().display(),
         folder.logs().display(),
         seconds(run.elapsed())

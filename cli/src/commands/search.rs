@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_api::marketplace::{FieldEvidence, LeaderboardSummary, Publisher, score_text};
+use fieldmark_api::marketplace::{FieldEvidence, LeaderboardSummary, Publisher};
 use fieldmark_api::releases::{ReleaseRow, Releases};
 use fieldmark_protocol::release::Access;
 use fieldmark_supervisor::Machine;
@@ -158,13 +158,13 @@ fn leaderboard(entries: &[(&ReleaseRow, &FieldEvidence)], machine: &Machine) -> 
     };
     let row = |(release, evidence): &(&ReleaseRow, &FieldEvidence)| {
         let worst = evidence.worst_slice.as_ref();
-        let worst = worst.map(|slice| format!("{} {}", slice.name, score_text(&slice.score)));
+        let worst = worst.map(|slice| format!("{} {}", slice.name, slice.score));
         let origin = evidence.origin.as_ref().map(|origin| format!(" ({origin})"));
         let cells = vec![
             evidence.rank_text(),
             label(release),
             author(release),
-            score_text(&evidence.score) + &origin.unwrap_or_default(),
+            evidence.score.to_string() + &origin.unwrap_or_default(),
             worst.unwrap_or_default(),
         ];
         [cells, terms(release, machine)].concat()

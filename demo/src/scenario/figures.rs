@@ -112,6 +112,7 @@ impl Figures {
             let files = serde_json::json!({
                 "board": path(folder.board_json()),
                 "page": path(folder.board_html()),
+                "site": path(folder.site()),
                 "challenge": path(folder.challenge()),
                 "logs": path(folder.logs()),
             });

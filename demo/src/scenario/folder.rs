@@ -47,6 +47,11 @@ impl Folder {
         self.root.join("board.html")
     }
 
+    /// The static website with the leaderboard and its proof.
+    pub(super) fn site(&self) -> PathBuf {
+        self.root.join("site")
+    }
+
     /// What the run took: times, bytes, paths.
     pub(super) fn run_json(&self) -> PathBuf {
         self.root.join("run.json")

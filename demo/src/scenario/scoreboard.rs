@@ -85,10 +85,11 @@ impl Widths {
     pub(super) fn check(&self) -> Result<()> {
         let Self { field, slice } = self;
         if *field > FIELD_POINTS_MAX || *slice > SLICE_POINTS_MAX {
-            bail!(
-                "the confidence intervals are too wide: ±{field:.1} points for a field score (at most ±{FIELD_POINTS_MAX}), \
-                 ±{slice:.1} for a slice (at most ±{SLICE_POINTS_MAX})"
-            );
+            let limits = Self {
+                field: FIELD_POINTS_MAX,
+                slice: SLICE_POINTS_MAX,
+            };
+            bail!("the confidence intervals are too wide: {self}; the limits are {limits}");
         }
         Ok(())
     }
@@ -98,8 +99,9 @@ impl fmt::Display for Widths {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "field ±{:.1} points, slice ±{:.1} points",
-            self.field, self.slice
+            "field ±{:.3}, slice ±{:.3}",
+            self.field / 100.0,
+            self.slice / 100.0
         )
     }
 }
@@ -167,10 +169,7 @@ impl Scoreboard {
             let loss = clean(row)
                 .zip(row.field.score)
                 .map_or_else(String::new, |(clean, field)| {
-                    format!(
-                        ", {:.1} points lower than on clean images",
-                        (clean - field) * 100.0
-                    )
+                    format!(", {:.3} lower than on clean images", clean - field)
                 });
             let moved = if before == now {
                 format!("stays {now}")
@@ -193,7 +192,7 @@ impl fmt::Display for Score {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.score, self.lo, self.hi) {
             (Some(score), Some(lo), Some(hi)) => {
-                let text = format!("{:.1}% [{:.1}, {:.1}]", score * 100.0, lo * 100.0, hi * 100.0);
+                let text = format!("{score:.3} [{lo:.3}, {hi:.3}]");
                 f.pad(&text)
             }
             _ => f.pad("not estimable"),
@@ -225,7 +224,7 @@ impl fmt::Display for Scoreboard {
         )?;
         writeln!(
             f,
-            "{:<6} {:<22} {:<20} {:<20} worst slice",
+            "{:<6} {:<22} {:<21} {:<21} worst slice",
             "rank", "model", "field score", "clean images"
         )?;
         for row in &self.models {
@@ -243,7 +242,7 @@ impl fmt::Display for Scoreboard {
             let of_worst = row.slices.get(worst).copied().unwrap_or(missing);
             writeln!(
                 f,
-                "{rank:<6} {:<22} {:<20} {clean:<20} {worst} {of_worst}",
+                "{rank:<6} {:<22} {:<21} {clean:<21} {worst} {of_worst}",
                 row.name, row.field
             )?;
         }

@@ -312,6 +312,9 @@ fn boards(run: &Run<'_>, people: &People) -> Result<Scoreboard> {
         people.all().len(),
         board.len()
     ));
+    let site = run.folder.site().to_string_lossy().into_owned();
+    people.named(OPERATOR)?.ask(&["site", &site])?;
+    run.tell("the operator wrote a static website with the proof (fieldmark site)");
     Scoreboard::parse(&board)
 }
 
@@ -319,6 +322,8 @@ fn boards(run: &Run<'_>, people: &People) -> Result<Scoreboard> {
 fn next_steps(folder: &Folder) -> String {
     let [(researcher, _), ..] = &RESEARCHERS;
     let [company, ..] = &COMPANIES;
+    let proof = folder.site().join(CHALLENGE).join("board.proof");
+    let proof = proof.display();
     let of = |name: &str| format!("export FIELDMARK_DATA={}", folder.nodes().join(name).display());
     format!(
         "to try in another terminal:\n\n\
@@ -330,7 +335,9 @@ fn next_steps(folder: &Folder) -> String {
          fieldmark budget\n\n\
          as {OPERATOR}, the operator\n  {}\n  \
          fieldmark leaderboard {CHALLENGE}\n  \
-         fieldmark challenge next {CHALLENGE}",
+         fieldmark challenge next {CHALLENGE}\n\n\
+         as anyone, without a node\n  \
+         fieldmark verify {proof}",
         of(researcher),
         company.name,
         of(company.name),

@@ -48,7 +48,7 @@ fn intervals_that_are_too_wide_fail_with_their_widths() {
     );
     assert!(widths.check().is_ok());
     let error = board(0.045).widths().unwrap().check().unwrap_err().to_string();
-    assert!(error.contains("±4.5 points for a field score"), "{error}");
+    assert!(error.contains("too wide: field ±0.045"), "{error}");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn expectations_are_read_from_the_plan() {
         |reports: u32, field: f64| serde_json::json!({"reports": reports, "field": field, "slice": 0.041});
     let plan = serde_json::json!({"expected": [row(4, 0.05), row(5, 0.029)]});
     let expected = Widths::expected(&plan, 5).unwrap();
-    assert_eq!(expected.to_string(), "field ±2.9 points, slice ±4.1 points");
+    assert_eq!(expected.to_string(), "field ±0.029, slice ±0.041");
     assert!(Widths::expected(&plan, 6).is_err());
 }
 

@@ -14,8 +14,10 @@ use crate::issues::IssueRow;
 use crate::releases::{ReleaseDetail, ReleaseRow};
 
 mod publisher;
+mod site;
 
 pub use publisher::{Endorser, IdentityLookup, Publisher, PublisherStanding, Publishers, fingerprinted};
+pub use site::{SiteFile, SiteLayout, SiteSelection, SiteSource};
 
 /// A released leaderboard whose committee the reader trusts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -73,13 +75,6 @@ impl FieldEvidence {
             false => format!("{best}–{worst} of {models}"),
         }
     }
-}
-
-/// A score with its confidence interval: `87.3% [85.1, 89.4]`.
-#[must_use]
-pub fn score_text(score: &Estimate) -> String {
-    let [value, lo, hi] = [score.value, score.lo, score.hi].map(|number| number.to_f64() * 100.0);
-    format!("{value:.1}% [{lo:.1}, {hi:.1}]")
 }
 
 /// A model's weakest slice.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::boards::Disclosures;
 use fieldmark_node_core::board::Board;
 use fieldmark_node_core::lifecycle::Stage;
 use fieldmark_protocol::RecordId;
@@ -39,12 +40,11 @@ pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Markup {
     };
     let body = html! {
         (head(page.board, phase::stage(page.stage, &page.board.phase)))
-        (window(page))
         @if page.stage == Stage::Registered {
             p.banner { strong { "Registered. " } "The challenge is signed and final. \
-                Reports are accepted from " (text::time(page.opens_at_ms)) "." }
+                Reports are accepted from " (text::time(board.publication.opens_at_ms)) "." }
         } @else if phase::under_way(&page.board.phase) { (progress(page)) }
-        (leaderboard::sections(page.board, &setting, reports(page)))
+        (leaderboard::sections(page.board, page.disclosures, page.submissions, &setting, reports(page)))
     };
     Document {
         title: &page.board.name,
@@ -53,13 +53,25 @@ pub fn challenge(site: Site, page: &ChallengePage<'_>) -> Markup {
         live: Some(&format!("/challenges/{}/live", page.board.challenge)),
         body,
     }
-    .render()
+    .render_described(&description(&board))
+}
+
+/// What a link preview shows: the warnings and the result, or else the scenario.
+fn description(board: &Board) -> String {
+    let headline = board.headline().filter(|_| board.phase == "released");
+    let mut sentences = leaderboard::doubts(board);
+    sentences.push(headline.unwrap_or_else(|| board.scenario.clone()));
+    sentences.join(" ")
 }
 
 /// The leaderboard as one self-contained HTML file: style inside, no script, nothing loaded, no link
 /// into a node.
 #[must_use]
-pub fn standalone(board: &Board, speeds: &BTreeMap<RecordId, SpeedView>) -> String {
+pub fn standalone(
+    board: &Board,
+    disclosures: &Disclosures,
+    speeds: &BTreeMap<RecordId, SpeedView>,
+) -> String {
     let board = &with_distinct_names(board);
     let setting = Setting {
         host: PageHost::File,
@@ -70,7 +82,7 @@ pub fn standalone(board: &Board, speeds: &BTreeMap<RecordId, SpeedView>) -> Stri
     };
     let body = html! {
         (head(board, phase::badge(&board.phase)))
-        (leaderboard::sections(board, &setting, board.contributors))
+        (leaderboard::sections(board, disclosures, &[], &setting, board.contributors))
     };
     Document {
         title: &board.name,
@@ -79,7 +91,7 @@ pub fn standalone(board: &Board, speeds: &BTreeMap<RecordId, SpeedView>) -> Stri
         live: None,
         body,
     }
-    .render()
+    .render_described(&description(board))
     .into_string()
 }
 
@@ -104,27 +116,17 @@ fn head(board: &Board, badge: Markup) -> Markup {
     html! {
         p.eyebrow { "Challenge " (badge) }
         h1 { (board.name) }
+        (leaderboard::warnings(board))
         p.scenario { (board.scenario) }
-    }
-}
-
-fn window(page: &ChallengePage<'_>) -> Markup {
-    html! {
-        p.meta {
-            "Window " (text::time(page.opens_at_ms)) " to " (text::time(page.closes_at_ms))
-            @if page.reports_expected > 0 { ", or until " (text::plural(page.reports_expected.into(), "report")) }
-            @if let Some(operator) = page.operator { " · created by " (page.identities.author(operator)) }
-            @if let Some(previous) = page.board.previous {
-                " · previous window: " a href={ "/challenges/" (previous) } { (previous.short()) }
-            }
-        }
     }
 }
 
 /// The number of reports is all that is visible before the close.
 fn progress(page: &ChallengePage<'_>) -> Markup {
     let (count, least) = (reports(page), u64::from(page.board.min_batch));
-    let goal = u64::from(page.reports_expected).max(least).max(1);
+    let goal = u64::from(page.board.publication.reports_expected)
+        .max(least)
+        .max(1);
     html! {
         section.progress aria-labelledby="progress" {
             h2.hidden #progress { "Progress" }

@@ -13,8 +13,13 @@ use crate::view::{ChallengeSummary, ChallengesPage, Site};
 #[must_use]
 pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
     let refreshes = page.challenges.iter().any(|c| phase::under_way(&c.phase));
+    let title = if site.is_static {
+        "Leaderboards"
+    } else {
+        "Challenges"
+    };
     let body = html! {
-        h1 { "Challenges" }
+        h1 { (title) }
         p.scenario {
             "A challenge compares models in one real-world scenario, on the private data of many contributors. The models, \
                 slices, committee and privacy parameters are fixed before the first report."
@@ -25,13 +30,15 @@ pub fn challenges(site: Site, page: &ChallengesPage) -> Markup {
         ul.entries { @for challenge in &page.challenges { (entry(challenge, &page.identities)) } }
     };
     Document {
-        title: "Challenges",
+        title,
         host: PageHost::Site(site, Section::Challenges),
         refreshes,
         live: None,
         body,
     }
-    .render()
+    .render_described(
+        "Models compared on the private data of many contributors, with results that anyone can verify.",
+    )
 }
 
 fn entry(challenge: &ChallengeSummary, identities: &Identities) -> Markup {
@@ -45,6 +52,7 @@ fn entry(challenge: &ChallengeSummary, identities: &Identities) -> Markup {
             p.summary { (challenge.scenario) }
             @if let Some(leader) = &challenge.leader {
                 p.lead { "Highest field score: " strong { (leader) } }
+                @for warning in &challenge.warnings { p.banner { (warning) } }
             }
             p.meta {
                 (text::plural(challenge.models, "model")) " · " (text::plural(challenge.slices, "slice"))

@@ -6,8 +6,9 @@ use fieldmark_api::boards::{Cell, Estimate};
 use fieldmark_api::marketplace::{FieldEvidence, LeaderboardSummary, OpenChallenge, UntrustedLeaderboards};
 use maud::{Markup, html};
 
+use crate::layout::by_host;
 use crate::leaderboard::{Scale, axis, cell_values, interval};
-use crate::text::{self, Digits};
+use crate::text;
 use crate::{identity, phase};
 
 /// An estimate as a cell without a separate interval for the privacy noise.
@@ -25,28 +26,27 @@ pub(crate) fn cell(estimate: &Estimate) -> Cell {
 }
 
 /// `0.87 [0.84, 0.90]`
-fn score(cell: &Cell, digits: Digits) -> Markup {
+fn score(cell: &Cell) -> Markup {
     html! {
         @if let (Some(score), Some(lo), Some(hi)) = (cell.score, cell.lo, cell.hi) {
-            span.score { strong { (digits.score(score)) } " " span.interval { (digits.interval(lo, hi)) } }
+            span.score { strong { (score) } " " span.interval { (text::interval(lo, hi)) } }
         } @else if cell.hidden.is_some() { span.none { "too few records" } }
-        @else { span.none { (digits.cell(cell)) } }
+        @else { span.none { (text::cell(cell)) } }
     }
 }
 
 /// A release's result on one leaderboard. It names the leaderboard unless a heading above does.
 pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Markup {
     let (board, field) = (&evidence.leaderboard, cell(&evidence.score));
-    let digits = Digits::for_cells([&field].into_iter());
     html! {
         div.evidence {
             p {
                 strong.nobreak { "Rank " (evidence.rank_text()) }
                 @if !is_under_heading { " on " a href={ "/challenges/" (board.id) } { (board.name) } }
             }
-            p { (board.metric_label) " " (score(&field, digits)) }
+            p { (board.metric_label) " " (score(&field)) }
             @if let Some(worst) = &evidence.worst_slice {
-                p.meta { "Worst slice: " bdi { (worst.name) } " " span.nobreak { (digits.cell(&cell(&worst.score))) } }
+                p.meta { "Worst slice: " bdi { (worst.name) } " " span.nobreak { (text::cell(&cell(&worst.score))) } }
             }
             @if let Some(origin) = &evidence.origin { p.meta { (origin) } }
             @if !is_under_heading { p.meta { (basis(board)) " · by " bdi { (board.operator.label()) } } }
@@ -80,17 +80,14 @@ pub(crate) fn about(board: &LeaderboardSummary) -> Markup {
 /// Labelled scores with their confidence intervals, on a common axis.
 pub(crate) fn plot(rows: &[(Markup, Cell)]) -> Markup {
     let cells = || rows.iter().map(|(_, cell)| cell);
-    let (scale, digits) = (
-        Scale::over(cells().flat_map(cell_values)),
-        Digits::for_cells(cells()),
-    );
+    let scale = Scale::over(cells().flat_map(cell_values));
     html! {
         ul.forest {
             li.ruler aria-hidden="true" { div.plot { (axis(&scale)) } }
             @for (label, cell) in rows {
                 li {
                     div.what { (label) }
-                    div.number { (score(cell, digits)) }
+                    div.number { (score(cell)) }
                     div.plot {
                         svg width="100%" height="28" aria-hidden="true" {
                             @for x in scale.ticks().into_iter().map(|tick| scale.at(tick)) {
@@ -107,12 +104,14 @@ pub(crate) fn plot(rows: &[(Markup, Cell)]) -> Markup {
 
 /// Says how many leaderboards were left out, and whose aggregators the node does not trust.
 pub(crate) fn untrusted(untrusted: &UntrustedLeaderboards) -> Markup {
+    let on_node =
+        html! { "that this node does not trust. See " a href="/challenges" { "all challenges" } "." };
     html! {
         @if untrusted.count > 0 {
             aside.notices {
                 p {
                     "Not shown: " (text::plural(untrusted.count as u64, "leaderboard"))
-                    " with aggregators that this node does not trust. See " a href="/challenges" { "all challenges" } "."
+                    " with aggregators " (by_host(on_node, "that are not in this page's trust policy."))
                 }
                 ul { @for aggregator in &untrusted.aggregators { li { (identity::byline(aggregator)) } } }
                 @if let Some(command) = &untrusted.command { p { "To trust them: " code.typed { (command) } } }

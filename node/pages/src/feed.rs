@@ -72,17 +72,21 @@ fn entry(out: &mut String, base: &str, item: &News) {
     );
 }
 
-/// `urn:uuid:` with version 8 and the variant of RFC 9562.
 fn urn(id: &ContentHash) -> String {
+    format!("urn:uuid:{}", uuid(id, '8'))
+}
+
+/// A UUID of this version, with the variant of RFC 9562.
+pub(crate) fn uuid(id: &ContentHash, version: char) -> String {
     let mut digits: Vec<char> = id.to_string().chars().take(32).collect();
-    if let Some(version) = digits.get_mut(12) {
-        *version = '8';
+    if let Some(digit) = digits.get_mut(12) {
+        *digit = version;
     }
     if let Some(variant) = digits.get_mut(16) {
         let value = variant.to_digit(16).unwrap_or(0);
         *variant = char::from_digit(value & 3 | 8, 16).unwrap_or('8');
     }
-    let mut out = String::from("urn:uuid:");
+    let mut out = String::new();
     for (at, digit) in digits.into_iter().enumerate() {
         if matches!(at, 8 | 12 | 16 | 20) {
             out.push('-');
@@ -100,7 +104,7 @@ fn date(at_ms: u64) -> String {
 }
 
 /// Text for XML 1.0: escaped, without the characters that XML cannot hold.
-fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

@@ -6,6 +6,7 @@ use fieldmark_api::marketplace::{Endorser, Publisher};
 use fieldmark_protocol::PublicKey;
 use maud::{Markup, html};
 
+use crate::layout::{by_host, on_node};
 use crate::text;
 use crate::view::Author;
 
@@ -46,7 +47,7 @@ pub(crate) fn byline(publisher: &Publisher) -> Markup {
         span.identity {
             (link(&publisher.identity, publisher.name.as_deref())) " " (standing(publisher))
             @if publisher.first_seen_ms.is_some() && !publisher.is_you {
-                " " span.seen { "first seen " (first_seen(publisher)) }
+                (on_node(html! { " " span.seen { "first seen " (first_seen(publisher)) } }))
             }
         }
     }
@@ -65,10 +66,13 @@ pub(crate) fn link(identity: &PublicKey, name: Option<&str>) -> Markup {
 /// Badges for the best reason to trust an identity, and for a shared name. A stranger's endorsement earns no badge.
 pub(crate) fn standing(publisher: &Publisher) -> Markup {
     let endorser = publisher.endorsed_by.iter().find(|endorser| endorser.trusted);
-    html! {
+    let trust = html! {
         @if publisher.is_you { span.badge.good { "owner of this node" } }
         @else if publisher.trusted { span.badge.good { "trusted by you" } }
-        @else if let Some(endorser) = endorser { span.badge.good.wraps { "endorsed by " (endorser_name(endorser)) } }
+        @else if let Some(endorser) = endorser { span.badge.good.wraps { "endorsed by " (endorser_on_node(endorser)) } }
+    };
+    html! {
+        (on_node(trust))
         @if publisher.name_is_shared {
             " " span.badge.warn[publisher.trust().is_none()] title="Another identity has the same or a similar name." {
                 "name not unique"
@@ -78,6 +82,13 @@ pub(crate) fn standing(publisher: &Publisher) -> Markup {
 }
 
 pub(crate) fn endorser_name(endorser: &Endorser) -> Markup {
+    by_host(
+        endorser_on_node(endorser),
+        link(&endorser.identity, endorser.name.as_deref()),
+    )
+}
+
+fn endorser_on_node(endorser: &Endorser) -> Markup {
     html! { @if endorser.is_you { "you" } @else { (link(&endorser.identity, endorser.name.as_deref())) } }
 }
 

@@ -3,7 +3,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Markup, PreEscaped, Render, html};
 use sha2::{Digest, Sha256};
 
 use fieldmark_protocol::text;
@@ -51,6 +51,46 @@ impl PageHost {
     fn is_alone(self) -> bool {
         !matches!(self, Self::Site(..))
     }
+
+    /// Whether a running node serves it.
+    pub(crate) fn is_node(self) -> bool {
+        matches!(self, Self::Site(site, _) if !site.is_static)
+    }
+}
+
+/// Comments around the two versions of a passage. Authors cannot write them: their text is escaped, and cards lose comments.
+const ON_NODE: [&str; 2] = ["<!--node-->", "<!--/node-->"];
+const OFF_NODE: [&str; 2] = ["<!--file-->", "<!--/file-->"];
+
+/// A passage that only a running node shows, such as one about its owner's trust. Passages must not be nested.
+pub(crate) fn on_node(passage: impl Render) -> Markup {
+    let [start, end] = ON_NODE.map(PreEscaped);
+    html! { (start) (passage) (end) }
+}
+
+/// A passage with one version for a running node and one for files.
+pub(crate) fn by_host(node: impl Render, file: impl Render) -> Markup {
+    let [start, end] = OFF_NODE.map(PreEscaped);
+    html! { (on_node(node)) (start) (file) (end) }
+}
+
+/// Names the policy under which a page was computed.
+pub(crate) fn trust_policy() -> Markup {
+    by_host("your trust policy", "this page's trust policy")
+}
+
+/// The page with only the passages for its host.
+fn select_passages(page: &str, host: PageHost) -> String {
+    let ([start, end], kept) = match host.is_node() {
+        true => (OFF_NODE, ON_NODE),
+        false => (ON_NODE, OFF_NODE),
+    };
+    let outside = page
+        .split(start)
+        .map(|part| part.split_once(end).map_or(part, |(_, after)| after));
+    kept.iter().fold(outside.collect(), |page: String, comment| {
+        page.replace(comment, "")
+    })
 }
 
 /// The part of the site a page belongs to.
@@ -89,35 +129,42 @@ impl Document<'_> {
 
     /// The document. Characters that turn the direction of text are left out: in a name they make it look like another.
     pub(crate) fn render(&self) -> Markup {
-        let page = self.page().into_string();
+        self.render_described("")
+    }
+
+    /// The document with a description for link previews.
+    pub(crate) fn render_described(&self, description: &str) -> Markup {
+        let page = select_passages(&self.page(description).into_string(), self.host);
         PreEscaped(page.replace(|c: char| text::is_obeyed(c) && !c.is_control(), ""))
     }
 
-    fn page(&self) -> Markup {
+    fn page(&self, description: &str) -> Markup {
+        let live = self.live.filter(|_| self.host.is_node());
         html! {
             (DOCTYPE)
             html lang="en" {
-                head { (self.head()) }
+                head { (self.head(description)) }
                 body {
                     a.skip href="#main" { "Skip to content" }
                     (header(self.host))
-                    @if let PageHost::Site(Site { isolation_off: true }, _) = self.host {
+                    @if let PageHost::Site(Site { isolation_off: true, .. }, _) = self.host {
                         div.bar { (isolation_off("Models on this node can read files and access the network \
                             with all of the node user's permissions.")) }
                     }
-                    main #main data-live=[self.live] { (self.body) }
+                    main #main data-live=[live] { (self.body) }
                     (footer(self.host))
-                    @if self.live.is_some() { script { (PreEscaped(LIVE)) } }
+                    @if live.is_some() { script { (PreEscaped(LIVE)) } }
                     @if self.host == PageHost::Comparison { script { (PreEscaped(COMPARISON)) } }
                 }
             }
         }
     }
 
-    fn head(&self) -> Markup {
+    fn head(&self, description: &str) -> Markup {
+        let is_static = matches!(self.host, PageHost::Site(site, _) if site.is_static);
         html! {
             meta charset="utf-8";
-            @if self.host.is_alone() {
+            @if !self.host.is_node() {
                 meta http-equiv="Content-Security-Policy" content=(content_security_policy_of_file(self.host));
             }
             meta name="viewport" content="width=device-width, initial-scale=1";
@@ -125,12 +172,20 @@ impl Document<'_> {
             meta name="referrer" content="no-referrer";
             // Browsers otherwise resolve the hosts that a card links to, which no content security policy prevents.
             meta http-equiv="x-dns-prefetch-control" content="off";
-            @if self.refreshes {
+            @if self.refreshes && !is_static {
                 @if self.live.is_some() {
                     noscript { meta http-equiv="refresh" content=(REFRESH_SECONDS); }
                 } @else {
                     meta http-equiv="refresh" content=(REFRESH_SECONDS);
                 }
+            }
+            @if !description.is_empty() { meta name="description" content=(description); }
+            @if is_static || !description.is_empty() {
+                meta property="og:type" content="website";
+                meta property="og:site_name" content="Fieldmark";
+                meta property="og:title" content=(self.title);
+                @if !description.is_empty() { meta property="og:description" content=(description); }
+                meta name="twitter:card" content="summary";
             }
             title { (self.title) " · Fieldmark" }
             link rel="icon" href=(PreEscaped(ICON));
@@ -147,6 +202,9 @@ fn header(host: PageHost) -> Markup {
             div.bar {
                 @if host.is_alone() {
                     span.brand { (mark()) "Fieldmark" }
+                } @else if !host.is_node() {
+                    a.brand href="/" { (mark()) "Fieldmark" }
+                    nav aria-label="Pages" { a href="/" aria-current=[current(Section::Challenges)] { "Leaderboards" } }
                 } @else {
                     a.brand href="/" { (mark()) "Fieldmark" }
                     nav aria-label="Pages" {
@@ -191,12 +249,12 @@ fn footer(host: PageHost) -> Markup {
                         _ => " Every number comes from signed records that anyone can recompute and check.",
                     }
                 }
-                @if !host.is_alone() {
+                @if host.is_node() {
                     p {
                         "Trust is that of this node: “you” is its owner. Names are not verified, so compare fingerprints. "
                         a href="/status" { "About this node" }
                     }
-                }
+                } @else if !host.is_alone() { p { "Names are not verified, so compare fingerprints." } }
             }
         }
     }

@@ -1,27 +1,31 @@
-//! The leaderboard: one sentence, the intervals, the slices, what the field changed, and everything a
-//! reader needs to judge the numbers. The same sections serve the site and the file of its own.
+//! The leaderboard: first what a buyer asks, then the scores and their trend, and the details folded away. The same sections
+//! serve a node's pages, static sites and the standalone file.
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::boards::{Disclosures, Party};
+use fieldmark_api::challenges::SubmissionRow;
 use fieldmark_node_core::board::{Board, Cell, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Slice;
 use fieldmark_protocol::task::ExternalModel;
 use maud::{Markup, html};
 
-use crate::identity::{self, Identities};
-use crate::layout::PageHost;
+use crate::identity::Identities;
+use crate::layout::{PageHost, trust_policy};
 use crate::phase;
-use crate::text::{self, Digits};
+use crate::text;
 use crate::view::SpeedView;
 
 mod committee;
+mod disclosures;
 mod evidence;
 mod field;
 mod groups;
 mod half_widths;
 mod metrics;
 mod moves;
+mod overview;
 mod parents;
 mod privacy;
 mod ranked;
@@ -60,91 +64,119 @@ impl Setting<'_> {
         }
     }
 
-    /// A model's publisher. A standalone file has only the fingerprint.
-    fn publisher(&self, row: &ModelRow) -> Markup {
-        html! {
-            @if let Some(author) = row.author {
-                span.by {
-                    "by "
-                    @match self.identities.get(&author) {
-                        Some(publisher) => (identity::byline(publisher)),
-                        None => code title=(author) { (author.fingerprint()) },
-                    }
+    /// An identity with its name and fingerprint, linked where there are publishers' pages.
+    fn party(&self, party: &Party) -> Markup {
+        match self.host {
+            PageHost::File => html! {
+                span.identity title=(party.identity) {
+                    @if let Some(name) = &party.name { bdi { (name) } " " }
+                    code.key { (party.identity.fingerprint()) }
                 }
-            }
+            },
+            _ => self.identities.byline(party.identity, party.name.as_deref()),
         }
+    }
+
+    /// A model's publisher.
+    fn publisher(&self, board: &Board, row: &ModelRow) -> Markup {
+        let Some(identity) = row.author else {
+            return html! {};
+        };
+        let mut authors = board.publication.authors.iter();
+        let known = authors.find(|author| author.identity == identity);
+        let name = known.and_then(|author| author.name.clone());
+        html! { span.by { "by " (self.party(&Party { identity, name })) } }
     }
 }
 
 /// All sections for a board in any phase.
-pub(crate) fn sections(board: &Board, setting: &Setting<'_>, reports: u64) -> Markup {
+pub(crate) fn sections(
+    board: &Board,
+    disclosures: &Disclosures,
+    submissions: &[SubmissionRow],
+    setting: &Setting<'_>,
+    reports: u64,
+) -> Markup {
+    let is_released = board.phase == "released";
     html! {
-        @if board.phase == "released" { (released(board, setting)) } @else { (withheld(board, setting, reports)) }
+        (overview::alerts(board, disclosures, setting))
+        @if is_released { (result::section(board)) } @else { (status(board, reports)) }
+        (overview::facts(board, disclosures, setting))
+        @if is_released { (field::section(board, setting)) } @else { (entered(board, setting)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
-        (privacy::section(board))
-        (committee::section(board, setting.identities))
-        (evidence::section(board, setting))
+        section.folds aria-labelledby="details" {
+            h2 #details { "Details" }
+            (notices(board))
+            @if is_released { (results_in_detail(board, setting)) }
+            (disclosures::folds(disclosures, submissions, setting))
+            (fold("Privacy and trust assumptions", privacy::section(board)))
+            (fold("Committee", committee::section(board, setting.identities)))
+            (fold("Uncertainty", evidence::uncertainty(board)))
+            (fold("Downloads and hashes", evidence::reproduce(board, setting)))
+        }
     }
 }
 
-fn released(board: &Board, setting: &Setting<'_>) -> Markup {
-    let digits = Digits::for_cells(board.models.iter().map(|row| &row.field));
+fn results_in_detail(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
-        (result::section(board, digits))
-        (warnings(board))
-        (figures(board))
-        (notices(board))
-        (field::section(board, setting, digits))
-        (slices::section(board, setting, digits))
-        (parents::section(board, setting, digits))
-        (groups::section(board, setting, digits))
-        (metrics::section(board, setting))
-        (strengths::section(board, setting))
-        (speed::section(board, setting))
-        @if board.in_use.is_none() { (moves::section(board, digits)) }
+        (fold("Scores by slice", slices::section(board, setting)))
+        (fold("Lab vs. field ranking", moves::section(board)))
+        (fold("Comparison with parent release", parents::section(board, setting)))
+        (fold("Leave-one-group-out analysis", groups::section(board, setting)))
+        (fold("Additional metrics", metrics::section(board, setting)))
+        (fold("Pairwise strength", strengths::section(board, setting)))
+        (fold("Latency and energy", speed::section(board, setting)))
+        (fold("Sample size and privacy budget", figures(board)))
     }
+}
+
+/// A collapsed section; nothing if it is empty.
+fn fold(title: &str, content: Markup) -> Markup {
+    html! { @if !content.0.is_empty() { details.fold { summary { (title) } (content) } } }
 }
 
 /// The scores of a simulated board and their trend, without what is said of records, committee and machines.
 pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
-    let digits = Digits::for_cells(board.models.iter().map(|row| &row.field));
     html! {
         @if board.phase == "released" {
-            (result::section(board, digits))
+            (result::section(board))
             (figures(board))
-            (field::section(board, setting, digits))
-            (slices::section(board, setting, digits))
-            (groups::section(board, setting, digits))
+            (field::section(board, setting))
+            (slices::section(board, setting))
+            (groups::section(board, setting))
             (metrics::section(board, setting))
             (strengths::section(board, setting))
-            (moves::section(board, digits))
-        } @else { (withheld(board, setting, board.contributors)) }
+            (moves::section(board))
+        } @else { (status(board, board.contributors)) (notices(board)) (entered(board, setting)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
     }
 }
 
 /// The scores of a released board alone.
 pub(crate) fn scores(board: &Board, setting: &Setting<'_>) -> Markup {
-    let digits = Digits::for_cells(board.models.iter().map(|row| &row.field));
     html! {
         (warnings(board))
-        (field::section(board, setting, digits))
-        (slices::section(board, setting, digits))
+        (field::section(board, setting))
+        (slices::section(board, setting))
     }
 }
 
-/// Before the release, or without one: what was pre-registered, and no number.
-fn withheld(board: &Board, setting: &Setting<'_>, reports: u64) -> Markup {
+/// Why there is no result.
+fn status(board: &Board, reports: u64) -> Markup {
     html! {
         section.result aria-label="Result" {
             p.headline { (phase::sentence(board, reports)) }
             @if let Some(reason) = &board.abort { p { "Reason: " q { (reason) } } }
         }
-        (warnings(board))
-        (notices(board))
+    }
+}
+
+/// Before the release, or without one: what was pre-registered, and no number.
+fn entered(board: &Board, setting: &Setting<'_>) -> Markup {
+    html! {
         section aria-labelledby="entered" {
             h2 #entered { "Models entered" }
-            ul.tags { @for row in &board.models { li { (setting.model(row)) (setting.publisher(row)) } } }
+            ul.tags { @for row in &board.models { li { (setting.model(row)) (setting.publisher(board, row)) } } }
             p.note { "Every entered model stays on the leaderboard, even if it is withdrawn later." }
         }
         section aria-labelledby="slices" {
@@ -152,7 +184,7 @@ fn withheld(board: &Board, setting: &Setting<'_>, reports: u64) -> Markup {
             dl.slices-list {
                 @for name in &board.slices {
                     div {
-                        dt { (name) @if *name == board.clean_slice { span.key { " – lab baseline" } } }
+                        dt { (name) @if board.has_baseline() && *name == board.clean_slice { span.key { " – lab baseline" } } }
                         dd { (description(setting, name)) }
                     }
                 }
@@ -161,30 +193,47 @@ fn withheld(board: &Board, setting: &Setting<'_>, reports: u64) -> Markup {
     }
 }
 
-fn warnings(board: &Board) -> Markup {
+/// Reasons to doubt the whole result, for places that show it without its page.
+#[must_use]
+pub fn doubts(board: &Board) -> Vec<String> {
+    let mut doubts = board.warnings();
+    if has_untrusted_seat(board) {
+        doubts.push("An aggregator is not in the trust policy under which this was computed.".to_owned());
+    }
+    doubts
+}
+
+/// Whether the policy rejects the committee. An unconfirmed result has a warning of its own.
+fn has_untrusted_seat(board: &Board) -> bool {
+    !board.trusted && (!board.publication.unconfirmed || board.committee.iter().any(|seat| !seat.trusted))
+}
+
+/// The same reasons, for the top of a page.
+pub(crate) fn warnings(board: &Board) -> Markup {
     html! {
-        @if !board.trusted {
+        @for warning in board.warnings() { p.banner.warn { span aria-hidden="true" { "⚠ " } (warning) } }
+        @if has_untrusted_seat(board) {
             p.banner.warn {
-                strong { span aria-hidden="true" { "⚠ " } "Not accepted by your trust policy. " }
-                "At least one aggregator below is not in your policy. A single dishonest aggregator can change any result \
+                strong { span aria-hidden="true" { "⚠ " } "Not accepted by " (trust_policy()) ". " }
+                "At least one aggregator is not in the policy. A single dishonest aggregator can change any result \
                 without being detected."
             }
         }
     }
 }
 
+/// Notices are expanded if they change how the scores are to be read.
 fn notices(board: &Board) -> Markup {
+    let is_open = board.weights.is_some() || board.committee.iter().any(|seat| seat.key_invalid);
     html! {
         @if !board.notices.is_empty() {
-            aside.notices aria-label="Notices" {
-                ul { @for notice in &board.notices { li { (notice) } } }
+            details.fold open[is_open] {
+                summary { "Notices (" (board.notices.len()) ")" }
+                aside.notices aria-label="Notices" { ul { @for notice in &board.notices { li { (notice) } } } }
             }
         }
         @if let Some(prompt) = &board.prompt {
-            details {
-                summary { "Prompt and scorer, the same for every contributor" }
-                pre tabindex="0" { (prompt) }
-            }
+            (fold("Prompt and scorer, the same for every contributor", html! { pre tabindex="0" { (prompt) } }))
         }
     }
 }
@@ -241,10 +290,9 @@ fn unit(board: &Board) -> &str {
 
 /// The cell that stands for the lab.
 fn clean<'a>(board: &Board, row: &'a ModelRow) -> Option<&'a Cell> {
-    // What is served in real use has no lab to compare with.
     row.slices
         .get(&board.clean_slice)
-        .filter(|_| board.in_use.is_none())
+        .filter(|_| board.has_baseline())
 }
 
 /// Field score less clean score, where both are estimated.

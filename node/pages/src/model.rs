@@ -7,7 +7,7 @@ use fieldmark_protocol::release::Access;
 use maud::{Markup, html};
 
 use crate::catalogue::{access_badge, access_label, license, summary, tags, task_link, withdrawn_badge};
-use crate::layout::{Document, PageHost, Section};
+use crate::layout::{Document, PageHost, Section, by_host, on_node};
 use crate::view::{ModelPage, Site};
 use crate::{evidence, identity, issues, text};
 
@@ -49,7 +49,7 @@ pub fn model(site: Site, page: &ModelPage) -> Markup {
         live: Some(&format!("/models/{}/live", row.id)),
         body,
     }
-    .render()
+    .render_described(&fieldmark_card::plain_text(&row.summary))
 }
 
 fn head(overview: &ModelOverview) -> Markup {
@@ -87,7 +87,12 @@ fn card(overview: &ModelOverview) -> Markup {
                 Some(text) => (fieldmark_card::markdown(text)),
                 None => {
                     (summary(&release.row))
-                    p.note { (overview.card_status.explanation().unwrap_or("The model card has no text.")) }
+                    p.note {
+                        @match overview.card_status.explanation() {
+                            Some(explanation) => (by_host(explanation, "The model card is not available.")),
+                            None => "The model card has no text.",
+                        }
+                    }
                 }
             }
         }
@@ -137,7 +142,7 @@ fn terms(overview: &ModelOverview) -> Markup {
                     summary { "Licence text (" code.typed { (file) } ")" }
                     pre.license tabindex="0" { (text) }
                 },
-                (Some(file), None) => p.note { "The licence file " code.typed { (file) } " is not available on this node yet." },
+                (Some(file), None) => p.note { "The licence file " code.typed { (file) } " is not available" (on_node(" on this node")) " yet." },
                 (None, _) => p.note { "The release has no licence file." },
             }
             @if let Some(hash) = &terms.license_hash {
@@ -152,7 +157,7 @@ fn download(overview: &ModelOverview) -> Markup {
         section aria-labelledby="use" {
             h2 #use { "Download" }
             @if overview.fetch.invite.is_none() {
-                p.note { "This node has no address that other machines can reach. Ask a member of the network for an invite." }
+                p.note { (on_node("This node has no address that other machines can reach. ")) "Ask a member of the network for an invite." }
             }
             @for step in &overview.fetch.steps {
                 h3.step { (step.title) }

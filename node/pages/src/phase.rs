@@ -24,7 +24,7 @@ pub(crate) fn under_way(phase: &str) -> bool {
 pub(crate) fn badge(phase: &str) -> Markup {
     let (class, sign) = match phase {
         "released" => ("good", "●"),
-        "aborted" | "void" | "disagreement" => ("bad", "✕"),
+        "aborted" | "disagreement" => ("bad", "✕"),
         "open" => ("live", "○"),
         _ => ("live", "◐"),
     };
@@ -79,9 +79,6 @@ pub(crate) fn sentence(board: &Board, reports: u64) -> String {
             "Shares are being published, so the batch counts as released. Scores appear once all shares are in.".into()
         }
         "aborted" => "Aborted. Nothing was released.".into(),
-        "void" => {
-            "Void. The aggregators published contradictory values, so no scores are shown.".into()
-        }
         "disagreement" => {
             "No result. The aggregators' transcripts differ, so no share was committed or published.".into()
         }

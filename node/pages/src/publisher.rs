@@ -4,7 +4,7 @@ use fieldmark_api::marketplace::{Publisher, PublisherOverview};
 use fieldmark_api::releases::Search;
 use maud::{Markup, html};
 
-use crate::layout::{Document, PageHost, Section};
+use crate::layout::{Document, PageHost, Section, by_host, on_node};
 use crate::view::Site;
 use crate::{catalogue, identity, text};
 
@@ -31,11 +31,11 @@ pub fn publisher(site: Site, page: &PublisherOverview) -> Markup {
         (facts(publisher))
         section aria-labelledby="models" {
             h2 #models { "Models" }
-            @if page.release_count == 0 { p.note { "This node knows no release by this identity." } } @else {
+            @if page.release_count == 0 { p.note { (by_host("This node knows no release by this identity.", "No known releases.")) } } @else {
                 p.meta {
                     (text::plural(page.model_count as u64, "model"))
                     @if page.models.len() < page.model_count { ", showing " (page.models.len()) }
-                    " · " a href=(releases) { "Search its " (text::plural(page.release_count as u64, "release")) }
+                    @if !site.is_static { " · " a href=(releases) { "Search its " (text::plural(page.release_count as u64, "release")) } }
                 }
             }
             (catalogue::entries(&page.models, false))
@@ -47,7 +47,7 @@ pub fn publisher(site: Site, page: &PublisherOverview) -> Markup {
 fn facts(publisher: &Publisher) -> Markup {
     html! {
         dl.facts {
-            div { dt { "First seen by this node" } dd { (identity::first_seen(publisher)) } }
+            (on_node(html! { div { dt { "First seen by this node" } dd { (identity::first_seen(publisher)) } } }))
             div.wide {
                 dt { "Endorsed by" }
                 @if publisher.endorsed_by.is_empty() { dd { "nobody" } }
@@ -55,7 +55,7 @@ fn facts(publisher: &Publisher) -> Markup {
                     dd {
                         (identity::endorser_name(endorser)) " as " bdi { (endorser.role) } " "
                         @if !endorser.trusted { span.badge.warn { "endorser not trusted" } }
-                        @else if !endorser.is_you { span.badge.good { "trusted by you" } }
+                        @else if !endorser.is_you { (on_node(html! { span.badge.good { "trusted by you" } })) }
                     }
                 }
             }

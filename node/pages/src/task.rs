@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use crate::catalogue::{address, task_link, withdrawn_badge};
 use crate::layout::{Document, PageHost, Section};
-use crate::text::{self, Digits};
+use crate::text;
 use crate::view::Site;
 use crate::{evidence, identity};
 
@@ -92,7 +92,7 @@ fn label(entry: &LeaderboardEntry) -> Markup {
         @if let Some(worst) = &entry.evidence.worst_slice {
             @let cell = evidence::cell(&worst.score);
             p.meta {
-                "Worst slice: " bdi { (worst.name) } " " span.nobreak { (Digits::for_cells([&cell].into_iter()).cell(&cell)) }
+                "Worst slice: " bdi { (worst.name) } " " span.nobreak { (text::cell(&cell)) }
             }
         }
     }

@@ -11,50 +11,23 @@ pub(crate) fn float(value: Fixed) -> f64 {
     value.to_f64()
 }
 
-/// How many digits scores of one page have.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Digits(pub(crate) usize);
+/// `[0.840, 0.900]`
+pub(crate) fn interval(lo: Fixed, hi: Fixed) -> String {
+    format!("[{lo}, {hi}]")
+}
 
-impl Digits {
-    /// Two digits, or three where the narrowest interval is under 0.02 wide.
-    pub(crate) fn for_cells<'a>(cells: impl Iterator<Item = &'a Cell>) -> Self {
-        let width = |c: &Cell| Some(float(c.hi?) - float(c.lo?));
-        let narrowest = cells.filter_map(width).fold(1.0, f64::min);
-        Self(if narrowest < 0.02 { 3 } else { 2 })
+/// `0.870 [0.840, 0.900]`, or that there is no estimate.
+pub(crate) fn cell(cell: &Cell) -> String {
+    match (cell.estimate(), cell.score) {
+        (Some(estimate), _) => estimate.to_string(),
+        (None, Some(score)) => score.to_string(),
+        (None, None) => "not estimable".into(),
     }
+}
 
-    /// `0.87`
-    pub(crate) fn score(self, value: Fixed) -> String {
-        format!("{:.*}", self.0, float(value))
-    }
-
-    /// `[0.84, 0.90]`
-    pub(crate) fn interval(self, lo: Fixed, hi: Fixed) -> String {
-        format!("[{}, {}]", self.score(lo), self.score(hi))
-    }
-
-    /// `0.87 [0.84, 0.90]`, or that there is no estimate.
-    pub(crate) fn cell(self, cell: &Cell) -> String {
-        match (cell.score, cell.lo, cell.hi) {
-            (Some(score), Some(lo), Some(hi)) => format!("{} {}", self.score(score), self.interval(lo, hi)),
-            (Some(score), ..) => self.score(score),
-            _ => "not estimable".into(),
-        }
-    }
-
-    /// `−0.09` or `+0.02`
-    pub(crate) fn change(self, change: f64) -> String {
-        let size = format!("{:.*}", self.0, change.abs());
-        let zero = size.chars().all(|c| c == '0' || c == '.');
-        let sign = if zero {
-            ""
-        } else if change < 0.0 {
-            "−"
-        } else {
-            "+"
-        };
-        format!("{sign}{size}")
-    }
+/// `−0.094` or `+0.020`
+pub(crate) fn change(change: f64) -> String {
+    format!("{:+}", Fixed::from_f64(change)).replace('-', "−")
 }
 
 /// `12,345`
@@ -204,8 +177,8 @@ mod tests {
         assert_eq!(bytes(1), "1 byte");
         assert_eq!(bytes(1536), "1.5 KiB");
         assert_eq!(bytes(3 << 30), "3.0 GiB");
-        assert_eq!(Digits(2).change(-0.094), "−0.09");
-        assert_eq!(Digits(2).change(0.001), "0.00");
+        assert_eq!(change(-0.094), "−0.094");
+        assert_eq!(change(-0.0001), "+0.000");
         assert_eq!(power(1e-6).into_string(), "10<sup>−6</sup>");
         assert_eq!(power(2.5e-7).into_string(), "2.5 × 10<sup>−7</sup>");
         assert_eq!(ranks([1, 1]), "1");

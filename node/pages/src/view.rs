@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::boards::Disclosures;
+use fieldmark_api::challenges::SubmissionRow;
 use fieldmark_api::marketplace::ModelOverview;
 use fieldmark_api::releases::{Releases, Search};
 use fieldmark_node_core::board::{Board, Trend};
@@ -18,6 +20,21 @@ use crate::identity::Identities;
 pub struct Site {
     /// Whether its models run without isolation, so that nobody should rely on what it reports.
     pub isolation_off: bool,
+    /// Whether the page is a file of a static site: without scripts, and for readers who do not own the node.
+    pub is_static: bool,
+}
+
+impl Site {
+    /// The pages of a node with a sandbox.
+    pub const NODE: Self = Self {
+        isolation_off: false,
+        is_static: false,
+    };
+    /// The pages of a static site.
+    pub const STATIC: Self = Self {
+        isolation_off: false,
+        is_static: true,
+    };
 }
 
 /// Who signed something.
@@ -185,6 +202,8 @@ pub struct ChallengeSummary {
     pub closes_at_ms: u64,
     /// `name@version` of the highest field score, once released.
     pub leader: Option<String>,
+    /// Reasons to doubt that result.
+    pub warnings: Vec<String>,
 }
 
 /// How fast one node found a release on its public sample.
@@ -215,16 +234,12 @@ pub struct ChallengePage<'a> {
     pub speeds: &'a BTreeMap<RecordId, SpeedView>,
     /// The slices with words for people.
     pub slices: &'a [Slice],
-    /// Who signed the challenge.
-    pub operator: Option<&'a Author>,
+    /// Its witnesses, and what else its operator and its authors tried.
+    pub disclosures: &'a Disclosures,
+    /// Models that their authors asked to enter in its series.
+    pub submissions: &'a [SubmissionRow],
     /// The operator, the committee and the publishers of the models.
     pub identities: &'a Identities,
-    /// Reports are taken from here (the leader's clock).
-    pub opens_at_ms: u64,
-    /// Until here.
-    pub closes_at_ms: u64,
-    /// The window ends early with this many reports; 0: only by time.
-    pub reports_expected: u32,
     /// Reports received so far, where this node knows.
     pub reports: Option<u64>,
 }

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_node_core::board::Board;
 use fieldmark_pages as pages;
-use fieldmark_pages::{Author, Identities, Site};
-use fieldmark_protocol::PublicKey;
+use fieldmark_pages::{Identities, Site};
 
 #[path = "../examples/gallery/sample.rs"]
 mod sample;
@@ -13,17 +12,19 @@ mod sample;
 #[cfg(test)]
 #[path = "pages/marketplace.rs"]
 mod marketplace;
+#[cfg(test)]
+#[path = "pages/publishing.rs"]
+mod publishing;
 
-const SITE: Site = Site { isolation_off: false };
+const SITE: Site = Site::NODE;
 
-const PHASES: [&str; 9] = [
+const PHASES: [&str; 8] = [
     "open",
     "verifying",
     "committing",
     "revealing",
     "released",
     "aborted",
-    "void",
     "disagreement",
     "a-phase-of-tomorrow",
 ];
@@ -43,7 +44,7 @@ fn gallery() -> Vec<String> {
         shown(&sample::board()),
         shown(&sample::close_board()),
         shown(&sample::grouped_board()),
-        pages::standalone(&sample::board(), &BTreeMap::new()),
+        pages::standalone(&sample::board(), &sample::DISCLOSURES, &BTreeMap::new()),
         pages::catalogue(SITE, &sample::catalogue()).into_string(),
         pages::model(SITE, &sample::model()).into_string(),
         pages::issue(SITE, &sample::issue(), &sample::identities()).into_string(),
@@ -122,16 +123,15 @@ fn a_hostile_board_is_escaped_everywhere() {
                 row.slices.insert(HOSTILE.to_owned(), cell);
             }
         }
-        let author = Author {
-            identity: PublicKey::new([7; 32]),
-            name: Some(HOSTILE.to_owned()),
-        };
+        board.publication.operator = Some(sample::party(HOSTILE));
+        board.publication.authors[0].name = Some(HOSTILE.to_owned());
+        let disclosures = publishing::disclosures(HOSTILE);
         let page = pages::ChallengePage {
-            operator: Some(&author),
+            disclosures: &disclosures,
             ..sample::challenge_page(&board)
         };
         assert_inert(&pages::challenge(SITE, &page).into_string());
-        assert_inert(&pages::standalone(&board, &BTreeMap::new()));
+        assert_inert(&pages::standalone(&board, &disclosures, &BTreeMap::new()));
     }
 }
 
@@ -261,7 +261,7 @@ fn an_open_window_shows_the_number_of_reports_and_no_score() {
         "{html}"
     );
     assert!(html.contains("digits-vit-tiny") && html.contains("Models entered"));
-    assert!(!html.contains("Field scores") && !html.contains("leads with a field score of"));
+    assert!(!html.contains("Field scores") && !html.contains("has the highest field score"));
 }
 
 #[test]
@@ -290,24 +290,24 @@ fn what_cannot_be_estimated_says_so() {
 #[test]
 fn the_headline_claims_no_more_than_the_rank_sets() {
     let mut board = sample::board();
-    assert!(shown(&board).contains("leads with a field score of"));
+    assert!(shown(&board).contains("has the highest field score"));
     assert!(shown(&board).contains("No significant difference from digits-vit-tiny@0.3.0."));
     board.models[0].rank = [1, 1];
+    assert!(shown(&board).contains("One contributor could have caused this lead"));
+    assert!(!shown(&board).contains("Significantly better"));
+    board.influence = Some(fieldmark_api::boards::Fixed(1_000));
     assert!(shown(&board).contains("Significantly better than every other model."));
     board.models[0].rank = [1, 4];
-    assert!(shown(&board).contains("No significant difference from digits-vit-tiny@0.3.0 and 2 more."));
+    assert!(shown(&board).contains("No significant difference from 3 other models."));
     let close = shown(&sample::close_board());
-    assert!(
-        close.contains("No significant difference between any two models")
-            && !close.contains("leads with a field score of")
-    );
+    assert!(close.contains("No significant difference between any two models"));
 }
 
 #[test]
 fn the_field_against_the_lab_is_told_in_words() {
     let page = shown(&sample::board());
     assert!(page.contains("4 of 6 models change rank"));
-    assert!(page.contains("digits-linear@0.9.1</strong> has the largest drop: −0.29."));
+    assert!(page.contains("digits-linear@0.9.1</strong> has the largest drop: −0.290."));
 }
 
 #[test]
@@ -346,7 +346,7 @@ fn a_withdrawn_model_keeps_its_row() {
 
 #[test]
 fn the_file_of_its_own_loads_nothing_and_links_nowhere() {
-    let page = pages::standalone(&sample::board(), &BTreeMap::new());
+    let page = pages::standalone(&sample::board(), &sample::DISCLOSURES, &BTreeMap::new());
     assert!(
         values(&page, "href")
             .iter()
@@ -425,12 +425,17 @@ fn a_board_of_one_model_and_one_slice_renders() {
     board.models[0].slices.retain(|slice, _| slice == "clean");
     board.slices = vec!["clean".into()];
     let page = shown(&board);
-    assert!(page.contains("has a field score of") && !page.contains("Lab vs. field ranking"));
+    assert!(page.contains("has a field score of") && !page.contains("Field − lab"));
+    board.models = sample::board().models;
+    assert!(!shown(&board).contains("Lab vs. field ranking"));
 }
 
 #[test]
 fn every_page_of_a_node_without_isolation_says_so() {
-    let site = Site { isolation_off: true };
+    let site = Site {
+        isolation_off: true,
+        ..SITE
+    };
     let board = sample::board();
     for page in [
         pages::catalogue(site, &sample::catalogue()),
@@ -464,7 +469,9 @@ fn the_policy_lets_nothing_load_and_one_script_run() {
     assert!(policy.starts_with("default-src 'none'; style-src 'sha256-"));
     assert!(policy.contains("; script-src 'sha256-") && policy.contains("; connect-src 'self';"));
     assert!(!policy.contains("unsafe"));
-    assert!(!pages::standalone(&sample::board(), &BTreeMap::new()).contains("script-src"));
+    assert!(
+        !pages::standalone(&sample::board(), &sample::DISCLOSURES, &BTreeMap::new()).contains("script-src")
+    );
 }
 
 #[test]

@@ -13,12 +13,12 @@ use fieldmark_ledger::catalogue;
 use fieldmark_ledger::issues;
 use fieldmark_node_core::board::{self, Board};
 use fieldmark_node_core::campaigns;
+use fieldmark_node_core::challenges::submissions;
 use fieldmark_node_core::io::phase_name;
 use fieldmark_node_core::marketplace::Directory;
 use fieldmark_pages as pages;
 use fieldmark_pages::{
-    Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, Identities, ModelPage, Site,
-    StatusPage,
+    CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, Identities, ModelPage, Site, StatusPage,
 };
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::Read;
@@ -73,6 +73,7 @@ fn html(markup: impl Into<String>) -> Html<String> {
 fn site(handle: &NodeHandle) -> Site {
     Site {
         isolation_off: handle.runners.config().isolation == Isolation::Off,
+        is_static: false,
     }
 }
 
@@ -143,9 +144,14 @@ pub(super) async fn model_of_author(
 
 /// `GET /models/{id}`
 pub(super) async fn model(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
-    let overview = marketplace::model_overview(&handle, id, Audience::Public).await?;
+    let page = model_page(&handle, id).await?;
+    Ok(html(pages::model(site(&handle), &page)).into_response())
+}
+
+pub(super) async fn model_page(handle: &NodeHandle, id: String) -> Result<ModelPage, Failure> {
+    let overview = marketplace::model_overview(handle, id, Audience::Public).await?;
     let node = handle.clone();
-    let page = super::read(&handle, move |store| {
+    let page = super::read(handle, move |store| {
         let id = overview.release.row.id;
         let view = catalogue::release(store, &id)?;
         let view = view.ok_or_else(|| Failure::not_found(format!("release {id} not found on this node")))?;
@@ -160,7 +166,7 @@ pub(super) async fn model(State(handle): State<NodeHandle>, Path(id): Path<Strin
             identities,
         })
     });
-    Ok(html(pages::model(site(&handle), &page.await?)).into_response())
+    page.await
 }
 
 /// `GET /tasks`
@@ -204,16 +210,24 @@ pub(super) async fn issue(State(handle): State<NodeHandle>, Path(id): Path<Strin
 
 /// `GET /challenges`
 pub(super) async fn challenges(State(handle): State<NodeHandle>) -> Page {
-    let (trust, node) = (handle.home.trust_now()?, handle.clone());
+    let (trust, node) = (handle.trust()?, handle.clone());
     let page = super::read(&handle, move |store| {
-        let all = challenges::all(store)?;
-        let summary = |found: &Found| challenge_summary(store, found, &trust);
-        Ok(ChallengesPage {
-            challenges: all.iter().map(summary).collect::<Result<_, _>>()?,
-            identities: identities(&node, store, all.iter().map(|found| found.challenge.author))?,
-        })
+        challenges_page(&node, store, &challenges::all(store)?, &trust)
     });
     Ok(html(pages::challenges(site(&handle), &page.await?)).into_response())
+}
+
+pub(super) fn challenges_page(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    all: &[Found],
+    trust: &TrustPolicy,
+) -> Result<ChallengesPage, Failure> {
+    let summary = |found: &Found| challenge_summary(store, found, trust);
+    Ok(ChallengesPage {
+        challenges: all.iter().map(summary).collect::<Result<_, _>>()?,
+        identities: identities(handle, store, all.iter().map(|found| found.challenge.author))?,
+    })
 }
 
 /// `GET /campaigns`
@@ -228,7 +242,7 @@ pub(super) async fn campaigns(State(handle): State<NodeHandle>) -> Page {
 
 /// `GET /campaigns/{id}`
 pub(super) async fn campaign(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
-    let trust = handle.home.trust_now()?;
+    let trust = handle.trust()?;
     let node = handle.clone();
     let (summary, board, identities) = super::read(&handle, move |store| {
         let summary = campaigns::summary(store, &super::campaigns::find(store, &id)?)?;
@@ -255,38 +269,39 @@ pub(super) async fn challenge(
     Path(id): Path<String>,
     Query(weighting): Query<Weighting>,
 ) -> Page {
-    let trust = handle.home.trust_now()?;
+    Ok(html(challenge_page(&handle, site(&handle), id, weighting).await?).into_response())
+}
+
+pub(super) async fn challenge_page(
+    handle: &NodeHandle,
+    site: Site,
+    id: String,
+    weighting: Weighting,
+) -> Result<String, Failure> {
+    let trust = handle.trust()?;
     let node = handle.clone();
-    let (found, board, trend, speeds, identities) = super::read(&handle, move |store| {
+    super::read(handle, move |store| {
         let found = challenges::find(store, &id)?;
-        let board = boards::weighted(store, &found.challenge.id, &trust, &weighting)?;
-        let trend = trends::trend_of(&node, store, &found.challenge.id, &trust)?;
-        let speeds = boards::shown(&boards::speeds(&node, store, &board, Audience::Public)?);
-        let identities = identities(&node, store, named_on(&board).chain([found.challenge.author]))?;
-        Ok((found, board, trend, speeds, identities))
-    })
-    .await?;
-    let operator = Author {
-        identity: found.challenge.author,
-        name: found.challenge.author_name.clone(),
-    };
-    let page = pages::challenge(
-        site(&handle),
-        &ChallengePage {
+        let id = found.challenge.id;
+        let board = boards::weighted(store, &id, &trust, &weighting)?;
+        let disclosures = board::disclosures(store, &id, &trust)?;
+        let eligible = disclosures.eligible.iter();
+        let parties = eligible.chain(disclosures.witnesses.iter().map(|witness| &witness.party));
+        let keys = named_on(&board).chain(parties.map(|party| party.identity));
+        let page = ChallengePage {
             board: &board,
             stage: challenges::row(&found).stage,
-            trend: Some(&trend),
-            speeds: &speeds,
+            trend: Some(&trends::trend_of(&node, store, &id, &trust)?),
+            speeds: &boards::shown(&boards::speeds(&node, store, &board, Audience::Public)?),
             slices: &found.challenge.challenge.slices,
-            operator: Some(&operator),
-            identities: &identities,
-            opens_at_ms: found.task.task.opens_at_ms,
-            closes_at_ms: found.task.task.closes_at_ms,
-            reports_expected: found.task.task.reports_expected,
+            disclosures: &disclosures,
+            submissions: &submissions::list(store, &id)?.submissions,
+            identities: &identities(&node, store, keys.chain([found.challenge.author]))?,
             reports: found.batch.transcript().map(|t| t.count),
-        },
-    );
-    Ok(html(page).into_response())
+        };
+        Ok(pages::challenge(site, &page).into_string())
+    })
+    .await
 }
 
 /// `GET /challenges/{id}/board.json`, `….csv`, `….parquet` and `…/provenance.json`
@@ -296,13 +311,13 @@ pub(super) async fn board(
     Query(weighting): Query<Weighting>,
     format: Format,
 ) -> Page {
-    let trust = handle.home.trust_now()?;
+    let trust = handle.trust()?;
     Ok(boards::respond(&handle, id, trust, weighting, (format, Audience::Public)).await?)
 }
 
 /// `GET /challenges/{id}/trend.json`
 pub(super) async fn trend(State(handle): State<NodeHandle>, Path(id): Path<String>) -> Page {
-    let trust = handle.home.trust_now()?;
+    let trust = handle.trust()?;
     let node = handle.clone();
     let found = super::read(&handle, move |store| {
         let id = challenges::find(store, &id)?.challenge.id;
@@ -393,6 +408,7 @@ fn challenge_summary(
         epsilon: row.epsilon,
         opens_at_ms: row.opens_at_ms,
         closes_at_ms: row.closes_at_ms,
-        leader: board.and_then(|b| b.models.first().map(|m| m.name.clone())),
+        leader: board.as_ref().and_then(|board| Some(board.first()?.name.clone())),
+        warnings: board.as_ref().map(pages::doubts).unwrap_or_default(),
     })
 }

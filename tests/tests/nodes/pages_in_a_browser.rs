@@ -38,6 +38,8 @@ const LIMIT: Duration = Duration::from_secs(90);
 const TELEPHONE: u32 = 390;
 /// Left behind on a page; gone if the page was loaded anew.
 const MARK: &str = "window.readersPlace = 1";
+/// Expands the details of a leaderboard.
+const UNFOLD: &str = "document.querySelectorAll('details').forEach(e => e.open = true)";
 
 #[test]
 fn a_reader_follows_a_challenge_and_a_model_in_a_browser() -> Result<()> {
@@ -172,11 +174,9 @@ fn look_at_the_board(page: &mut Page<'_>, people: &People) -> Result<()> {
         );
         let score = model.get("score").and_then(Value::as_f64).context("no score")?;
         let drawn = page.texts("table.field tbody td.score")?.join(" ");
-        let (two, three) = (format!("{score:.2}"), format!("{score:.3}"));
-        ensure!(
-            drawn.contains(&two) || drawn.contains(&three),
-            "{drawn} has no {score}"
-        );
+        let millionths = (score * 1e6).round();
+        let score = format!("{:.3}", (millionths / 1e3).round() / 1e3);
+        ensure!(drawn.contains(&score), "{drawn} has no {score}");
     }
     // The widest shape of each row's plot that is no line of the grid or to the lab spans its interval.
     let widths = page.eval(
@@ -189,6 +189,7 @@ fn look_at_the_board(page: &mut Page<'_>, people: &People) -> Result<()> {
         widths.len() == models.len() && widths.iter().all(|width| *width > 2.0),
         "{widths:?}"
     );
+    page.eval(UNFOLD)?;
     for (name, _) in SLICES {
         ensure!(
             page.text("main")?.contains(name),
@@ -328,15 +329,12 @@ fn subscribe_to_it(page: &mut Page<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Where nobody timed a model there are dashes, and afterwards times; the bytes of the board stay the same.
+/// Where nobody timed a model there is no latency table, and afterwards there is; the bytes of the board stay the same.
 fn time_the_models(page: &mut Page<'_>, people: &People, site: &str) -> Result<()> {
     let leader = people.named(LEADER)?;
     page.goto(&format!("{site}/challenges/{CHALLENGE}"))?;
     page.wait_for_text("p.eyebrow", "closed: released")?;
-    ensure!(
-        page.texts("table.speed td")?.iter().all(|cell| cell == "–"),
-        "times that nobody took"
-    );
+    ensure!(page.count("table.speed")? == 0, "times that nobody took");
     let before = leader.ask(&["leaderboard", CHALLENGE])?;
     leader.ask(&["pull", "digits-cnn@1.0.0"])?;
     leader.ask(&["leaderboard", CHALLENGE, "--speed"])?;
@@ -345,6 +343,7 @@ fn time_the_models(page: &mut Page<'_>, people: &People, site: &str) -> Result<(
         "timing changed the board"
     );
     page.reload()?;
+    page.eval(UNFOLD)?;
     let cells = page.texts("table.speed td")?;
     ensure!(cells.iter().any(|cell| cell.ends_with(" ms")), "{cells:?}");
     ensure!(
@@ -376,7 +375,7 @@ fn go_to_the_next_window(page: &mut Page<'_>, people: &People, site: &str) -> Re
     ensure!(shown.get("stage") == Some(&"open".into()), "{shown}");
     page.goto(&format!("{site}/challenges/{next}"))?;
     page.wait_for_text("p.eyebrow", "open")?;
-    page.wait_for("p.meta a[href^='/challenges/']")?;
+    page.wait_for("dl.overview a[href^='/challenges/']")?;
     together(&COMPANIES, |name| {
         let one = people.named(name)?;
         one.ask_until_found(&["challenge", "show", &next], LIMIT, || Ok(()))?;

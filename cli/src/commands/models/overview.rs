@@ -5,7 +5,6 @@ use fieldmark_api::boards::{Direction, Estimate};
 use fieldmark_api::marketplace::{
     AccessTerms, ConditionScore, FetchStep, FieldResult, HistoryPoint, LeaderboardEntry, ModelOverview,
     OpenChallenge, OpenIssueRow, TaskLeaderboard, TaskList, TaskOverview, TaskSummary, VersionRow,
-    score_text,
 };
 use fieldmark_protocol::release::Access;
 
@@ -101,10 +100,10 @@ pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
 fn result(result: &FieldResult) -> String {
     let evidence = &result.evidence;
     let worst = evidence.worst_slice.as_ref();
-    let worst = worst.map(|slice| format!("{} {}", slice.name, score_text(&slice.score)));
+    let worst = worst.map(|slice| format!("{} {}", slice.name, slice.score));
     let facts = text::fields(&[
         ("rank", evidence.rank_text()),
-        ("score [95% CI]", score_text(&evidence.score)),
+        ("score [95% CI]", evidence.score.to_string()),
         ("worst slice", worst.unwrap_or_default()),
         ("scores", evidence.origin.clone().unwrap_or_default()),
     ]);
@@ -114,7 +113,7 @@ fn result(result: &FieldResult) -> String {
     )];
     let condition = |one: &ConditionScore| {
         let score = match (one.score.score, one.score.lo, one.score.hi) {
-            (Some(value), Some(lo), Some(hi)) => score_text(&Estimate { value, lo, hi }),
+            (Some(value), Some(lo), Some(hi)) => Estimate { value, lo, hi }.to_string(),
             _ => one.score.hidden.clone().unwrap_or_default(),
         };
         vec![one.slice.clone(), score, one.description.clone()]
@@ -132,7 +131,7 @@ fn result(result: &FieldResult) -> String {
             Some(_) => "no significant change",
             None => "",
         };
-        let (opened, score) = (text::when(point.opens_at_ms), score_text(&point.score));
+        let (opened, score) = (text::when(point.opens_at_ms), point.score.to_string());
         vec![
             point.name.clone(),
             opened,
@@ -228,7 +227,7 @@ fn leaderboard(board: &TaskLeaderboard) -> String {
     let row = |entry: &LeaderboardEntry| {
         let (evidence, withdrawn) = (&entry.evidence, if entry.withdrawn { " (withdrawn)" } else { "" });
         let worst = evidence.worst_slice.as_ref();
-        let worst = worst.map(|slice| format!("{} {}", slice.name, score_text(&slice.score)));
+        let worst = worst.map(|slice| format!("{} {}", slice.name, slice.score));
         let origin = evidence.origin.as_ref().map(|origin| format!(" ({origin})"));
         vec![
             evidence.rank_text(),
@@ -238,7 +237,7 @@ fn leaderboard(board: &TaskLeaderboard) -> String {
                 .as_ref()
                 .map(|one| one.label())
                 .unwrap_or_default(),
-            score_text(&evidence.score) + &origin.unwrap_or_default(),
+            evidence.score.to_string() + &origin.unwrap_or_default(),
             worst.unwrap_or_default(),
         ]
     };

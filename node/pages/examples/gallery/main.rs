@@ -9,7 +9,7 @@ mod sample;
 use fieldmark_pages as pages;
 use fieldmark_pages::Site;
 
-const SITE: Site = Site { isolation_off: false };
+const SITE: Site = Site::NODE;
 
 fn main() -> Result<(), Box<dyn Error>> {
     let folder = std::env::args()
@@ -37,7 +37,11 @@ fn all() -> Vec<(&'static str, String)> {
         ("board-trend.html", with_trend()),
         (
             "board-file.html",
-            pages::standalone(&sample::board(), sample::challenge_page(&sample::board()).speeds),
+            pages::standalone(
+                &sample::board(),
+                &sample::DISCLOSURES,
+                sample::challenge_page(&sample::board()).speeds,
+            ),
         ),
         (
             "simulation.html",
@@ -72,7 +76,14 @@ fn all() -> Vec<(&'static str, String)> {
         ("server.html", pages::server(&sample::server()).into_string()),
         (
             "isolation-off.html",
-            pages::catalogue(Site { isolation_off: true }, &sample::catalogue()).into_string(),
+            pages::catalogue(
+                Site {
+                    isolation_off: true,
+                    ..SITE
+                },
+                &sample::catalogue(),
+            )
+            .into_string(),
         ),
         (
             "not-found.html",

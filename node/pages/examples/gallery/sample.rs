@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::boards::{Disclosures, Party, Publication};
 use fieldmark_node_core::board::{Board, Cell, Estimate, Expectation, Fixed, MetricCell, ModelRow, Seat};
 use fieldmark_node_core::lifecycle::Stage;
 use fieldmark_pages::{
@@ -226,8 +227,38 @@ pub(crate) fn board() -> Board {
         caveats: vec!["privacy".to_owned(), "visibility".to_owned()],
         notices: vec!["Anyone may contribute, so the minimum batch size gives no protection.".into()],
         inputs: (0..19).map(|n| id(&format!("input {n}"))).collect(),
+        publication: publication(),
     }
 }
+
+pub(crate) fn party(name: &str) -> Party {
+    Party {
+        identity: key(name),
+        name: Some(name.to_owned()),
+    }
+}
+
+fn publication() -> Publication {
+    let author = |row: &ModelRow| {
+        Some(Party {
+            identity: row.author?,
+            name: Some("Ada Labs".to_owned()),
+        })
+    };
+    Publication {
+        operator: Some(party("North University")),
+        authors: models().iter().filter_map(author).collect(),
+        opens_at_ms: MARCH,
+        closes_at_ms: MARCH + 7_200_000,
+        released_at_ms: Some(MARCH + 7_260_000),
+        reports_expected: 12,
+        unconfirmed: false,
+    }
+}
+
+/// Nothing to disclose.
+pub(crate) static DISCLOSURES: std::sync::LazyLock<Disclosures> =
+    std::sync::LazyLock::new(Disclosures::default);
 
 fn committee() -> Vec<Seat> {
     let seat = |name: &str| Seat {
@@ -236,6 +267,7 @@ fn committee() -> Vec<Seat> {
         trusted: true,
         silent: false,
         faults: vec![],
+        key_invalid: false,
     };
     vec![
         seat("North University"),
@@ -248,7 +280,7 @@ fn committee() -> Vec<Seat> {
 fn stage_of(phase: &str) -> Stage {
     match phase {
         "open" => Stage::Open,
-        "released" | "void" | "disagreement" => Stage::Closed,
+        "released" | "disagreement" => Stage::Closed,
         "aborted" => Stage::Aborted,
         _ => Stage::Closing,
     }
@@ -280,11 +312,9 @@ pub(crate) fn challenge_page(board: &Board) -> ChallengePage<'_> {
         trend: None,
         speeds: speeds(),
         slices: slices(),
-        operator: None,
+        disclosures: &DISCLOSURES,
+        submissions: &[],
         identities: Identities::NONE,
-        opens_at_ms: MARCH,
-        closes_at_ms: MARCH + 7_200_000,
-        reports_expected: 12,
         reports: None,
     }
 }
@@ -329,6 +359,7 @@ pub(crate) fn challenges() -> ChallengesPage {
         opens_at_ms: MARCH,
         closes_at_ms: MARCH + 7_200_000,
         leader: leader.map(str::to_owned),
+        warnings: Vec::new(),
     };
     ChallengesPage {
         challenges: vec![

@@ -4,6 +4,7 @@ use fieldmark_node_core::board::{Board, Seat};
 use maud::{Markup, html};
 
 use crate::identity::{self, Identities};
+use crate::layout::trust_policy;
 
 /// The committee, leader first.
 pub(super) fn section(board: &Board, identities: &Identities) -> Markup {
@@ -12,7 +13,7 @@ pub(super) fn section(board: &Board, identities: &Identities) -> Markup {
         section aria-labelledby="committee" {
             h2 #committee { "Committee" }
             p.note {
-                "Your trust policy includes " (trusted) " of " (board.committee.len()) " aggregators. \
+                (trusted) " of " (board.committee.len()) " aggregators are in " (trust_policy()) ". \
                  A leaderboard is accepted only if the policy includes all of them."
             }
             ul.committee { @for (at, seat) in board.committee.iter().enumerate() { (member(at, seat, identities)) } }
@@ -36,6 +37,7 @@ fn member(at: usize, seat: &Seat, identities: &Identities) -> Markup {
                 @else { span.badge.warn { span aria-hidden="true" { "✕" } " not trusted" } }
                 @if seat.silent { " " span.badge.bad { span aria-hidden="true" { "…" } " unresponsive: share missing" } }
                 @else if !seat.faults.is_empty() { " " span.badge.bad { span aria-hidden="true" { "✕" } " protocol violation" } }
+                @if seat.key_invalid { " " span.badge.bad { span aria-hidden="true" { "✕" } " key no longer valid" } }
             }
             @if !seat.faults.is_empty() { ul.faults { @for fault in &seat.faults { li { (fault) } } } }
             code.hash { (seat.identity) }

@@ -4,25 +4,37 @@ use fieldmark_node_core::board::{Board, Cell, Fixed};
 use maud::{Markup, html};
 
 use super::Setting;
-use crate::layout::PageHost;
+use crate::layout::{PageHost, trust_policy};
 use crate::text;
 
-/// Precision, influence and the way to check.
-pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+/// The precision of the scores, observed or expected.
+pub(super) fn uncertainty(board: &Board) -> Markup {
+    match board.phase.as_str() {
+        "released" => precision(board),
+        _ => plan(board),
+    }
+}
+
+/// The files and hashes with which to recompute the leaderboard.
+pub(super) fn reproduce(board: &Board, setting: &Setting<'_>) -> Markup {
     html! {
-        @if board.phase == "released" { (precision(board)) } @else { (plan(board)) }
         section aria-labelledby="check" {
             h2 #check { "Reproduce this leaderboard" }
             p {
-                "The leaderboard is computed deterministically from signed records and your trust policy. Any node with the \
+                "The leaderboard is computed deterministically from signed records and " (trust_policy()) ". Any node with the \
                 same records and policy prints identical output:"
             }
             pre tabindex="0" { code { "fieldmark leaderboard " (board.challenge.short()) " --json" } }
-            @if setting.host != PageHost::File {
+            @if setting.host.is_node() {
                 p {
                     "Download as " (download(board, "board.json", "JSON")) ", " (download(board, "board.csv", "CSV")) " or "
                     (download(board, "board.parquet", "Parquet")) "; "
                     (download(board, "provenance.json", "provenance of each cell")) "."
+                }
+            } @else if setting.host != PageHost::File {
+                p { "Download as " (download(board, "board.json", "JSON")) " or " (download(board, "board.csv", "CSV")) "." }
+                @if board.phase == "released" {
+                    p { a href={ "/challenges/" (board.challenge) "/table.md" } { "Markdown table" } " for model cards." }
                 }
             }
             dl.facts {
@@ -90,7 +102,7 @@ fn precision(board: &Board) -> Markup {
             @if let Some(influence) = board.influence {
                 p {
                     "The validity proofs limit the effect of one dishonest contributor on a field score to "
-                    strong { (format!("{:.3}", text::float(influence))) } "."
+                    strong { (influence) } "."
                 }
             }
         }
@@ -104,8 +116,8 @@ fn plan(board: &Board) -> Markup {
             h2 #precision { "Expected uncertainty" }
             p {
                 "With " (text::plural(board.expected.records, "record")) ", expect 95% confidence intervals of about "
-                strong { "±" (format!("{:.3}", text::float(board.expected.field))) } " for a field score and "
-                strong { "±" (format!("{:.3}", text::float(board.expected.slice))) } " for a slice score."
+                strong { "±" (board.expected.field) } " for a field score and "
+                strong { "±" (board.expected.slice) } " for a slice score."
             }
         }
     }
@@ -122,7 +134,7 @@ fn width_row(label: &str, expected: Fixed, obtained: &[f64]) -> Markup {
     html! {
         tr {
             th scope="row" { (label) }
-            td.number { "±" (format!("{:.3}", text::float(expected))) }
+            td.number { "±" (expected) }
             td.number {
                 @if obtained.is_empty() { span.none { "not estimable" } }
                 @else if format!("{least:.3}") == format!("{most:.3}") { "±" (format!("{least:.3}")) }

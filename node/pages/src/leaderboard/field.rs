@@ -5,7 +5,7 @@ use maud::{Markup, html};
 
 use super::scale::{self, Scale};
 use super::{Setting, change, clean};
-use crate::text::{self, Digits};
+use crate::text;
 
 /// Heights in a plot, in pixels: the lab above, the field below.
 const HEIGHT: u32 = 48;
@@ -16,16 +16,14 @@ const FIELD_Y: u32 = 32;
 struct Table<'a> {
     board: &'a Board,
     setting: &'a Setting<'a>,
-    digits: Digits,
     scale: Scale,
 }
 
 /// The table of rows.
-pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     let table = Table {
         board,
         setting,
-        digits,
         scale: scale_of(board),
     };
     html! {
@@ -34,13 +32,13 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
             p.note {
                 "The field score is a model's mean score over all slices. A rank set is the range of ranks a model could have, \
                 with simultaneous 95% confidence across all models."
-                @if board.in_use.is_none() { " The “" (board.clean_slice) "” slice is the lab baseline." }
-                @else { " These scores come from production traffic, so there is no lab baseline." }
+                @if board.has_baseline() { " The “" (board.clean_slice) "” slice is the lab baseline." }
+                @else if board.in_use.is_some() { " These scores come from production traffic, so there is no lab baseline." }
             }
             (legend(board))
             table.field role="table" {
                 caption.hidden { "Field scores with rank sets and 95% confidence intervals, best first" }
-                thead role="rowgroup" { (heads(&table.scale, board.in_use.is_none())) }
+                thead role="rowgroup" { (heads(&table.scale, board.has_baseline())) }
                 tbody role="rowgroup" {
                     @for (at, row) in board.models.iter().enumerate() { (table.line(at, row)) }
                 }
@@ -91,10 +89,10 @@ impl Table<'_> {
         html! {
             tr role="row" {
                 td.rank role="cell" { (rank(self.board, row)) }
-                th.name role="rowheader" scope="row" { (self.setting.model(row)) (marks(row)) (self.setting.publisher(row)) }
+                th.name role="rowheader" scope="row" { (self.setting.model(row)) (marks(row)) (self.setting.publisher(self.board, row)) }
                 td.plot role="cell" { (self.plot(at, row)) }
-                td.number.score role="cell" { (field(&row.field, self.digits)) }
-                @if self.board.in_use.is_none() { (self.against_the_lab(row)) }
+                td.number.score role="cell" { (field(&row.field)) }
+                @if self.board.has_baseline() { (self.against_the_lab(row)) }
             }
         }
     }
@@ -104,14 +102,14 @@ impl Table<'_> {
             td.number.lab role="cell" {
                 span.label aria-hidden="true" { "Lab " }
                 @match clean(self.board, row).and_then(|cell| cell.score) {
-                    Some(score) => (self.digits.score(score)),
+                    Some(score) => (score),
                     None => span.none { "hidden" },
                 }
             }
             td.number.change role="cell" {
                 span.label aria-hidden="true" { "Field − lab " }
                 @match change(self.board, row) {
-                    Some(change) => (self.digits.change(change)),
+                    Some(change) => (text::change(change)),
                     None => "–",
                 }
             }
@@ -124,7 +122,7 @@ impl Table<'_> {
         let lab = clean.and_then(|cell| cell.score);
         html! {
             svg.intervals width="100%" height=(HEIGHT) role="img" aria-labelledby={ "plot-" (at) } {
-                title id={ "plot-" (at) } { (description(row, clean, self.digits)) }
+                title id={ "plot-" (at) } { (description(row, clean)) }
                 @for x in scale.ticks().into_iter().map(|tick| scale.at(tick)) {
                     line.grid x1=(x) x2=(x) y1="-100%" y2="200%" {}
                 }
@@ -153,13 +151,13 @@ fn marks(row: &ModelRow) -> Markup {
     }
 }
 
-fn field(cell: &Cell, digits: Digits) -> Markup {
+fn field(cell: &Cell) -> Markup {
     html! {
         @match (cell.score, cell.lo, cell.hi) {
             (Some(score), Some(lo), Some(hi)) => {
-                strong { (digits.score(score)) } " " span.interval { (digits.interval(lo, hi)) }
+                strong { (score) } " " span.interval { (text::interval(lo, hi)) }
             },
-            _ => span.none { (digits.cell(cell)) },
+            _ => span.none { (text::cell(cell)) },
         }
     }
 }
@@ -198,13 +196,13 @@ pub(crate) fn interval(scale: &Scale, cell: &Cell, y: u32, thickness: u32) -> Ma
     }
 }
 
-fn description(row: &ModelRow, clean: Option<&Cell>, digits: Digits) -> String {
-    let mut words = format!("{}: field {}", row.name, digits.cell(&row.field));
+fn description(row: &ModelRow, clean: Option<&Cell>) -> String {
+    let mut words = format!("{}: field {}", row.name, text::cell(&row.field));
     if let (Some(lo), Some(hi)) = (row.field.noise_lo, row.field.noise_hi) {
-        words.push_str(&format!(", privacy noise only {}", digits.interval(lo, hi)));
+        words.push_str(&format!(", privacy noise only {}", text::interval(lo, hi)));
     }
     if let Some(clean) = clean {
-        words.push_str(&format!("; lab {}", digits.cell(clean)));
+        words.push_str(&format!("; lab {}", text::cell(clean)));
     }
     words
 }
@@ -220,7 +218,7 @@ fn legend(board: &Board) -> Markup {
             }
             li { (key(42, whiskers(false))) "95% CI, privacy noise and sampling error" }
             @if conservative { li { (key(42, whiskers(true))) "conservative 95% CI" } }
-            @if board.in_use.is_none() {
+            @if board.has_baseline() {
                 li { (key(12, html! { circle.lab cx="6" cy="8" r="5" {} })) "lab (" (board.clean_slice) ")" }
             }
         }

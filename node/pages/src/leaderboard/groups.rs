@@ -5,9 +5,9 @@ use fieldmark_node_core::board::{Board, Groups, ModelRow, WithoutGroups};
 use maud::{Markup, html};
 
 use super::Setting;
-use crate::text::{self, Digits};
+use crate::text;
 
-pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     let Some(groups) = &board.replicate_groups else {
         return html! {};
     };
@@ -26,7 +26,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
                             th scope="col" { "Range" }
                         }
                     }
-                    tbody { @for row in &board.models { (line(row, setting, digits)) } }
+                    tbody { @for row in &board.models { (line(row, setting)) } }
                 }
             }
             p.note { (drawn(groups)) }
@@ -43,18 +43,18 @@ fn statement(board: &Board) -> &'static str {
     }
 }
 
-fn line(row: &ModelRow, setting: &Setting<'_>, digits: Digits) -> Markup {
+fn line(row: &ModelRow, setting: &Setting<'_>) -> Markup {
     let Some(without) = &row.without_groups else {
         return html! {};
     };
     html! {
         tr {
             th.name scope="row" { (setting.model(row)) }
-            td.cell { (score(row.field.score.map(|score| digits.score(score)), row.rank, false)) }
+            td.cell { (score(row.field.score.map(|score| score.to_string()), row.rank, false)) }
             @for left in &without.without {
-                td.cell { (score(left.score.map(|score| digits.score(score)), left.rank, left.rank != row.rank)) }
+                td.cell { (score(left.score.map(|score| score.to_string()), left.rank, left.rank != row.rank)) }
             }
-            td.cell { (range(without, digits)) }
+            td.cell { (range(without)) }
         }
     }
 }
@@ -73,10 +73,10 @@ fn score(score: Option<String>, rank: [u16; 2], changed: bool) -> Markup {
     }
 }
 
-fn range(without: &WithoutGroups, digits: Digits) -> Markup {
+fn range(without: &WithoutGroups) -> Markup {
     html! {
         @match without.field {
-            Some(range) => (digits.interval(range.lowest, range.highest)),
+            Some(range) => (text::interval(range.lowest, range.highest)),
             None => span.none { "not estimable" },
         }
     }

@@ -6,7 +6,7 @@ use fieldmark_node_core::board::{Board, Fixed, ModelRow};
 use maud::{Markup, html};
 
 use super::{change, clean};
-use crate::text::{self, Digits};
+use crate::text;
 
 /// Height of a row in pixels, as the style sheet has it.
 const ROW: usize = 56;
@@ -19,7 +19,7 @@ struct Placed<'a> {
 }
 
 /// The two orders side by side; nothing where fewer than two models have both scores.
-pub(super) fn section(board: &Board, digits: Digits) -> Markup {
+pub(super) fn section(board: &Board) -> Markup {
     let field = placed(board);
     if field.len() < 2 {
         return html! {};
@@ -30,12 +30,12 @@ pub(super) fn section(board: &Board, digits: Digits) -> Markup {
     html! {
         section aria-labelledby="moves" {
             h2 #moves { "Lab vs. field ranking" }
-            p.statement { (statement(board, &lab, &field, digits)) }
+            p.statement { (statement(board, &lab, &field)) }
             p.note { "Models are ordered by point estimate. The rank sets above show which differences are significant." }
             div.moves {
-                (side("Lab ranking", &lab, |model| model.lab, digits))
+                (side("Lab ranking", &lab, |model| model.lab))
                 (slopes(&lab, &field))
-                (side("Field ranking", &field, |model| model.field, digits))
+                (side("Field ranking", &field, |model| model.field))
             }
         }
     }
@@ -54,7 +54,7 @@ fn placed(board: &Board) -> Vec<Placed<'_>> {
     models
 }
 
-fn side(title: &str, models: &[&Placed<'_>], score: fn(&Placed<'_>) -> Fixed, digits: Digits) -> Markup {
+fn side(title: &str, models: &[&Placed<'_>], score: fn(&Placed<'_>) -> Fixed) -> Markup {
     html! {
         div.side {
             h3 { (title) }
@@ -63,7 +63,7 @@ fn side(title: &str, models: &[&Placed<'_>], score: fn(&Placed<'_>) -> Fixed, di
                     li {
                         span.place aria-hidden="true" { (place(models, model, score)) }
                         span.who title=(model.row.name) { (text::reference(&model.row.name)) }
-                        span.score { (digits.score(score(model))) }
+                        span.score { (score(model)) }
                     }
                 }
             }
@@ -116,7 +116,7 @@ fn spoken(lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> String {
     moves.collect::<Vec<_>>().join("; ")
 }
 
-fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>], digits: Digits) -> Markup {
+fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Markup {
     let moved = lab
         .iter()
         .enumerate()
@@ -136,7 +136,7 @@ fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>], digits: 
         @else { (moved) " of " (lab.len()) " models change rank. " }
         @if let Some((model, change)) = loser.and_then(|model| Some((model, change(board, model.row)?))) {
             strong { (model.row.name) } @if change < 0.0 { " has the largest drop: " } @else { " has the smallest gain: " }
-            (digits.change(change)) "."
+            (text::change(change)) "."
         }
     }
 }

@@ -5,9 +5,9 @@ use fieldmark_node_core::board::{Board, Estimate, ModelRow};
 use maud::{Markup, html};
 
 use super::Setting;
-use crate::text::Digits;
+use crate::text;
 
-pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     if board.models.iter().all(|row| row.against_parent.is_none()) {
         return html! {};
     }
@@ -25,7 +25,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
                             th scope="col" { "Verdict" }
                         }
                     }
-                    tbody { @for row in &board.models { (line(row, setting, digits)) } }
+                    tbody { @for row in &board.models { (line(row, setting)) } }
                 }
             }
             p.note { "Both were evaluated on the same records. Intervals have simultaneous 95% confidence across all pairs." }
@@ -33,12 +33,12 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
     }
 }
 
-fn line(row: &ModelRow, setting: &Setting<'_>, digits: Digits) -> Markup {
+fn line(row: &ModelRow, setting: &Setting<'_>) -> Markup {
     let Some(against) = &row.against_parent else {
         return html! {};
     };
     let found = &against.difference;
-    let [value, lo, hi] = [found.value, found.lo, found.hi].map(|end| digits.change(end.to_f64()));
+    let [value, lo, hi] = [found.value, found.lo, found.hi].map(|end| text::change(end.to_f64()));
     html! {
         tr {
             th.name scope="row" { (setting.model(row)) }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::field::interval;
 use super::scale::{self, Scale};
 use super::{Setting, description};
-use crate::text::{self, Digits};
+use crate::text;
 
 /// Shades between the highest and the lowest score of a table.
 const SHADES: [f64; 5] = [0.17, 0.34, 0.51, 0.68, 0.85];
@@ -18,17 +18,15 @@ const SHADED_RANGE_MIN: f64 = 0.02;
 /// What all cells of the table share.
 struct Table<'a> {
     board: &'a Board,
-    digits: Digits,
     scale: Scale,
     /// Lowest and highest score.
     range: (f64, f64),
 }
 
 /// The table with its words.
-pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> Markup {
+pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     let table = Table {
         board,
-        digits,
         scale: scale_of(board),
         range: range_of(board),
     };
@@ -62,7 +60,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>, digits: Digits) -> M
 }
 
 fn slice_head(board: &Board, slice: &str) -> Markup {
-    html! { th scope="col" { (slice) @if slice == board.clean_slice && board.in_use.is_none() { span.key { " lab" } } } }
+    html! { th scope="col" { (slice) @if slice == board.clean_slice && board.has_baseline() { span.key { " lab" } } } }
 }
 
 fn cells(board: &Board) -> impl Iterator<Item = &Cell> {
@@ -96,9 +94,9 @@ impl Table<'_> {
         html! {
             @match row.worst_slice.as_ref().zip(row.worst_score) {
                 Some((slice, worst)) => {
-                    strong { (self.digits.score(worst.value)) }
+                    strong { (worst.value) }
                     span.interval { (slice) }
-                    div.interval { (self.digits.interval(worst.lo, worst.hi)) }
+                    div.interval { (text::interval(worst.lo, worst.hi)) }
                 },
                 None => span.none { "not estimable" },
             }
@@ -115,7 +113,7 @@ impl Table<'_> {
         html! {
             td class={ "cell shade-" (self.shade(text::float(score))) } {
                 div.value {
-                    strong { (self.digits.score(score)) }
+                    strong { (score) }
                     @if worst { span.mark { span aria-hidden="true" { "▼" } span.hidden { " worst slice" } } }
                     @if cell.conservative { abbr.mark title="conservative interval" { "c" } }
                     @if cell.bound { abbr.mark title="interval clipped at 0 or 1" { "e" } }
@@ -124,7 +122,7 @@ impl Table<'_> {
                     line.track x1="0%" x2="100%" y1="6" y2="6" {}
                     (interval(&self.scale, cell, 6, 6))
                 }
-                @if let (Some(lo), Some(hi)) = (cell.lo, cell.hi) { div.interval { (self.digits.interval(lo, hi)) } }
+                @if let (Some(lo), Some(hi)) = (cell.lo, cell.hi) { div.interval { (text::interval(lo, hi)) } }
             }
         }
     }
@@ -153,8 +151,8 @@ impl Table<'_> {
             "no significant gap"
         };
         html! {
-            strong { (self.digits.change(text::float(gap.value))) }
-            div.interval { "[" (self.digits.change(lo)) ", " (self.digits.change(hi)) "]" }
+            strong { (text::change(text::float(gap.value))) }
+            div.interval { "[" (text::change(lo)) ", " (text::change(hi)) "]" }
             div.interval { (words) }
         }
     }

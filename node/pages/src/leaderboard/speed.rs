@@ -4,20 +4,25 @@ use fieldmark_node_core::board::Board;
 use maud::{Markup, html};
 
 use super::Setting;
+use crate::layout::by_host;
 use crate::text;
 use crate::view::SpeedView;
 
-/// The table of all models; dashes where nobody measured.
+/// The table of all models, with dashes for those that were not measured; nothing if none was.
 pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
+    if !board
+        .models
+        .iter()
+        .any(|row| setting.speeds.contains_key(&row.release))
+    {
+        return html! {};
+    }
     html! {
         section aria-labelledby="speed" {
             h2 #speed { "Latency and energy" }
             p.note {
-                "Measured on this node with each model's public sample input, so no privacy protection is needed. Results \
-                vary by machine and are not part of the checkpoint. "
-                @if setting.speeds.is_empty() {
-                    "Not measured on this node yet. Run " code { "fieldmark leaderboard " (board.challenge.short()) " --speed" } "."
-                }
+                "Measured on " (by_host("this node", "the machine that wrote this page")) " with each model's public sample \
+                input, so no privacy protection is needed. Results vary by machine and are not part of the checkpoint."
             }
             div.scroll role="region" aria-labelledby="speed" tabindex="0" {
                 table.plain.speed {

@@ -68,5 +68,5 @@ fn interval(strength: &Strength) -> Markup {
 }
 
 fn signed(value: f64) -> String {
-    text::Digits(2).change(value)
+    text::change(value)
 }

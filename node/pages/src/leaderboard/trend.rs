@@ -5,8 +5,8 @@ use maud::{Markup, html};
 
 use super::Setting;
 use super::scale::{self, Scale};
-use crate::layout::PageHost;
-use crate::text::{self, Digits};
+use crate::layout::{PageHost, trust_policy};
+use crate::text;
 
 /// Height of a drawing, in pixels, and what is left free above and below.
 const HEIGHT: f64 = 128.0;
@@ -19,7 +19,6 @@ const DRAWN_MAX: usize = 48;
 struct Chart<'a> {
     trend: &'a Trend,
     scale: Scale,
-    digits: Digits,
     first: usize,
 }
 
@@ -42,13 +41,11 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
     let chart = Chart {
         trend,
         scale: Scale::over(points().flat_map(|point| scale::values(&point.field))),
-        digits: Digits::for_cells(points().map(|point| &point.field)),
         first: trend.windows.len().saturating_sub(DRAWN_MAX),
     };
     let slices = || points().flat_map(|point| point.slices.values());
     let by_slice = Chart {
         scale: Scale::over(slices().flat_map(scale::values)),
-        digits: Digits::for_cells(slices()),
         ..chart
     };
     html! {
@@ -82,14 +79,14 @@ impl Chart<'_> {
                     @if !setting.has_page(&model.name) { (text::reference(&model.name)) }
                     @else { a href={ "/models/" (model.release) } { (text::reference(&model.name)) } }
                     @if let Some(last) = model.points.last() {
-                        span.interval { "latest " (self.digits.cell(&last.field)) }
+                        span.interval { "latest " (text::cell(&last.field)) }
                     }
                     @if let Some(pooled) = &model.pooled {
-                        span.interval { "mean over windows " (self.digits.cell(pooled)) }
+                        span.interval { "mean over windows " (text::cell(pooled)) }
                     }
                 }
                 (self.drawing(&course, "trend-plot"))
-                div.said { (said(self.trend, model, self.digits)) }
+                div.said { (said(self.trend, model)) }
                 (by_slice.slices(model))
             }
         }
@@ -109,7 +106,7 @@ impl Chart<'_> {
             };
             html! {
                 div.trend-slice {
-                    div { (slice) span.interval { "latest " (self.digits.cell(last)) } }
+                    div { (slice) span.interval { "latest " (text::cell(last)) } }
                     (self.drawing(&course, "trend-plot by-slice"))
                 }
             }
@@ -134,7 +131,7 @@ impl Chart<'_> {
             .collect();
         let words = cells
             .iter()
-            .map(|(window, cell)| format!("{}: {}", self.name(*window), self.digits.cell(cell)));
+            .map(|(window, cell)| format!("{}: {}", self.name(*window), text::cell(cell)));
         let words = words.collect::<Vec<_>>().join("; ");
         html! {
             svg class=(class) width="100%" height=(HEIGHT) role="img" aria-label={ (course.name) ": " (words) } {
@@ -176,7 +173,7 @@ impl Chart<'_> {
             }
             @if let Some(score) = cell.score {
                 circle.dot cx=(x) cy=(at(score)) r="3" {
-                    title { (self.name(window)) ": " (self.digits.cell(cell)) @if let Some(others) = others { "; " (others) } }
+                    title { (self.name(window)) ": " (text::cell(cell)) @if let Some(others) = others { "; " (others) } }
                 }
                 @if let Some(sign) = change.and_then(sign) { text.sign x=(x) y=(at(score)) dx="8" dy="4" { (sign) } }
             }
@@ -208,7 +205,7 @@ fn sign(change: &Change) -> Option<&'static str> {
 }
 
 /// What became certain last, and how the newest window's contributors differ, in words.
-fn said(trend: &Trend, model: &ModelTrend, digits: Digits) -> Markup {
+fn said(trend: &Trend, model: &ModelTrend) -> Markup {
     let name = |at: usize| trend.windows.get(at).map_or("", |window| window.name.as_str());
     let certain = model
         .changes
@@ -220,9 +217,9 @@ fn said(trend: &Trend, model: &ModelTrend, digits: Digits) -> Markup {
     html! {
         @if let Some(change) = certain {
             strong { @if change.direction == Direction::Rose { "▲ rose " } @else { "▼ fell " } }
-            (digits.change(text::float(change.difference)))
+            (text::change(text::float(change.difference)))
             span.interval {
-                "[" (digits.change(text::float(change.lo))) ", " (digits.change(text::float(change.hi))) "] in " (name(change.to))
+                "[" (text::change(text::float(change.lo))) ", " (text::change(text::float(change.hi))) "] in " (name(change.to))
             }
         } @else if newest.is_none() { span.none { "one window" } }
         @else if others.is_none() { span.none { "no significant change" } }
@@ -241,7 +238,7 @@ fn windows(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Markup {
                         @else { a href={ "/challenges/" (window.challenge) } { (window.name) } }
                         " · opened " (text::day(window.opens_at_ms)) " · " (window.phase)
                         @if window.contributors > 0 { " · " (text::plural(window.contributors, "report")) }
-                        @if !window.trusted { " · committee not accepted by your trust policy" }
+                        @if !window.trusted { " · not accepted by " (trust_policy()) }
                     }
                 }
             }

@@ -5,8 +5,9 @@ use fieldmark_api::marketplace::{ConditionScore, FieldResult, HistoryPoint, Mode
 use maud::{Markup, html};
 
 use crate::evidence;
+use crate::layout::by_host;
 use crate::leaderboard::Scale;
-use crate::text::{self, Digits};
+use crate::text;
 
 /// Height of the plot over time, and the margins above and below its grid, in pixels.
 const HEIGHT: f64 = 190.0;
@@ -20,7 +21,9 @@ pub(super) fn section(overview: &ModelOverview) -> Markup {
         section aria-labelledby="field" {
             h2 #field { "Field results" }
             p.note {
-                @if overview.results.is_empty() { "No committee that this node trusts has released a result for this release." }
+                @if overview.results.is_empty() {
+                    "No " (by_host("committee that this node trusts", "trusted committee")) " has released a result for this release."
+                }
                 @else {
                     "Whiskers are 95% confidence intervals, and a thick bar is the interval for privacy noise alone. Scores are \
                     comparable only within a leaderboard."
@@ -103,7 +106,6 @@ fn history(points: &[HistoryPoint]) -> Markup {
 
 fn windows(points: &[HistoryPoint]) -> Markup {
     let cells: Vec<_> = points.iter().map(|point| evidence::cell(&point.score)).collect();
-    let digits = Digits::for_cells(cells.iter());
     html! {
         details {
             summary { "Values of " (points.len()) " windows" }
@@ -116,7 +118,7 @@ fn windows(points: &[HistoryPoint]) -> Markup {
                         @for (point, cell) in points.iter().zip(&cells) {
                             tr {
                                 th scope="row" { a href={ "/challenges/" (point.challenge) } { (point.name) } }
-                                td { (text::day(point.opens_at_ms)) } td { (digits.cell(cell)) }
+                                td { (text::day(point.opens_at_ms)) } td { (text::cell(cell)) }
                                 td { (text::ranks(point.rank_set)) } td { (point.contributors) } td { (change(point.change)) }
                             }
                         }

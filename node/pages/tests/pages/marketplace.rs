@@ -97,8 +97,8 @@ fn the_form_has_every_search_parameter_and_paging_keeps_them() {
 fn results_show_field_evidence_and_are_grouped_by_leaderboard() {
     let evidence = [
         "Rank 1–2 of 6 on digits-in-the-field",
-        "Accuracy 0.89 [0.87, 0.91]",
-        "Worst slice: blur 0.79 [0.77, 0.81]",
+        "Accuracy 0.890 [0.870, 0.910]",
+        "Worst slice: blur 0.790 [0.770, 0.810]",
         "12 contributors · 2026-03-04",
         "digits-linear",
         "No field evidence",
@@ -190,8 +190,8 @@ fn a_models_page_starts_with_its_card_and_ends_with_its_hashes() {
     let page = pages::model(SITE, &sample::model()).into_string();
     let order = [
         "A two-layer network",
-        "clean lab baseline0.96 [0.93, 0.99]",
-        "blur worst slice0.79 [0.76, 0.82]",
+        "clean lab baseline0.960 [0.930, 0.990]",
+        "blur worst slice0.790 [0.760, 0.820]",
         "Field score over time",
         "significant decrease",
         "For evaluation only.",

@@ -1,0 +1,188 @@
+//! `site`: leaderboards as a static website. Also the formats of `leaderboard` that are meant for other websites.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use fieldmark_api::boards::{Board, ModelRow};
+use fieldmark_api::marketplace::SiteLayout;
+use fieldmark_pages::Links;
+use serde_json::json;
+
+use crate::args::Global;
+use crate::args::leaderboard::BoardFormat;
+use crate::args::site::Site;
+use crate::client::{Client, encoded};
+use crate::failure::Failure;
+use crate::output::{Output, causes};
+
+mod directory;
+
+use directory::{Changes, SiteDirectory};
+
+/// How often `--watch` asks the node for changes.
+const POLL: Duration = Duration::from_secs(2);
+/// How often `--watch` renders everything again, for changes without a new record, such as a model card that has arrived.
+const REFRESH: Duration = Duration::from_secs(600);
+
+/// `site`
+pub(crate) fn site(global: &Global, args: &Site, out: &Output) -> anyhow::Result<()> {
+    let client = Client::connect(global)?;
+    let mut written = layout(&client, args)?;
+    let directory = SiteDirectory::open(&args.directory)?;
+    report(args, &written, write(&client, args, &written, &directory)?, out)?;
+    if !args.watch {
+        return Ok(());
+    }
+    out.note("watching for new records; press Ctrl-C to stop");
+    let (mut written_at, mut last_error) = (Instant::now(), String::new());
+    loop {
+        std::thread::sleep(POLL);
+        // A node that was restarted may have another address.
+        let updated = Client::connect(global).and_then(|client| {
+            let current = layout(&client, args)?;
+            if current == written && written_at.elapsed() < REFRESH {
+                return Ok(None);
+            }
+            let changes = write(&client, args, &current, &directory)?;
+            (written, written_at) = (current, Instant::now());
+            Ok(Some(changes).filter(|changes| changes.written + changes.removed > 0))
+        });
+        let error = updated.as_ref().err().map(causes).unwrap_or_default();
+        if !error.is_empty() && error != last_error {
+            out.warning(&format!("cannot update the site, retrying: {error}"));
+        }
+        last_error = error;
+        if let Ok(Some(changes)) = updated {
+            report(args, &written, changes, out)?;
+        }
+    }
+}
+
+fn layout(client: &Client, args: &Site) -> anyhow::Result<SiteLayout> {
+    let path = format!("site?challenges={}", encoded(&args.challenges.join(",")));
+    Ok(client.get::<SiteLayout>(&path)?.into_read())
+}
+
+fn write(
+    client: &Client,
+    args: &Site,
+    layout: &SiteLayout,
+    directory: &SiteDirectory,
+) -> anyhow::Result<Changes> {
+    let links = Links::new(&layout.files, args.base_url.as_deref());
+    let render = |file: &fieldmark_api::marketplace::SiteFile| {
+        let content = client.get_bytes(&format!("site/file?source={}", encoded(&file.source)));
+        let content = content.with_context(|| format!("cannot render {}", file.path))?;
+        Ok(links.rewrite(&file.path, content))
+    };
+    directory.update(&layout.files, render)
+}
+
+fn report(args: &Site, layout: &SiteLayout, changes: Changes, out: &Output) -> anyhow::Result<()> {
+    let (Changes { written, removed }, files) = (changes, layout.files.len());
+    let root = args.directory.display().to_string();
+    let value = json!({
+        "directory": root, "leaderboards": layout.leaderboards, "files": files, "written": written, "removed": removed,
+    });
+    let summary = format!("{root}: {files} files, {written} written, {removed} removed");
+    if args.watch {
+        return out.event(&value, || summary);
+    }
+    let page = |name: &String| format!("\n  {}", args.directory.join(name).join("index.html").display());
+    out.result(&value, || {
+        layout
+            .leaderboards
+            .iter()
+            .map(page)
+            .fold(summary, |text, page| text + &page)
+    })
+}
+
+/// `leaderboard --format markdown`, `badge` and `every-eval-ever`
+pub(crate) fn export(
+    format: BoardFormat,
+    board: &Board,
+    model: Option<&str>,
+    out_path: Option<&Path>,
+    out: &Output,
+) -> anyhow::Result<()> {
+    if board.phase != "released" {
+        let message = format!(
+            "the challenge has no result to export, its phase is '{}'; wait for one with --wait, or use --latest",
+            board.phase
+        );
+        return Err(Failure::not_found(message).into());
+    }
+    let model = model.map(|name| find_model(board, name)).transpose()?;
+    let text = match (format, out_path) {
+        (BoardFormat::Badge, _) => fieldmark_pages::badge(board, model),
+        (BoardFormat::EveryEvalEver, Some(root)) => return write_records(board, model, root, out),
+        (BoardFormat::EveryEvalEver, None) => {
+            let message = "Every Eval Ever has one file per model; specify a directory with --out, or one model with --model";
+            let row = model.ok_or_else(|| Failure::usage(message))?;
+            let (_, record) = fieldmark_pages::every_eval_ever(board, row).ok_or_else(no_score)?;
+            return Output::new(true, false).result(&record, String::new);
+        }
+        _ => fieldmark_pages::markdown_table(board),
+    };
+    let Some(file) = out_path else {
+        return out.raw(&text);
+    };
+    write_file(file, &text, out)
+}
+
+fn no_score() -> Failure {
+    Failure::not_found("no field score to export: there are too few records to estimate one")
+}
+
+fn write_records(board: &Board, model: Option<&ModelRow>, root: &Path, out: &Output) -> anyhow::Result<()> {
+    let rows = board.models.iter();
+    let rows = rows.filter(|row| model.is_none_or(|model| model.release == row.release));
+    let records: Vec<_> = rows
+        .filter_map(|row| fieldmark_pages::every_eval_ever(board, row))
+        .collect();
+    if records.is_empty() {
+        return Err(no_score().into());
+    }
+    for (path, record) in records {
+        let file = root.join(path);
+        let parent = file.parent().unwrap_or(root);
+        std::fs::create_dir_all(parent)
+            .with_context(|| format!("{}: cannot create the directory", parent.display()))?;
+        write_file(&file, &format!("{record:#}\n"), out)?;
+    }
+    Ok(())
+}
+
+fn write_file(file: &Path, text: &str, out: &Output) -> anyhow::Result<()> {
+    std::fs::write(file, text).with_context(|| format!("{}: cannot write the file", file.display()))?;
+    out.note(&format!("wrote {}", file.display()));
+    Ok(())
+}
+
+/// The row of `NAME`, `NAME@VERSION` or a release ID's prefix.
+fn find_model<'b>(board: &'b Board, text: &str) -> Result<&'b ModelRow, Failure> {
+    let is_meant = |row: &&ModelRow| {
+        let is_id = text.len() >= 8 && row.release.to_string().starts_with(text);
+        is_id || row.name == text || row.name.split('@').next() == Some(text)
+    };
+    let choices = |rows: Vec<&ModelRow>| {
+        let names = rows
+            .iter()
+            .map(|row| format!("{} ({})", row.name, row.release.short()));
+        names.collect::<Vec<_>>().join(", ")
+    };
+    let found: Vec<&ModelRow> = board.models.iter().filter(is_meant).collect();
+    match found.as_slice() {
+        [row] => Ok(row),
+        [] => Err(Failure::not_found(format!(
+            "model '{text}' is not on this leaderboard; choose one of {}",
+            choices(board.models.iter().collect())
+        ))),
+        _ => Err(Failure::usage(format!(
+            "'{text}' matches several models; specify the version or the ID of one of {}",
+            choices(found)
+        ))),
+    }
+}

@@ -1,0 +1,142 @@
+//! The first screen of a leaderboard: on whose data it was measured, when and by whom, and how to check or join it.
+
+use fieldmark_api::boards::{Board, Disclosures, score_label};
+use maud::{Markup, html};
+
+use super::Setting;
+use super::disclosures::challenge_link;
+use crate::layout::PageHost;
+use crate::text;
+
+/// Most eligible identities that are named on the first screen.
+const NAMED_MAX: usize = 8;
+
+/// What happened after the release and concerns the result: later windows, invalid keys, forks, and witnesses that disagree.
+pub(super) fn alerts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+    let doubts = Disclosures {
+        operator_forked_at: disclosures.operator_forked_at,
+        witnesses: disclosures.witnesses.clone(),
+        ..Disclosures::default()
+    };
+    html! {
+        @if let Some(latest) = &disclosures.latest {
+            p.banner {
+                "This is not the latest window of its series. The latest result is " (challenge_link(latest, setting))
+                ", opened " (text::day(latest.opens_at_ms)) "."
+            }
+        }
+        @for seat in board.committee.iter().filter(|seat| seat.key_invalid) {
+            p.banner {
+                "The key of the aggregator " bdi { (seat.label()) } " is no longer valid. See the notices under "
+                a href="#details" { "Details" } "."
+            }
+        }
+        @for note in doubts.notes() { p.banner.bad { (note) } }
+    }
+}
+
+pub(super) fn facts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+    html! {
+        dl.facts.overview {
+            div { dt { "Data" } (data(board, disclosures)) }
+            div { dt { "Date" } (dates(board, disclosures, setting)) }
+            @if let Some(operator) = &board.publication.operator {
+                div { dt { "Operator" } dd { (setting.party(operator)) } (other_challenges(disclosures)) }
+            }
+            @if board.phase == "released" { div { dt { "Verify" } (verify(board, disclosures, setting)) } }
+            div.join { dt { "Join" } (join(board)) }
+        }
+    }
+}
+
+fn data(board: &Board, disclosures: &Disclosures) -> Markup {
+    let eligible = &disclosures.eligible;
+    let named = eligible.iter().take(NAMED_MAX);
+    html! {
+        dd {
+            @if board.in_use.is_some() { "Production traffic" } @else { "Private data" }
+            @if board.phase == "released" {
+                " of " (text::plural(board.contributors, "contributor"))
+                @if let Some(records) = &board.records { ", about " (text::whole_value(records)) " records" }
+            }
+        }
+        dd {
+            "Metric: " (score_label(&board.metric)) ". "
+            @if board.eligibility == "open" { "Open to anyone." } @else if !eligible.is_empty() {
+                @if board.eligibility == "list" { "Eligible: " } @else { "Eligible if endorsed by: " }
+                @for (at, party) in named.enumerate() { @if at > 0 { ", " } bdi { (party) } }
+                @if eligible.len() > NAMED_MAX { " and " (eligible.len() - NAMED_MAX) " more" }
+                "."
+            }
+        }
+    }
+}
+
+fn dates(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+    let publication = &board.publication;
+    html! {
+        @if let Some(at_ms) = publication.released_at_ms { dd { "Released " (text::time(at_ms)) } }
+        dd {
+            "Window " (text::time(publication.opens_at_ms)) " to " (text::time(publication.closes_at_ms))
+            @if publication.reports_expected > 0 { ", or until " (text::plural(publication.reports_expected.into(), "report")) }
+            @if let Some(previous) = board.previous.filter(|_| setting.host != PageHost::File) {
+                " · previous window: " a href={ "/challenges/" (previous) } { (previous.short()) }
+            }
+        }
+        @if disclosures.latest.is_none() && disclosures.later_windows > 0 {
+            dd { (text::plural(disclosures.later_windows as u64, "later window")) " without a result" }
+        }
+    }
+}
+
+/// The extent of the selection from which this result comes.
+fn other_challenges(disclosures: &Disclosures) -> Markup {
+    let most = disclosures.authors.iter().map(|author| author.overall).max();
+    html! {
+        @if disclosures.other_challenges_total > 0 {
+            dd {
+                "Other challenges and windows with these models: " (disclosures.other_challenges_total) ", "
+                (disclosures.without_result) " without a result"
+            }
+        }
+        @if let Some(most) = most.filter(|most| *most > 1) { dd { "Up to " (most) " models or variants entered per author" } }
+    }
+}
+
+fn verify(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
+    let witnesses = disclosures.witnesses.iter();
+    let confirmations = witnesses
+        .filter(|witness| witness.is_independent_confirmation())
+        .count();
+    html! {
+        dd {
+            @if setting.host == PageHost::File { "Ask the operator for the proof" }
+            @else { a href={ "/challenges/" (board.challenge) "/board.proof" } download="board.proof" { "Download the proof" } }
+            " and check it offline:"
+        }
+        dd {
+            code.typed { "fieldmark verify board.proof" @if disclosures.latest.is_some() { " --window " (board.name) } }
+        }
+        @if confirmations > 0 { dd { "Cosignatures from outside the committee: " (confirmations) } }
+    }
+}
+
+fn join(board: &Board) -> Markup {
+    // A name alone could resolve to another operator's challenge.
+    let reference = match &board.publication.operator {
+        Some(operator) => format!("{}/{}", operator.identity.fingerprint(), board.name),
+        None => board.challenge.short(),
+    };
+    html! {
+        dd {
+            "Ask the operator for an invite to the network, then take part in "
+            @if board.phase == "open" { "this series:" } @else { "a later window:" }
+        }
+        dd { "With a model: " code.typed { "fieldmark challenge submit " (reference) " MODEL" } }
+        dd {
+            "With data: "
+            @if board.in_use.is_some() { "see " code.typed { "fieldmark challenge show " (reference) } }
+            @else { code.typed { "fieldmark challenge join " (reference) " --dataset NAME" } }
+        }
+    }
+}
