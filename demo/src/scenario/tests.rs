@@ -35,8 +35,8 @@ fn board(field_half: f64) -> Scoreboard {
 #[test]
 fn a_change_between_clean_and_field_is_told() {
     let text = board(0.03).to_string();
-    assert!(text.contains("steady@1.0.0: 2 → 1, 5.0 points lower"), "{text}");
-    assert!(text.contains("fragile@1.0.0: 1 → 2, 25.0 points lower"), "{text}");
+    assert!(text.contains("steady@1.0.0: 2 → 1, 0.050 lower"), "{text}");
+    assert!(text.contains("fragile@1.0.0: 1 → 2, 0.250 lower"), "{text}");
 }
 
 #[test]

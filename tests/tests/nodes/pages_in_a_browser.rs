@@ -70,6 +70,7 @@ fn a_reader_follows_a_challenge_and_a_model_in_a_browser() -> Result<()> {
     time_the_models(&mut page, &people, &site)?;
     go_to_the_next_window(&mut page, &people, &site)?;
     choose_by_field_results(&mut page, &site)?;
+    crate::site::of_a_series(people.named(LEADER)?, &folder.path().join("public"), CHALLENGE)?;
     drop(browser);
     nodes.stop()
 }
