@@ -44,7 +44,7 @@ impl EvidenceCache {
 
 impl NodeHandle {
     /// The current trust policy, with which this node's owner reads results.
-    pub(crate) fn trust(&self) -> Result<fieldmark_protocol::trust::TrustPolicy, Failure> {
+    pub(crate) fn trust(&self) -> Result<TrustPolicy, Failure> {
         Ok(self.home.trust_now()?.for_reader(self.home.identity.public()))
     }
 

@@ -36,6 +36,7 @@ mod measures;
 mod next;
 mod plan;
 mod scoring;
+pub mod submissions;
 mod window;
 
 pub(crate) use measures::target_range;

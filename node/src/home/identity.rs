@@ -296,6 +296,7 @@ impl Backup {
                 aggregators: inside.aggregators.into_iter().collect(),
                 authors: inside.authors.into_iter().collect(),
                 models_by: inside.models_by.into_iter().collect(),
+                reader: None,
             },
             join: inside.join,
             records: inside.records,

@@ -216,7 +216,10 @@ fn open_challenges(
         Ok(OpenChallenge {
             challenge: challenges::row(&found),
             operator: directory.publisher(&found.challenge.author)?,
-            trusted: reader.trust.accepts(&found.task.task),
+            trusted: reader
+                .trust
+                .strangers(&found.task.task, &found.task.author)
+                .is_empty(),
         })
     };
     ids.iter().take(SHOWN_MAX).map(open).collect()

@@ -208,7 +208,7 @@ fn is_authority(host: &str) -> bool {
 }
 
 /// The news of a model, with the reference resolved as for the public pages.
-async fn of_model(
+pub(super) async fn of_model(
     handle: &NodeHandle,
     reference: String,
 ) -> Result<(catalogue::ReleaseView, Vec<News>), Failure> {

@@ -251,10 +251,7 @@ mod tests {
             found.trend,
             Some(trend(store, &first, &policy, &mut TrendCache::default()).unwrap())
         );
-        assert_eq!(
-            found.disclosures,
-            disclosures::disclosures(store, &first, &policy).unwrap()
-        );
+        assert_eq!(found.disclosures, disclosures(store, &first, &policy).unwrap());
         assert_eq!(
             found.disclosures.latest.map(|window| window.challenge),
             Some(second)

@@ -17,6 +17,7 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::{catalogue, tasks};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::Eligibility;
+use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{Directory, Reader};
@@ -109,6 +110,29 @@ impl Scores {
             in_production: board.in_use.is_some(),
             rows: board.models.into_iter().map(without_metrics).collect(),
             inputs: board.inputs,
+        }
+    }
+
+    /// A window's scores, which are the `known` ones unless its shares changed. Its own leaderboard reports why it has none.
+    fn current(
+        store: &dyn Read,
+        (id, batch): (&RecordId, &batch::BatchView),
+        trust: &TrustPolicy,
+        known: Option<&Arc<Self>>,
+    ) -> Result<Option<Arc<Self>>, StoreError> {
+        let is_current = |scores: &&Arc<Self>| {
+            batch
+                .records()
+                .iter()
+                .all(|id| scores.inputs.binary_search(id).is_ok())
+        };
+        if let Some(scores) = known.filter(is_current) {
+            return Ok(Some(Arc::clone(scores)));
+        }
+        match board::board(store, id, trust) {
+            Ok(board) => Ok(Some(Arc::new(Self::of(board)))),
+            Err(BoardError::Store(error)) => Err(error),
+            Err(_) => Ok(None),
         }
     }
 
@@ -243,20 +267,8 @@ impl Evidence {
             {
                 continue;
             }
-            let is_current = |scores: &&&Arc<Scores>| {
-                batch
-                    .records()
-                    .iter()
-                    .all(|id| scores.inputs.binary_search(id).is_ok())
-            };
-            let scores = match known.get(&id).filter(is_current) {
-                Some(scores) => Arc::clone(scores),
-                None => match board::board(store, &id, trust) {
-                    Ok(board) => Arc::new(Scores::of(board)),
-                    Err(BoardError::Store(error)) => return Err(error),
-                    // Its own leaderboard reports why it has no scores.
-                    Err(_) => continue,
-                },
+            let Some(scores) = Scores::current(store, (&id, batch), trust, known.get(&id).copied())? else {
+                continue;
             };
             let is_latest = covered.is_empty();
             let current = scores.scored().map(|row| row.release);
