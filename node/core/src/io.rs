@@ -225,6 +225,7 @@ pub enum Verdict {
 /// What the local user can ask of a node.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "inputs carry commands in a box")]
 pub enum Command {
     /// Sign and announce a release whose artifacts are in this node's blob store.
     Publish(Release),

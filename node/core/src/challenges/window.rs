@@ -17,9 +17,11 @@ use crate::lifecycle;
 pub fn to_join(store: &dyn Read, text: &str, now_ms: u64) -> Result<RecordId, ResolveError> {
     let id = tasks::resolve_challenge(store, text)?;
     let windows = series::windows(store, &id)?;
+    // The name may be qualified by its operator.
+    let name = text.trim().rsplit('/').next().unwrap_or_default();
     let is_first = windows
         .first()
-        .is_some_and(|first| first.challenge.id == id && first.challenge.challenge.name == text.trim());
+        .is_some_and(|first| first.challenge.id == id && first.challenge.challenge.name == name);
     if !is_first {
         return Ok(id);
     }

@@ -1,0 +1,85 @@
+//! An author submits a model, and companies that follow the series report to the window that it enters.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use fieldmark_tests::{COMPANIES, Consortium, OPERATOR, audited, two_class_package, until};
+use serde_json::{Value, json};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const AUTHOR: &str = "two";
+const KEYS: &str = "models = ['sides']\nrecords_max = 20\nwindow_seconds = 120\nsubmissions = 'anyone'\nmodels_per_author = 1";
+
+fn at<'v>(value: &'v Value, pointer: &str) -> &'v Value {
+    value.pointer(pointer).unwrap_or(&Value::Null)
+}
+
+/// Repeats a command until its output has a value at the pointer.
+fn awaited(network: &Consortium, who: &str, line: &str, pointer: &str) -> Result<Value> {
+    until(line, LIMIT, || {
+        Ok(network
+            .ask(who, line)
+            .ok()
+            .filter(|found| !at(found, pointer).is_null()))
+    })
+}
+
+#[test]
+fn a_submitted_model_enters_the_next_window_and_followers_report_to_it() -> Result<()> {
+    let network = Consortium::start()?;
+    for name in ["sides", "late", "extra"] {
+        two_class_package(&network.path("packages"), name)?;
+    }
+    network.publish_package("sides")?;
+    let rows = String::from_iter((0..20).map(|number| format!("r{number},right,0.5,9.5\n")));
+    fs::write(
+        network.path("sides.csv"),
+        format!("record_id,label,x0,x1\n{rows}"),
+    )?;
+    network.create("tills", KEYS)?;
+    let follow = "challenge join tills --dataset sides.csv --follow --epsilon-max 1.5";
+    for company in COMPANIES {
+        ensure!(network.run(company, &format!("{follow} --trust-models"))?.code == Some(2));
+        let joined = network.ask(company, follow)?;
+        ensure!(at(&joined, "/consent/windows_left") == 1, "{joined}");
+    }
+    submit(&network)?;
+    network.board("tills")?;
+
+    let next = network.ask(OPERATOR, "challenge next tills")?;
+    ensure!(at(&next, "/submitted/0/model") == "late@1.0.0", "{next}");
+    let board = network.board("tills-w1")?;
+    ensure!(
+        at(&board, "/models").as_array().map(Vec::len) == Some(2),
+        "{board}"
+    );
+    let reports = audited(network.people.named("acme")?, "report")?;
+    let causes = Vec::from_iter(reports.iter().map(|entry| at(entry, "/cause")));
+    ensure!(json!(causes) == json!(["user", "consent"]), "{reports:?}");
+
+    network.ask(OPERATOR, "challenge next tills")?;
+    let shown = awaited(&network, "acme", "challenge show tills", "/consent/skipped/0")?;
+    ensure!(at(&shown, "/consent/skipped/0/name") == "tills-w2", "{shown}");
+    ensure!(network.charges("acme")? == 2);
+    network.ask("acme", "challenge leave tills")?;
+    ensure!(at(&network.ask("acme", "challenge show tills")?, "/consent").is_null());
+    Ok(())
+}
+
+/// The rule accepts the author's first model and refuses the second, which the operator then refuses too.
+fn submit(network: &Consortium) -> Result<()> {
+    awaited(network, AUTHOR, "challenge show tills", "/id")?;
+    for (name, state) in [("late", "accepted"), ("extra", "refused")] {
+        network.ask(AUTHOR, &format!("publish packages/{name}"))?;
+        let row = network.ask(AUTHOR, &format!("challenge submit tills {name}"))?;
+        ensure!(at(&row, "/state") == state, "{row}");
+    }
+    awaited(network, OPERATOR, "challenge submissions tills", "/submissions/1")?;
+    ensure!(network.run(AUTHOR, "challenge accept tills extra")?.code == Some(1));
+    network.ask(OPERATOR, "challenge refuse tills extra --reason duplicate")?;
+    until("the public refusal", LIMIT, || {
+        let listed = network.ask("acme", "challenge submissions tills")?;
+        Ok((at(&listed, "/submissions/1/reason") == "duplicate").then_some(()))
+    })
+}
