@@ -140,6 +140,10 @@ fn renewal(
     }
     let batch = batch::batch(store, batch)?;
     match batch.phase {
+        // Stolen keys could have signed every transcript.
+        _ if batch.seats.iter().all(|seat| seat.is_displaced) => {
+            deny("the committee's keys are no longer valid")
+        }
         Phase::Released
             if contributor::verified_inclusion(&view.task, &batch, &receipt.report_id, &proof.inclusion)
                 .is_some() =>
