@@ -1,7 +1,7 @@
 //! Tests of field evidence and publishers.
 
 use fieldmark_api::boards::Direction;
-use fieldmark_api::marketplace::{Publisher, score_text};
+use fieldmark_api::marketplace::Publisher;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::payload::Profile;
 use fieldmark_ledger::store::MemoryStore;
@@ -52,8 +52,8 @@ fn evidence_is_the_leaderboards_row_and_leaderboards_stay_separate() {
         .remove(1);
     let score = [first.score.value, first.score.lo, first.score.hi].map(Some);
     assert_eq!(score, [row.field.score, row.field.lo, row.field.hi]);
-    assert!(score_text(&first.score).starts_with("60.0% ["));
-    assert!(score_text(&second.score).starts_with("98.0% ["));
+    assert!(first.score.to_string().starts_with("0.600 ["));
+    assert!(second.score.to_string().starts_with("0.980 ["));
     assert_eq!(
         (first.rank_text().as_str(), first.leaderboard.contributors),
         ("2 of 2", 9)
