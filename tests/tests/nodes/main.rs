@@ -3,6 +3,7 @@
 mod access;
 mod audit;
 mod browser;
+mod entering;
 mod feedback;
 mod gguf_in_use;
 mod health;
@@ -31,6 +32,7 @@ mod search;
 )]
 #[path = "../../../node/eval/providers/tests/faults/server.rs"]
 mod server;
+mod site;
 mod sources;
 mod texts;
 mod torchscript_tokens;

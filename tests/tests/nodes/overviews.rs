@@ -4,6 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use fieldmark_node_core::board::Fixed;
 use fieldmark_tests::{
     COMPANIES, CommandOutput, Consortium, Node, NodeOptions, OPERATOR, Participant, answer,
     two_class_package, until,
@@ -140,11 +141,11 @@ fn field_results_need_trust(buyer: &Participant, board: &Value) -> Result<()> {
     let score = json!({"value": value, "lo": lo, "hi": hi});
     assert_eq!(at(&model, "/results/0/evidence/score")?, &score);
     assert_eq!(at(&model, "/untrusted/count")?, 0);
-    let percent = format!(
-        "{:.1}% [",
-        value.and_then(Value::as_f64).context("no score")? * 100.0
+    let shown = format!(
+        "{} [",
+        serde_json::from_value::<Fixed>(value.context("no score")?.clone())?
     );
-    let expected = ["Leaderboard tickets", "2 contributors", "1 of 1", &percent];
+    let expected = ["Leaderboard tickets", "2 contributors", "1 of 1", &shown];
     mentions(&printed(buyer, "show keywords")?, &expected)?;
     mentions(&printed(buyer, "show --task text-classification")?, &expected)?;
     let first =

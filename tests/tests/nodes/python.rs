@@ -114,6 +114,7 @@ fn every_example_and_the_notebook_work_beside_the_demo() -> Result<()> {
         fs::copy(images, folder.path().join(file))?;
     }
     crate::proofs::of_the_demo(&programs, &folder.path().join("tour"))?;
+    crate::site::of_the_demo(&programs, &folder.path().join("tour"))?;
     pose_another(&programs, folder.path())?;
     let mut python = python(&programs, folder.path(), &packages)?;
     let done = succeed(
