@@ -136,8 +136,7 @@ pub(super) async fn leave(
         state: "left".to_owned(),
         ..OwnContribution::default()
     });
-    "the standing consent has ended; reports that had not been sent were withdrawn at no cost"
-        .clone_into(&mut left.detail);
+    "the standing consent has ended; any unsent report was withdrawn at no cost".clone_into(&mut left.detail);
     Ok(Json(left))
 }
 

@@ -97,7 +97,7 @@ pub(super) fn consent_text(consent: &StandingConsent) -> String {
             "used",
             format!(
                 "ε = {:.3} in {}",
-                consent.epsilon_spent,
+                (consent.epsilon_spent * 1e3).ceil() / 1e3,
                 windows(consent.windows_joined)
             ),
         ),
