@@ -38,13 +38,13 @@ pub(super) fn alerts(board: &Board, disclosures: &Disclosures, setting: &Setting
 pub(super) fn facts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
     html! {
         dl.facts.overview {
-            div { dt { "Data" } (data(board, disclosures)) }
+            div.wide { dt { "Data" } (data(board, disclosures)) }
             div { dt { "Date" } (dates(board, disclosures, setting)) }
             @if let Some(operator) = &board.publication.operator {
                 div { dt { "Operator" } dd { (setting.party(operator)) } (other_challenges(disclosures)) }
             }
             @if board.phase == "released" { div { dt { "Verify" } (verify(board, disclosures, setting)) } }
-            div.join { dt { "Join" } (join(board)) }
+            div.wide { dt { "Join" } (join(board)) }
         }
     }
 }
@@ -59,9 +59,9 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
                 " of " (text::plural(board.contributors, "contributor"))
                 @if let Some(records) = &board.records { ", about " (text::whole_value(records)) " records" }
             }
+            ". Metric: " (score_label(&board.metric)) "."
         }
         dd {
-            "Metric: " (score_label(&board.metric)) ". "
             @if board.eligibility == "open" { "Open to anyone." } @else if !eligible.is_empty() {
                 @if board.eligibility == "list" { "Eligible: " } @else { "Eligible if endorsed by: " }
                 @for (at, party) in named.enumerate() { @if at > 0 { ", " } bdi { (party) } }
