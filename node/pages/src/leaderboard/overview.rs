@@ -1,6 +1,6 @@
 //! The first screen of a leaderboard: on whose data it was measured, when and by whom, and how to check or join it.
 
-use fieldmark_api::boards::{Board, Disclosures, score_label};
+use fieldmark_api::boards::{Board, Disclosures, OtherChallenge, score_label};
 use maud::{Markup, html};
 
 use super::Setting;
@@ -44,7 +44,7 @@ pub(super) fn facts(board: &Board, disclosures: &Disclosures, setting: &Setting<
                 div { dt { "Operator" } dd { (setting.party(operator)) } (other_challenges(disclosures)) }
             }
             @if board.phase == "released" { div { dt { "Verify" } (verify(board, disclosures, setting)) } }
-            div.wide { dt { "Join" } (join(board)) }
+            div.wide { dt { "Join" } (join(board, series_name(board, disclosures, setting))) }
         }
     }
 }
@@ -121,10 +121,22 @@ fn verify(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Ma
     }
 }
 
-fn join(board: &Board) -> Markup {
+/// The name of the series' first window, which `challenge join` resolves to whichever window is open.
+fn series_name<'a>(board: &'a Board, disclosures: &'a Disclosures, setting: &Setting<'a>) -> &'a str {
+    let first = setting.trend.and_then(|trend| trend.windows.first());
+    let is_earlier =
+        |other: &&OtherChallenge| other.in_series && other.opens_at_ms < board.publication.opens_at_ms;
+    match (first, disclosures.other_challenges.iter().find(is_earlier)) {
+        (Some(window), _) => &window.name,
+        (None, Some(other)) => &other.name,
+        (None, None) => &board.name,
+    }
+}
+
+fn join(board: &Board, series: &str) -> Markup {
     // A name alone could resolve to another operator's challenge.
     let reference = match &board.publication.operator {
-        Some(operator) => format!("{}/{}", operator.identity.fingerprint(), board.name),
+        Some(operator) => format!("{}/{series}", operator.identity.fingerprint()),
         None => board.challenge.short(),
     };
     html! {

@@ -160,3 +160,14 @@ fn names_stay_text_in_badges_tables_and_paths() {
     let (path, _) = pages::every_eval_ever(&board, &board.models[0]).unwrap();
     assert!(!path.contains("..") && path.split('/').count() == 5, "{path}");
 }
+
+#[test]
+fn a_later_window_is_joined_by_the_name_of_its_series() {
+    let (board, trend) = (sample::board(), sample::trend());
+    let page = pages::ChallengePage {
+        trend: Some(&trend),
+        ..sample::challenge_page(&board)
+    };
+    let page = pages::challenge(Site::STATIC, &page).into_string();
+    assert!(page.contains("/digits --dataset NAME"), "{page}");
+}
