@@ -3,6 +3,7 @@
 use super::*;
 use crate::adversaries::sends_more::SendsMore;
 use crate::draws::Draws;
+use crate::scenario::Deed;
 
 #[test]
 fn every_leaderboard_counts_all_27_variants_of_an_author() {
@@ -45,6 +46,7 @@ fn with_five_names(change: fn(&mut ChallengeSpec)) -> Board {
     let mut world = World::scripted(2);
     let aliases = ALIASES.map(|at| world.host(at).participant.clone());
     let sybil = SendsMore::sybils(Draws::of(SEED, "names"), &aliases);
+    world.host_mut(COMPANIES[2]).participant.deed = Some(Deed::Sybils);
     world.adversaries.insert(COMPANIES[2], Box::new(sybil));
     let mut spec = world.duel();
     change(&mut spec);
