@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::marketplace::{Endorser, Publisher};
+use fieldmark_api::marketplace::{Endorser, Publisher, fingerprinted};
 use fieldmark_protocol::PublicKey;
 use maud::{Markup, html};
 
@@ -51,6 +51,11 @@ pub(crate) fn byline(publisher: &Publisher) -> Markup {
             }
         }
     }
+}
+
+/// Name and fingerprint as text, without the standing that only the node's owner can use.
+pub(crate) fn neutral_label(publisher: &Publisher) -> String {
+    fingerprinted(publisher.name.as_deref(), &publisher.identity)
 }
 
 /// A linked name with its fingerprint.

@@ -41,7 +41,11 @@ pub fn publisher(site: Site, page: &PublisherOverview) -> Markup {
             (catalogue::entries(&page.models, false))
         }
     };
-    Document::fixed(&publisher.label(), PageHost::Site(site, Section::Models), body)
+    let title = match site.is_static {
+        true => identity::neutral_label(publisher),
+        false => publisher.label(),
+    };
+    Document::fixed(&title, PageHost::Site(site, Section::Models), body)
 }
 
 fn facts(publisher: &Publisher) -> Markup {

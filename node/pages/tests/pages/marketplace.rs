@@ -241,7 +241,7 @@ fn models_of_the_same_name_are_distinguished_on_a_leaderboard() {
     board.models[0].author = Some(page.namesakes[0].identity);
     (board.models[1].author, board.models[1].name) = (Some(page.publisher.identity), name.clone());
     let headline = [
-        format!("{}/{name} leads", page.namesakes[0].fingerprint),
+        format!("{}/{name} has the highest", page.namesakes[0].fingerprint),
         format!(
             "No significant difference from {}/{name}.",
             page.publisher.fingerprint
