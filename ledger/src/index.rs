@@ -10,6 +10,7 @@
 //! | --- | --- | --- |
 //! | `A` author, log | | logs of an author |
 //! | `L` log, seq, id | 1 for a task that no transcript cited | records held outside their chain |
+//! | `l` log, seq, id | | the same for a committee's records, which have their own limit |
 //! | `K` log, seq, id | | records that may stand beyond the end of their log |
 //! | `F` log | seq | the lowest proven fork |
 //! | `P` author, id | | profiles |
@@ -53,6 +54,7 @@ use crate::payload::Body;
 pub(crate) enum Index {
     AuthorLogs = b'A',
     Loose = b'L',
+    LooseResults = b'l',
     MayStand = b'K',
     Fork = b'F',
     Profiles = b'P',

@@ -141,6 +141,8 @@ pub enum LoadError {
     },
     #[error("the proof lacks record number {0} of the operator's log, so it may hide a challenge")]
     Gap(u64),
+    #[error("the proof has several profiles of identity {}, but only the newest belongs in it", .0.fingerprint())]
+    Profiles(PublicKey),
     #[error(transparent)]
     Store(#[from] StoreError),
 }
@@ -160,8 +162,15 @@ pub struct Loaded {
 pub fn load(proof: &Proof) -> Result<Loaded, LoadError> {
     let mut store = MemoryStore::new();
     let mut places = BTreeMap::<(PublicKey, u64), &SignedHeader>::new();
+    let mut profiled = BTreeSet::new();
     for entry in &proof.entries {
         let (header, mut fork) = match entry {
+            // Every view reads all profiles of its author, so their number would multiply the time.
+            Entry::Record(record)
+                if record.header().kind == Kind::Profile && !profiled.insert(record.header().author) =>
+            {
+                return Err(LoadError::Profiles(record.header().author));
+            }
             Entry::Record(record) => {
                 store.commit(&log::ingest::held(record))?;
                 (Some(record.signed_header()), None)

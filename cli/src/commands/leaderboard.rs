@@ -403,7 +403,14 @@ fn models_text(found: &BoardWithSpeed) -> String {
 pub(super) fn board_text(found: &BoardWithSpeed, disclosures: &Disclosures) -> String {
     let board = &found.board;
     let (name, scenario) = (text::plain(&board.name), text::plain(&board.scenario));
-    let mut lines = vec![format!("{name}: {scenario}"), String::new()];
+    let mut lines = vec![
+        if scenario.is_empty() {
+            name
+        } else {
+            format!("{name}: {scenario}")
+        },
+        String::new(),
+    ];
     lines.extend(
         board
             .warnings()

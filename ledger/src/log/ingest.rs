@@ -105,8 +105,10 @@ fn conflict(store: &dyn Read, new: &Record) -> Result<Option<Ingest>, StoreError
     let (header, id) = (new.header(), new.id());
     let mut others: Vec<RecordId> = at(store, &header.log, header.seq)?.into_iter().collect();
     let place: [&[u8]; 2] = [header.log.as_bytes(), &header.seq.to_be_bytes()];
-    for hit in index::hits(store, Index::Loose, &place, 2)? {
-        others.push(hit.id()?);
+    for index in [Index::Loose, Index::LooseResults] {
+        for hit in index::hits(store, index, &place, 2)? {
+            others.push(hit.id()?);
+        }
     }
     others.retain(|other| *other != id);
     let Some(other) = others.first() else {
@@ -229,7 +231,13 @@ pub(crate) fn held(record: &Record) -> Batch {
 
 fn loose_key(record: &Record) -> Vec<u8> {
     let header = record.header();
-    Index::Loose.key(&[
+    let is_of_result = index::is_of_result(header.kind);
+    let index = if is_of_result {
+        Index::LooseResults
+    } else {
+        Index::Loose
+    };
+    index.key(&[
         header.log.as_bytes(),
         &header.seq.to_be_bytes(),
         record.id().as_bytes(),

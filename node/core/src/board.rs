@@ -427,6 +427,12 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
                 .to_owned(),
         );
     }
+    if inputs.task.author != inputs.challenge.author {
+        let operator = inputs.task.author.fingerprint();
+        notices.push(format!(
+            "This challenge only renames a task that another operator, {operator}, signed."
+        ));
+    }
     if inputs.task.author_equivocated || inputs.challenge.author_equivocated {
         notices.push(
             "The operator's log forked after this challenge: the operator equivocated \

@@ -4,7 +4,7 @@
 //! result trusted after a revocation, so none is signed afterwards. The node key signs, because several nodes of one identity
 //! would otherwise fork its log.
 
-use fieldmark_ledger::batch::Phase;
+use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::board as ledger_board;
 use fieldmark_ledger::payload::Body;
 use fieldmark_ledger::tasks::{self, ChallengeView};
@@ -27,19 +27,27 @@ pub(crate) fn start(ctx: &mut Context<'_>) -> Result<(), StoreError> {
 
 /// Looks at a new record that may complete a result.
 pub(crate) fn stored(ctx: &mut Context<'_>, record: &Record) -> Result<(), StoreError> {
-    if !matches!(
-        record.header().kind,
-        Kind::Transcript | Kind::AggregateShare | Kind::Task | Kind::Challenge
-    ) {
+    let header = record.header();
+    let task = match header.kind {
+        Kind::Challenge => {
+            return tasks::challenge(&ctx.view, &record.id())?
+                .map_or(Ok(()), |challenge| if_asked(ctx, &challenge));
+        }
+        Kind::Task => Some(record.id()),
+        Kind::AggregateShare => Body::of(record)
+            .and_then(|body| body.batch())
+            .map(|batch| batch.task),
+        _ => None,
+    };
+    let Some(view) = task.map(|id| tasks::task(&ctx.view, &id)).transpose()?.flatten() else {
+        return Ok(());
+    };
+    // Anyone can sign challenges and shares that cite a task, so its challenges are read only for a record of the result itself.
+    let batch = batch::batch(&ctx.view, view.batch())?;
+    if batch.phase != Phase::Released || view.id != record.id() && !batch.records().contains(&record.id()) {
         return Ok(());
     }
-    let task = match Body::of(record) {
-        Some(Body::Challenge(challenge)) => challenge.task,
-        body => body
-            .and_then(|body| body.batch())
-            .map_or(record.id(), |batch| batch.task),
-    };
-    tasks::challenges_of(&ctx.view, &task)?
+    tasks::challenges_of(&ctx.view, &view.id)?
         .iter()
         .try_for_each(|challenge| if_asked(ctx, challenge))
 }

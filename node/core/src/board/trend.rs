@@ -162,18 +162,19 @@ pub fn trend(
     let newest = found.last().map(|window| &window.task.task);
     let pooled = newest.map(|task| cache.pooled(task)).unwrap_or_default();
     let mut models = Vec::new();
-    for release in releases(&found) {
-        let own = newest.and_then(|task| task.statistics.models().iter().position(|id| *id == release));
-        let external = found
-            .iter()
-            .find_map(|window| window.task.task.statistics.external(&release));
+    for (release, entries) in releases(&found) {
+        let own = entries.last().filter(|(window, _)| window + 1 == found.len());
+        let first = entries.first().and_then(|(window, _)| found.get(*window));
+        let external = first.and_then(|window| window.task.task.statistics.external(&release));
         let name = catalogue::release(store, &release)?.map(|view| view.label());
         let name = name.or_else(|| external.map(|model| model.title()));
+        let scored = |&(window, at): &(usize, usize)| Some((window, scores.get(window)?.as_ref()?, at));
+        let places: Vec<Place<'_>> = entries.iter().filter_map(scored).collect();
         models.push(ModelTrend {
             name: name.unwrap_or_else(|| release.short()),
-            points: points(&found, &scores, &release),
-            changes: changes(&found, &scores, &release),
-            pooled: own.and_then(|at| pooled.get(at).cloned()),
+            points: points(&found, &places),
+            changes: changes(&places),
+            pooled: own.and_then(|(_, at)| pooled.get(*at).cloned()),
             release,
         });
     }
@@ -198,37 +199,30 @@ fn shown(window: &Window, batch: &BatchView, scores: Option<&WindowScores>, trus
     }
 }
 
-/// All releases: those of the newest window in its order, then those that earlier ones had besides.
-fn releases(windows: &[Window]) -> Vec<RecordId> {
-    let mut found = Vec::new();
-    for release in windows
-        .iter()
-        .rev()
-        .flat_map(|window| window.task.task.statistics.models())
-    {
-        if !found.contains(&release) {
-            found.push(release);
+/// All releases, those of the newest window first, each with its windows and its column in them.
+fn releases(windows: &[Window]) -> Vec<(RecordId, Vec<(usize, usize)>)> {
+    let (mut order, mut entries) = (Vec::new(), BTreeMap::<RecordId, Vec<_>>::new());
+    for (index, window) in windows.iter().enumerate().rev() {
+        for (at, release) in window.task.task.statistics.models().into_iter().enumerate() {
+            let own = entries.entry(release).or_default();
+            order.extend(own.is_empty().then_some(release));
+            own.push((index, at));
         }
     }
-    found
+    let oldest_first = |release| {
+        (
+            release,
+            entries.remove(&release).into_iter().flatten().rev().collect(),
+        )
+    };
+    order.into_iter().map(oldest_first).collect()
 }
 
-/// Windows with scores of a release: index, scores, and its place in them.
-fn places<'a>(
-    windows: &'a [Window],
-    scores: &'a [Option<WindowScores>],
-    release: &'a RecordId,
-) -> impl Iterator<Item = (usize, &'a WindowScores, usize)> {
-    let all = windows.iter().zip(scores).enumerate();
-    all.filter_map(move |(index, (window, scores))| {
-        let entered = window.task.task.statistics.models();
-        let at = entered.iter().position(|id| id == release)?;
-        Some((index, scores.as_ref()?, at))
-    })
-}
+/// A window with scores of a release: its index, its scores, and the release's column.
+type Place<'a> = (usize, &'a WindowScores, usize);
 
-fn points(windows: &[Window], scores: &[Option<WindowScores>], release: &RecordId) -> Vec<Point> {
-    let point = |(window, scores, at): (usize, &WindowScores, usize)| {
+fn points(windows: &[Window], places: &[Place<'_>]) -> Vec<Point> {
+    let point = |&(window, scores, at): &Place<'_>| {
         let rank = scores.ranks.get(at)?;
         let names = windows.get(window)?.task.task.statistics.slices.iter().cloned();
         Some(Point {
@@ -238,11 +232,13 @@ fn points(windows: &[Window], scores: &[Option<WindowScores>], release: &RecordI
             rank: [rank.best, rank.worst],
         })
     };
-    places(windows, scores, release).filter_map(point).collect()
+    places.iter().filter_map(point).collect()
 }
 
-fn changes(windows: &[Window], scores: &[Option<WindowScores>], release: &RecordId) -> Vec<Change> {
-    let shown: Vec<_> = places(windows, scores, release)
+fn changes(places: &[Place<'_>]) -> Vec<Change> {
+    let shown: Vec<_> = places
+        .iter()
+        .copied()
         .filter(|(_, scores, at)| {
             scores
                 .fields

@@ -35,6 +35,10 @@ pub enum VerifyError {
     Load(#[from] LoadError),
     #[error("the proof lacks valid records of its challenge or task")]
     Incomplete,
+    #[error(
+        "the challenge uses a task that another identity signed, so its signer is not the operator of this result"
+    )]
+    Borrowed,
     #[error("the proof lacks the record of release {}", .0.short())]
     NoRelease(RecordId),
     #[error("the proof has no window '{0}' in its series")]
@@ -65,6 +69,9 @@ pub fn verify(bytes: &[u8], required: &Requirements) -> Result<Verification, Ver
     let Loaded { store, operator_log } = proof::load(&proof)?;
     let id = window(&store, &proof.challenge, required.window.as_deref())?;
     let inputs = ledger_board::gather(&store, &id)?.ok_or(VerifyError::Incomplete)?;
+    if inputs.task.author != inputs.challenge.author {
+        return Err(VerifyError::Borrowed);
+    }
     if let Some(missing) = inputs.missing.first() {
         return Err(VerifyError::NoRelease(*missing));
     }
@@ -78,7 +85,13 @@ pub fn verify(bytes: &[u8], required: &Requirements) -> Result<Verification, Ver
     let witnesses: Vec<Party> = witnesses.map(|witness| witness.party.clone()).collect();
     let is_series = series::windows(&store, &id)?.len() > 1;
     let trend = is_series.then(|| trend(&store, &id, &policy, &mut TrendCache::default()));
-    let unmet = unmet(&board, witnesses.len(), required);
+    let mut unmet = unmet(&board, witnesses.len(), required);
+    let dissenters = disclosures
+        .witnesses
+        .iter()
+        .filter(|witness| witness.disagrees && policy.aggregators.contains(&witness.party.identity));
+    unmet.extend(dissenters.map(|witness| format!("{} cosigned a different result", witness.party)));
+    let covered = listed_up_to(&store, &operator_log, &inputs.challenge.author)?;
     let forks = proof
         .entries
         .iter()
@@ -88,13 +101,29 @@ pub fn verify(bytes: &[u8], required: &Requirements) -> Result<Verification, Ver
         unmet,
         signatures: proof.entries.len() + forks.count(),
         operator_records: operator_log.len(),
-        proved: proved(&board, &witnesses, operator_log.len()),
+        proved: proved(&board, &witnesses, covered),
         not_proved: not_proved(required),
         witnesses,
         board,
         disclosures,
         trend: trend.transpose()?,
     })
+}
+
+/// How many records at the start of the operator's log have no challenge whose task is missing from the proof.
+fn listed_up_to(
+    store: &dyn Read,
+    operator_log: &[RecordId],
+    operator: &PublicKey,
+) -> Result<usize, StoreError> {
+    for (position, id) in operator_log.iter().enumerate() {
+        if let Some(view) = tasks::challenge(store, id)?
+            && tasks::task(store, &view.challenge.task)?.is_none_or(|task| task.author != *operator)
+        {
+            return Ok(position);
+        }
+    }
+    Ok(operator_log.len())
 }
 
 /// The window that the reader asked for.
@@ -160,6 +189,9 @@ fn unmet(board: &Board, witnesses: usize, required: &Requirements) -> Vec<String
             board.phase
         ));
     }
+    if board.phase == "released" && board.records.is_none() {
+        unmet.push("the shares do not fit the task, so they give no scores".to_owned());
+    }
     if board.committee.iter().any(|seat| !seat.trusted) {
         unmet.push(format!(
             "--trust does not name every aggregator: {}",
@@ -191,7 +223,7 @@ fn proved(board: &Board, witnesses: &[Party], operator_records: usize) -> Vec<St
     let mut proved = vec![format!(
         "The operator {operator} signed the challenge: its models, committee and privacy parameters."
     )];
-    if board.phase == "released" {
+    if board.records.is_some() {
         proved.push(format!(
             "The aggregators {} each signed the same {} reports, a commitment, and a share that opens it.",
             aggregators(board, false),
@@ -217,7 +249,7 @@ fn not_proved(required: &Requirements) -> Vec<String> {
     let mut limits = vec![
         "That the contributors' labels were true, or that they ran the models as stated.",
         "That the aggregators were honest: any one of them can change a score without being detected.",
-        "That nothing was signed later or with other keys, such as further challenges, revocations or cosignatures.",
+        "That nothing else was signed: later challenges, revocations, cosignatures, or other shares by an aggregator.",
     ];
     if required.trust.is_empty() {
         limits.push("Who is behind these keys: anyone can choose any name. Pass the fingerprints that you know to --trust.");
@@ -266,6 +298,24 @@ mod tests {
         )
         .unwrap();
         assert_eq!(later.board, board(store, &second, &policy).unwrap());
+    }
+
+    #[test]
+    fn a_strangers_challenge_cannot_borrow_a_result() {
+        let (mut field, [first, _], _) = series();
+        let payload = tasks::challenge(&field.store, &first)
+            .unwrap()
+            .unwrap()
+            .challenge
+            .encode();
+        let borrowed = field
+            .ada
+            .say(&mut field.store, fieldmark_protocol::Kind::Challenge, payload);
+        let bytes = proof(&field.store, &borrowed, &field.policy()).unwrap();
+        assert!(matches!(
+            verify(&bytes, &Requirements::default()),
+            Err(VerifyError::Borrowed)
+        ));
     }
 
     #[test]

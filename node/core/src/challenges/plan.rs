@@ -260,9 +260,11 @@ impl Draft<'_> {
         let enough = |hundredths: u32| {
             let mut spec = self.0.clone();
             spec.epsilon = f64::from(hundredths) / 100.0;
-            Ok(is_separable(
-                &Draft(&spec).rehearsed(sites, options)?.expect_more(1.0, 1.0)?,
-            ))
+            match Draft(&spec).rehearsed(sites, options) {
+                // No noise can be calibrated for so small an ε.
+                Err(SpecError::Privacy(_)) => Ok(false),
+                rehearsed => Ok(is_separable(&rehearsed?.expect_more(1.0, 1.0)?)),
+            }
         };
         let most = u32::try_from(EPSILON_MICRO.1 / 10_000).unwrap_or(u32::MAX);
         Ok(least(most, enough)?.map(|hundredths| f64::from(hundredths) / 100.0))

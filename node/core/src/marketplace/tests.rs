@@ -147,7 +147,7 @@ fn a_series_gives_each_release_its_latest_window_and_a_history() {
 }
 
 #[test]
-fn a_voided_window_is_dropped_with_or_without_cached_scores() {
+fn a_window_with_a_wrong_aggregate_is_kept_with_or_without_cached_scores() {
     let mut field = Field::new();
     let [a] = releases(&mut field);
     let first = field.challenge("w0", &[a], &SLICES, &[&[90, 80]]);
@@ -156,8 +156,9 @@ fn a_voided_window_is_dropped_with_or_without_cached_scores() {
     let before = Evidence::new(&field.store, &reader, None).unwrap();
     field.contradict(second);
     let after = Evidence::new(&field.store, &reader, Some(&before)).unwrap();
-    assert_eq!(Vec::from_iter(after.rankings()), [(first, vec![(1, a)])]);
-    assert_eq!(after, Evidence::new(&field.store, &reader, None).unwrap());
+    assert_eq!(Vec::from_iter(after.rankings()), [(second, vec![(1, a)])]);
+    let anew = Evidence::new(&field.store, &reader, None).unwrap();
+    assert!(after.rankings().eq(anew.rankings()));
 }
 
 /// An identity whose profile arrives at this time.
