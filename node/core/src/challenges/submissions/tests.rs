@@ -5,7 +5,7 @@ use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::SecretKey;
 use fieldmark_protocol::challenge::{Challenge, Slice};
-use fieldmark_protocol::release::Release;
+use fieldmark_protocol::release::{Access, Release};
 use fieldmark_protocol::task::{Eligibility, RELEASES_MAX, Task};
 
 use super::*;
@@ -161,14 +161,11 @@ fn the_rule_leaves_models_that_contributors_might_refuse_to_the_operator() {
         runtime: "python".into(),
         ..model("code")
     };
-    let unsupported = Release {
-        runtime: "mlx".into(),
-        ..model("other")
-    };
+    let restricted = model("closed").with_access(Access::Request, Vec::new());
     let labelled = model("birds").with_labels(&["owl", "tit"]);
     for (release, why) in [
         (python, "code"),
-        (unsupported, "private tasks"),
+        (restricted, "restricted"),
         (labelled, "no entered model"),
     ] {
         let release = operator.receive(42, &release);
