@@ -49,7 +49,9 @@ pub(crate) fn summary(evidence: &FieldEvidence, is_under_heading: bool) -> Marku
                 p.meta { "Worst slice: " bdi { (worst.name) } " " span.nobreak { (text::cell(&cell(&worst.score))) } }
             }
             @if let Some(origin) = &evidence.origin { p.meta { (origin) } }
-            @if !is_under_heading { p.meta { (basis(board)) " · by " bdi { (by_host(board.operator.label(), identity::neutral_label(&board.operator))) } } }
+            @if !is_under_heading {
+                p.meta { (basis(board)) " · by " bdi { (by_host(board.operator.label(), identity::neutral_label(&board.operator))) } }
+            }
         }
     }
 }
