@@ -144,7 +144,7 @@ impl Proof {
 fn field(rest: &mut &[u8]) -> Result<Vec<u8>, String> {
     let field = rest.split_first_chunk::<2>();
     let field = field.and_then(|(length, after)| after.split_at_checked(u16::from_be_bytes(*length).into()));
-    let (field, after) = field.ok_or("the file ends inside it")?;
+    let (field, after) = field.ok_or("the file ends inside it, so it is truncated or damaged")?;
     *rest = after;
     Ok(field.to_vec())
 }

@@ -77,7 +77,7 @@ pub(crate) struct Verify {
     pub(crate) witnesses: usize,
     /// Trusted identity, by key or fingerprint (repeatable)
     ///
-    /// Every aggregator must then be trusted, and only trusted witnesses count.
+    /// The operator and every aggregator must then be trusted, and only trusted witnesses count.
     #[arg(long, value_name = "ID")]
     pub(crate) trust: Vec<String>,
     /// Verify another window of the proof's series

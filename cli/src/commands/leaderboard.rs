@@ -69,6 +69,13 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         Some(BoardFormat::Disclosures) => "disclosures",
         Some(format @ (BoardFormat::Markdown | BoardFormat::Badge | BoardFormat::EveryEvalEver)) => {
             let board = Answer::<Board>::parse(&board)?;
+            let disclosures = fetch(&client, &format!("{challenge}/disclosures"), policy.as_ref())?;
+            if let Some(latest) = &Answer::<Disclosures>::parse(&disclosures)?.latest {
+                out.note(&format!(
+                    "this series has a later result, {}; export it with --latest",
+                    text::plain(&latest.name)
+                ));
+            }
             return super::site::export(format, &board, args.model.as_deref(), args.out.as_deref(), out);
         }
         // The node's own bytes, which are the same on every node with the same records.
@@ -490,7 +497,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
             if board.separable { "yes" } else { "no" }.to_owned(),
         ),
         ("max. score shift by one contributor", number(board.influence)),
-        ("ledger checkpoint hash", board.checkpoint.to_string()),
+        ("checkpoint (records and policy)", board.checkpoint.to_string()),
     ])
 }
 

@@ -7,7 +7,7 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Response};
 use fieldmark_api::boards::{BoardWithSpeed, Disclosures, Provenance, Weighting};
-use fieldmark_ledger::{catalogue, tasks};
+use fieldmark_ledger::{catalogue, series, tasks};
 use fieldmark_node_core::blobs::provenance::is_provider;
 use fieldmark_node_core::board::{self, Board};
 use fieldmark_node_core::io::Command;
@@ -138,14 +138,23 @@ board_file!(
     "The signed records from which the leaderboard follows, for `fieldmark verify`"
 );
 
-/// Recomputes a challenge's leaderboard and cosigns it. Returns the disclosures, which then list this identity as a witness.
+/// Recomputes a challenge's leaderboard and cosigns it. A series' name means its latest result.
+///
+/// Returns the disclosures, which then list this identity as a witness.
 #[utoipa::path(post, path = "/challenges/{reference}/cosign", responses((status = OK, body = Disclosures), Failure))]
 pub(super) async fn cosign(
     State(handle): State<NodeHandle>,
     Path(reference): Path<String>,
 ) -> Result<Json<Disclosures>, Failure> {
     let challenge = super::read(&handle, move |store| {
-        Ok(tasks::resolve_challenge(store, &reference)?)
+        let id = tasks::resolve_challenge(store, &reference)?;
+        let first = series::windows(store, &id)?
+            .into_iter()
+            .next()
+            .map(|window| window.challenge);
+        let is_series =
+            first.is_some_and(|first| reference.rsplit('/').next() == Some(&first.challenge.name));
+        Ok(if is_series { board::latest(store, &id)? } else { id })
     })
     .await?;
     handle.command(Command::Cosign { challenge }).await?;

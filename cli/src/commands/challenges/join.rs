@@ -44,6 +44,9 @@ pub(super) struct Joining<'a> {
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
     let named = dataset::find(&joining.client, args, out)?;
+    if args.dry_run && args.follow {
+        out.note("this previews one window; --follow would also join the later ones, up to a total ε of --epsilon-max");
+    }
     if args.dry_run {
         return preview::preview(&joining, &named);
     }

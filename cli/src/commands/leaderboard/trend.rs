@@ -37,8 +37,8 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
         .collect();
     let mut lines = vec![text::table(&header, &rows), String::new()];
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
-    if windows.len() < 2 {
-        lines.push("a trend needs at least two windows".to_owned());
+    if windows.iter().filter(|window| window.phase == "released").count() < 2 {
+        lines.push("a trend needs at least two windows with a result".to_owned());
     } else if changes().all(|change| change.direction == Direction::Unclear) {
         lines.push("no significant change between consecutive windows".to_owned());
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_api::boards::{Board, Party, Verification};
+use fieldmark_api::boards::{Board, Disclosures, Party, Verification};
 use fieldmark_ledger::board::{self as ledger_board, BoardInputs};
 use fieldmark_ledger::catalogue::ResolveError;
 use fieldmark_ledger::proof::{self, LoadError, Loaded};
@@ -19,7 +19,7 @@ use super::{BoardError, TrendCache, board, disclosures, trend};
 pub struct Requirements {
     /// Fewest independent witnesses.
     pub witnesses: usize,
-    /// Keys or fingerprints. If there are any, they must include every aggregator, and only they count as witnesses.
+    /// Keys or fingerprints. If there are any, they must include the operator and every aggregator, and only they count as witnesses.
     pub trust: Vec<String>,
     /// The name or id of another window of the proof's series.
     pub window: Option<String>,
@@ -85,7 +85,14 @@ pub fn verify(bytes: &[u8], required: &Requirements) -> Result<Verification, Ver
     let witnesses: Vec<Party> = witnesses.map(|witness| witness.party.clone()).collect();
     let is_series = series::windows(&store, &id)?.len() > 1;
     let trend = is_series.then(|| trend(&store, &id, &policy, &mut TrendCache::default()));
-    let mut unmet = unmet(&board, witnesses.len(), required);
+    let mut unmet = unmet(&board, &disclosures, witnesses.len(), required);
+    // The operator decides who may contribute, so a stranger with an honest committee can still make up a result.
+    if !counts(&inputs.challenge.author) {
+        unmet.push(format!(
+            "--trust does not name the operator, {}",
+            listed(board.publication.operator.iter().cloned())
+        ));
+    }
     let dissenters = disclosures
         .witnesses
         .iter()
@@ -181,7 +188,7 @@ fn aggregators(board: &Board, only_strangers: bool) -> String {
     }))
 }
 
-fn unmet(board: &Board, witnesses: usize, required: &Requirements) -> Vec<String> {
+fn unmet(board: &Board, disclosures: &Disclosures, witnesses: usize, required: &Requirements) -> Vec<String> {
     let mut unmet = Vec::new();
     if board.phase != "released" {
         unmet.push(format!(
@@ -214,6 +221,11 @@ fn unmet(board: &Board, witnesses: usize, required: &Requirements) -> Vec<String
             "--witnesses {}: the proof has {witnesses} independent witnesses{whose} that confirm the result and the operator's log",
             required.witnesses
         ));
+        let silent = disclosures
+            .witnesses
+            .iter()
+            .filter(|witness| !witness.cosigned && !witness.disagrees);
+        unmet.extend(silent.map(|witness| format!("{} was asked to cosign, but has not", witness.party)));
     }
     unmet
 }
@@ -320,7 +332,7 @@ mod tests {
 
     #[test]
     fn the_readers_requirements_are_checked() {
-        let (field, _, bytes) = series();
+        let (field, [first, _], bytes) = series();
         let unmet = |witnesses, trust: &[String]| {
             let required = Requirements {
                 witnesses,
@@ -330,7 +342,16 @@ mod tests {
             verify(&bytes, &required).map(|found| found.unmet.join("; "))
         };
         let committee = Vec::from_iter(field.policy().aggregators.iter().map(PublicKey::fingerprint));
-        assert_eq!(unmet(0, &committee).unwrap(), "");
+        let operator = tasks::challenge(&field.store, &first).unwrap().unwrap().author;
+        assert_eq!(
+            unmet(0, &[committee.clone(), vec![operator.to_string()]].concat()).unwrap(),
+            ""
+        );
+        assert!(
+            unmet(0, &committee)
+                .unwrap()
+                .contains("does not name the operator")
+        );
         assert!(unmet(0, &committee[..1]).unwrap().contains(&committee[1]));
         assert!(unmet(1, &[]).unwrap().contains("has 0 independent witnesses"));
         assert!(matches!(
