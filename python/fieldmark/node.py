@@ -472,8 +472,8 @@ class Node:
     def verify(self, file: StrPath, *, witnesses: int = 0, trust: str | Sequence[str] = (), window: str | None = None) -> Row:
         """Checks every signature of a proof and recomputes its leaderboard, without a node or a network.
 
-        `witnesses` is the fewest independent witnesses to accept. `trust` lists keys or fingerprints: it must include the operator
-        and every aggregator, and only those identities count as witnesses. `window` selects another window of the series.
+        `witnesses` is the fewest independent witnesses to accept. `trust` lists keys or fingerprints: it must include the
+        operator and every aggregator, and only those count as witnesses. `window` selects another window of the series.
         Returns the JSON of `fieldmark verify`, with the scores as a table in `leaderboard`. Raises `FieldmarkError` with the
         code `invalid` if the proof is not valid, and `refused` if it does not meet the requirements.
 
