@@ -7,7 +7,8 @@ use fieldmark_api::boards::{BoardWithSpeed, Disclosures, Verification};
 use fieldmark_node_core::board::{self, Requirements, VerifyError};
 use fieldmark_protocol::proof::BYTES_MAX;
 
-use super::leaderboard::{board_text, distinguished, distinguished_trend, trend::trend_text};
+use super::leaderboard::table::{board_text, distinguished};
+use super::leaderboard::trend::{distinguished_trend, trend_text};
 use crate::args::Global;
 use crate::args::leaderboard::Verify;
 use crate::client::{Client, encoded};

@@ -10,6 +10,23 @@ use crate::text;
 /// Newest windows that a terminal has room for.
 const SHOWN_MAX: usize = 6;
 
+/// The trend with its release id after each name that occurs twice.
+pub(in crate::commands) fn distinguished_trend(found: &Trend) -> Trend {
+    let mut shown = found.clone();
+    for model in &mut shown.models {
+        if found
+            .models
+            .iter()
+            .filter(|other| other.name == model.name)
+            .count()
+            > 1
+        {
+            model.name = format!("{} ({})", model.name, model.release.short());
+        }
+    }
+    shown
+}
+
 /// How to see the other windows of a series; nothing if none has a result.
 pub(super) fn other_windows(disclosures: &Disclosures) -> Option<String> {
     if let Some(latest) = &disclosures.latest {
@@ -89,7 +106,7 @@ fn rows(model: &ModelTrend, windows: Range<usize>) -> Vec<Vec<String>> {
     if slices.len() > 1 {
         let of = |slice: &String, window| {
             let point = model.points.iter().find(|point| point.window == window)?;
-            Some(super::number(point.slices.get(slice)?.score))
+            Some(super::table::number(point.slices.get(slice)?.score))
         };
         rows.extend(slices.into_iter().map(|slice| {
             row(format!("  {slice}"), &|window| {

@@ -1,6 +1,6 @@
 //! Standing consent: which windows are joined, and what counts towards the limit.
 
-use fieldmark_api::challenges::NextWindow;
+use fieldmark_api::challenges::{Mode, NextWindow};
 use fieldmark_fl::schema::Schema;
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::machine::Store as _;
@@ -9,8 +9,9 @@ use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::Eligibility;
 
 use super::*;
+use crate::audit::Cause;
 use crate::compute::{Job, JobResult};
-use crate::io::{Command, Dataset, DatasetSketch, Input, Output, SourceBudget};
+use crate::io::{Command, CommandError, Dataset, DatasetSketch, Event, Input, Output, Reply, SourceBudget};
 use crate::lone_node::{Node, committee};
 use crate::{audit, challenges, mend};
 

@@ -1,0 +1,435 @@
+//! A leaderboard as text: the headline, its tables, and the facts and notices below them.
+
+use fieldmark_api::boards::{
+    Board, BoardWithSpeed, Cell, Disclosures, Estimate, Fixed, MetricCell, ModelRow, Without,
+};
+
+use super::speed;
+use crate::text;
+
+/// The leaderboard with its author's fingerprint before each model whose name another author's model on it has too.
+pub(in crate::commands) fn distinguished(found: &BoardWithSpeed) -> BoardWithSpeed {
+    let mut shown = found.clone();
+    let name = |model: &ModelRow| model.name.split('@').next().map(str::to_owned);
+    for model in &mut shown.board.models {
+        let is_namesake = |other: &ModelRow| other.author != model.author && name(other) == name(model);
+        if let Some(author) = model
+            .author
+            .filter(|_| found.board.models.iter().any(is_namesake))
+        {
+            model.name = format!("{}/{}", author.fingerprint(), model.name);
+        }
+    }
+    shown
+}
+
+/// A table of the overall metrics by model; nothing where there are scores alone.
+fn metrics_text(board: &Board) -> Option<String> {
+    let is_overall = |cell: &&MetricCell| cell.applies_to(board) && cell.is_overall(&board.clean_slice);
+    let named = |cell: &MetricCell| match &cell.slice {
+        Some(slice) => format!("{} {slice}", cell.label),
+        None => cell.label.clone(),
+    };
+    let cells = || board.models.iter().flat_map(|model| &model.metrics);
+    let mut names: Vec<String> = Vec::new();
+    for name in cells().filter(is_overall).map(named) {
+        if !names.contains(&name) {
+            names.push(name);
+        }
+    }
+    if names.is_empty() {
+        return None;
+    }
+    let row = |model: &ModelRow| {
+        let value = |name: &String| {
+            let mut overall = model.metrics.iter().filter(is_overall);
+            metric(overall.find(|cell| named(cell) == *name))
+        };
+        std::iter::once(model.name.clone())
+            .chain(names.iter().map(value))
+            .collect()
+    };
+    let rows: Vec<Vec<String>> = board.models.iter().map(row).collect();
+    let header: Vec<&str> = std::iter::once("model")
+        .chain(names.iter().map(String::as_str))
+        .collect();
+    let more = if cells().any(|cell| cell.slice.is_some()) {
+        "\n(by slice and class: --format csv or --json)"
+    } else {
+        ""
+    };
+    Some(text::table(&header, &rows) + more)
+}
+
+fn metric(cell: Option<&MetricCell>) -> String {
+    // The first model has none that compares with it.
+    let Some(cell) = cell else {
+        return "–".to_owned();
+    };
+    match (cell.value, cell.lo, cell.hi, &cell.reason) {
+        (Some(value), Some(lo), Some(hi), _) => Estimate { value, lo, hi }.to_string(),
+        (.., Some(reason)) => format!("not estimable: {reason}"),
+        _ => "not estimable".to_owned(),
+    }
+}
+
+/// Releases beside those that they were made from; nothing where no parent is on the board.
+fn parents_text(board: &Board) -> Option<String> {
+    let row = |model: &ModelRow| {
+        let against = model.against_parent.as_ref()?;
+        let difference = format!("{:+}", against.difference);
+        Some(vec![model.name.clone(), against.name.clone(), difference])
+    };
+    let rows: Vec<Vec<String>> = board.models.iter().filter_map(row).collect();
+    (!rows.is_empty()).then(|| text::table(&["model", "parent", "difference"], &rows))
+}
+
+/// Field scores and ranks without each of the replicate groups; nothing where there are none.
+fn groups_text(board: &Board) -> Option<String> {
+    let groups = board.replicate_groups.as_ref()?.groups;
+    let row = |model: &ModelRow| {
+        let without = model.without_groups.as_ref()?;
+        let left = |left: &Without| format!("{} (rank {})", number(left.score), ranks(left.rank));
+        let range = without.field.map_or_else(
+            || "–".to_owned(),
+            |range| format!("{}–{}", range.lowest, range.highest),
+        );
+        let mut cells = vec![model.name.clone()];
+        cells.extend(without.without.iter().map(left));
+        cells.extend([range, text::yes(without.rank_changes).to_owned()]);
+        Some(cells)
+    };
+    let rows: Vec<Vec<String>> = board.models.iter().filter_map(row).collect();
+    if rows.is_empty() {
+        return Some(format!("{groups} replicate groups"));
+    }
+    let without: Vec<String> = (1..=groups)
+        .map(|group| format!("without group {group}"))
+        .collect();
+    let header: Vec<&str> = std::iter::once("model")
+        .chain(without.iter().map(String::as_str))
+        .chain(["range", "rank changes"])
+        .collect();
+    Some(text::table(&header, &rows))
+}
+
+/// A row for each model: ranks, scores, and how fast it is here.
+fn models_text(found: &BoardWithSpeed) -> String {
+    let board = &found.board;
+    let has_strengths = board.strengths.is_some();
+    let is_timed = found.speed.as_ref().is_some_and(|speeds| !speeds.is_empty());
+    let header: Vec<&str> = ["rank", "model", "field score", "95% CI", "worst slice [95% CI]"]
+        .into_iter()
+        .chain(board.slices.iter().map(String::as_str))
+        .chain(has_strengths.then_some("strength"))
+        .chain(["local p50", "local energy"].into_iter().filter(|_| is_timed))
+        .collect();
+    let full = |model: &ModelRow| {
+        let mut cells = row(model, &board.slices);
+        // Before a release, and without one, every rank is possible, which reads like a result.
+        if let Some(rank) = cells.first_mut().filter(|_| board.phase != "released") {
+            "–".clone_into(rank);
+        }
+        cells.extend(has_strengths.then(|| strength(model)));
+        let timed = found.speed.iter().flatten();
+        let timed = timed.into_iter().find(|speed| speed.release == model.release);
+        cells.extend(speed::cells(timed).into_iter().filter(|_| is_timed));
+        cells
+    };
+    let rows: Vec<Vec<String>> = board.models.iter().map(full).collect();
+    text::table(&header, &rows)
+}
+
+pub(in crate::commands) fn board_text(found: &BoardWithSpeed, disclosures: &Disclosures) -> String {
+    let board = &found.board;
+    let (name, scenario) = (text::plain(&board.name), text::plain(&board.scenario));
+    let mut lines = vec![
+        if scenario.is_empty() {
+            name
+        } else {
+            format!("{name}: {scenario}")
+        },
+        String::new(),
+    ];
+    lines.extend(
+        board
+            .warnings()
+            .iter()
+            .map(|warning| format!("Warning: {warning}\n")),
+    );
+    lines.extend(
+        board
+            .headline()
+            .map(|headline| format!("{}\n", text::plain(&headline))),
+    );
+    lines.push(models_text(found));
+    lines.push(String::new());
+    if let Some(metrics) = metrics_text(board) {
+        lines.push(metrics);
+        lines.push(String::new());
+    }
+    lines.extend(parents_text(board).map(|parents| format!("{parents}\n")));
+    lines.extend(groups_text(board).map(|groups| format!("{groups}\n")));
+    lines.push(facts_text(board, disclosures));
+    let notes = disclosures.notes();
+    let notices = board.caveats.iter().chain(&board.notices).chain(&notes);
+    lines.push(String::new());
+    lines.extend(notices.map(|notice| format!("* {}", text::plain(notice))));
+    lines.join("\n")
+}
+
+/// What holds for the board as a whole.
+fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
+    let publication = &board.publication;
+    let cosigners = disclosures.witnesses.iter().filter(|witness| witness.cosigned);
+    let cosigners: Vec<String> = cosigners.map(|witness| witness.party.to_string()).collect();
+    let trusted = if board.committee.iter().all(|seat| seat.trusted) {
+        "trusted"
+    } else {
+        "not all trusted"
+    };
+    let (epsilon, delta) = (text::decimal(board.epsilon), text::decimal(board.delta));
+    let unlabelled = board.in_use.as_ref().map(|in_use| estimate(in_use.unlabelled));
+    text::fields(&[
+        (
+            "operator",
+            publication
+                .operator
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+        ),
+        (
+            "released",
+            publication.released_at_ms.map(text::when).unwrap_or_default(),
+        ),
+        ("cosigned by", cosigners.join(", ")),
+        ("metric", board.metric.clone()),
+        ("aggregation phase", board.phase.clone()),
+        ("abort", board.abort.clone().unwrap_or_default()),
+        (
+            "contributors",
+            format!("{} (minimum {})", board.contributors, board.min_batch),
+        ),
+        ("records (with privacy noise)", estimate(board.records)),
+        ("unlabelled", unlabelled.unwrap_or_default()),
+        (
+            "previous window",
+            board.previous.map(|id| id.to_string()).unwrap_or_default(),
+        ),
+        (
+            "privacy",
+            format!("ε = {epsilon} at δ = {delta} per {}", board.unit),
+        ),
+        (
+            "committee",
+            format!("{} aggregators, {trusted}", board.committee.len()),
+        ),
+        (
+            "any significant difference",
+            if board.separable { "yes" } else { "no" }.to_owned(),
+        ),
+        ("max. score shift by one contributor", number(board.influence)),
+        ("checkpoint (records and policy)", board.checkpoint.to_string()),
+    ])
+}
+
+/// A score, or a dash.
+pub(super) fn number(fraction: Option<Fixed>) -> String {
+    fraction.map_or_else(|| "–".to_owned(), |fraction| fraction.to_string())
+}
+
+/// A rank set: `2`, or `2–4`.
+fn ranks([best, worst]: [u16; 2]) -> String {
+    if best == worst {
+        best.to_string()
+    } else {
+        format!("{best}–{worst}")
+    }
+}
+
+fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
+    let interval = match (model.field.lo, model.field.hi) {
+        (Some(lo), Some(hi)) => format!("[{lo}, {hi}]"),
+        _ => "–".to_owned(),
+    };
+    let withdrawn = if model.withdrawn { " (withdrawn)" } else { "" };
+    let origin = model
+        .origin
+        .as_ref()
+        .map(|origin| format!(" ({origin})"))
+        .unwrap_or_default();
+    let by_slice = |slice: &String| match model.slices.get(slice) {
+        Some(Cell {
+            hidden: Some(reason), ..
+        }) => format!("hidden: {reason}"),
+        cell => number(cell.and_then(|cell| cell.score)),
+    };
+    let mut cells = vec![
+        ranks(model.rank),
+        format!("{}{origin}{withdrawn}", model.name),
+        number(model.field.score),
+        interval,
+        worst(model),
+    ];
+    cells.extend(slices.iter().map(by_slice));
+    cells
+}
+
+/// The slice with the lowest score, and the interval of that score.
+fn worst(model: &ModelRow) -> String {
+    let slice = model.worst_slice.clone().unwrap_or_default();
+    match model.worst_score {
+        Some(score) => format!("{slice} [{}, {}]", score.lo, score.hi),
+        None => slice,
+    }
+}
+
+/// A model's Bradley–Terry strength with its interval.
+fn strength(model: &ModelRow) -> String {
+    model.strength.map_or_else(
+        || "hidden".to_owned(),
+        |found| {
+            let [value, lo, hi] = [found.value, found.lo, found.hi].map(Fixed::to_f64);
+            format!("{value:+.2} [{lo:+.2}, {hi:+.2}]")
+        },
+    )
+}
+
+fn estimate(found: Option<Estimate>) -> String {
+    found.map_or_else(
+        || "–".to_owned(),
+        |found| {
+            let [value, lo, hi] = [found.value, found.lo, found.hi].map(Fixed::to_f64);
+            format!("about {value:.0} ({lo:.0} to {hi:.0})")
+        },
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// A board of one model, with these fields of the board and of the model.
+    fn one_model(more: Value, of_model: Value) -> BoardWithSpeed {
+        let id = "1".repeat(64);
+        let merged = |mut one: Value, more: Value| {
+            let more = more.as_object().unwrap().clone();
+            one.as_object_mut().unwrap().extend(more);
+            one
+        };
+        let model = json!({
+            "release": id, "name": "m@1", "author": null, "rank": [1, 2], "score": null, "lo": null, "hi": null,
+            "noise_lo": null, "noise_hi": null, "conservative": false, "bound": false, "slices": {}, "worst_slice": null,
+            "calibration_gap": null, "metrics": [], "withdrawn": false,
+        });
+        let board = json!({
+            "challenge": id, "name": "c", "scenario": "s", "task": id, "phase": "released", "abort": null, "checkpoint": id,
+            "epsilon": 2.0, "delta": 1e-6, "unit": "source record", "eligibility": "list", "contributors": 0, "min_batch": 2,
+            "records": null, "committee": [], "trusted": true, "trust_policy": id, "slices": ["clean"],
+            "clean_slice": "clean", "metric": "accuracy", "separable": false, "influence": null,
+            "expected": { "records": 1, "field": 0.1, "slice": 0.2 }, "models": [merged(model, of_model)], "caveats": [],
+            "notices": ["n"], "inputs": [],
+        });
+        serde_json::from_value(merged(board, more)).unwrap()
+    }
+
+    fn text_of(more: Value, of_model: Value) -> String {
+        board_text(&one_model(more, of_model), &Disclosures::default())
+    }
+
+    #[test]
+    fn models_of_one_name_get_their_authors_fingerprints() {
+        let row = |(name, digit): (&str, &str)| {
+            let fields = json!({"name": name, "author": digit.repeat(64)});
+            one_model(json!({}), fields).board.models.remove(0)
+        };
+        let mut found = one_model(json!({}), json!({}));
+        found.board.models = [("m@1", "a"), ("m@2", "b"), ("n@1", "b"), ("n@2", "b")]
+            .map(row)
+            .into();
+        let names = distinguished(&found)
+            .board
+            .models
+            .into_iter()
+            .map(|model| model.name);
+        let expected = [
+            "aaaaaaaaaaaaaaaaaaaa/m@1",
+            "bbbbbbbbbbbbbbbbbbbb/m@2",
+            "n@1",
+            "n@2",
+        ];
+        assert_eq!(Vec::from_iter(names), expected);
+    }
+
+    #[test]
+    fn scores_without_each_group_stand_in_a_table_of_their_own() {
+        let groups = json!({ "replicate_groups": { "groups": 2, "reports": [3, 3], "seed": null } });
+        let model = json!({ "rank": [1, 1], "score": 0.5, "without_groups": {
+            "lowest": 0.25, "highest": 0.75, "rank_changes": true, "slices": {},
+            "without": [
+                { "group": 1, "score": 0.25, "rank": [1, 2] },
+                { "group": 2, "score": 0.75, "rank": [1, 1] },
+            ],
+        } });
+        let text = text_of(groups, model);
+        for words in [
+            "without group 2",
+            "0.250 (rank 1–2)",
+            "0.750 (rank 1)",
+            "0.250–0.750",
+            "yes",
+        ] {
+            assert!(text.contains(words), "{words}: {text}");
+        }
+        assert!(!text_of(json!({}), json!({})).contains("without group"));
+    }
+
+    #[test]
+    fn a_feedback_window_has_no_corruption_metrics() {
+        let model = json!({ "metrics": [{ "metric": "corruption-drop", "label": "Corruption drop", "conservative": false }] });
+        let window = json!({ "in_use": { "window": 0, "windows": 52, "rate": 1.0 } });
+        assert!(text_of(json!({}), model.clone()).contains("Corruption drop"));
+        assert!(!text_of(window, model).contains("Corruption"));
+    }
+
+    #[test]
+    fn an_open_leaderboard_is_marked_above_its_result() {
+        let text = text_of(
+            json!({ "eligibility": "open" }),
+            json!({ "score": 0.5, "lo": 0.4, "hi": 0.6 }),
+        );
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(
+            lines[2].starts_with("Warning: Anyone may contribute: one party"),
+            "{text}"
+        );
+        assert_eq!(lines[4], "m@1 has a field score of 0.500 [0.400, 0.600].");
+    }
+
+    #[test]
+    fn a_release_stands_beside_its_parent() {
+        let model = json!({ "against_parent": {
+            "release": "ab".repeat(32), "name": "digits@1.0.0", "difference": { "value": -0.01, "lo": -0.03, "hi": 0.01 },
+        } });
+        let text = text_of(json!({}), model);
+        assert!(
+            text.contains("digits@1.0.0") && text.contains("-0.010 [-0.030, +0.010]"),
+            "{text}"
+        );
+        assert!(!text_of(json!({}), json!({})).contains("parent"));
+    }
+
+    #[test]
+    fn a_board_without_scores_shows_dashes_and_its_phase() {
+        let text = text_of(json!({ "phase": "open" }), json!({}));
+        assert!(
+            !text.contains("1–2") && text.contains("phase") && text.contains("* n"),
+            "{text}"
+        );
+        let rows: Vec<&str> = text.lines().collect();
+        assert!(rows[3].starts_with("–") && rows[3].contains("m@1"), "{text}");
+    }
+}
