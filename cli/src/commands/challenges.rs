@@ -213,7 +213,7 @@ fn label_delay(series: &Recurring) -> Option<String> {
 }
 
 /// How far this node's report is.
-fn own_text(own: &OwnContribution) -> String {
+pub(super) fn own_text(own: &OwnContribution) -> String {
     let state = match own.detail.as_str() {
         "" => own.state.clone(),
         detail => format!("{}: {detail}", own.state),

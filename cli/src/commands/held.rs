@@ -35,6 +35,7 @@ fn list_text(held: &Held) -> String {
 
 fn row(release: &HeldRow) -> Vec<String> {
     let withdrawn = if release.withdrawn { " (withdrawn)" } else { "" };
+    let worse = super::models::worse_mark(release.worse_than_parent);
     let here = match release.state.as_str() {
         "unfinished" => format!("{} downloaded", text::bytes(release.held_bytes)),
         _ if !release.whole => "files are missing; pull it again".to_owned(),
@@ -42,7 +43,7 @@ fn row(release: &HeldRow) -> Vec<String> {
         _ => "complete".to_owned(),
     };
     vec![
-        format!("{}@{}{withdrawn}", release.name, release.version),
+        format!("{}@{}{withdrawn}{worse}", release.name, release.version),
         text::named(release.author_name.as_deref(), &release.author),
         text::bytes(release.size_bytes),
         here,
@@ -121,6 +122,7 @@ mod tests {
             reference: "digits".to_owned(),
             used_by: vec!["challenge 'tills'".to_owned()],
             withdrawn: true,
+            worse_than_parent: None,
         };
         let held = Held {
             releases: vec![

@@ -1,8 +1,9 @@
 //! `show`.
 
-use fieldmark_api::campaigns::Origin;
+use fieldmark_api::boards::Estimate;
+use fieldmark_api::campaigns::{Origin, Verdict, WORSE_LABEL, worse_warning};
 use fieldmark_api::marketplace::ModelOverview;
-use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, TensorRow};
+use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow};
 use fieldmark_protocol::card::Card;
 use fieldmark_protocol::release::HubOrigin;
 use fieldmark_supervisor::Machine;
@@ -37,7 +38,22 @@ pub(crate) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         }
         fields.insert("fits".to_owned(), json!(fits));
     }
-    out.result(&sent, || show_text(&model, fits.as_ref()))
+    out.result(&sent, || show_text(&model, fits.as_ref()))?;
+    warn_if_worse(&model.release.row, out);
+    Ok(())
+}
+
+/// Warns about a campaign's result that is significantly worse than its parent.
+pub(super) fn warn_if_worse(release: &ReleaseRow, out: &Output) {
+    if let Some(difference) = release.worse_than_parent {
+        let name = format!("{}@{}", release.name, release.version);
+        out.warning(&worse_warning(&name, difference));
+    }
+}
+
+/// What follows the name of such a release in a table; empty for other releases.
+pub(super) fn worse_mark(difference: Option<Estimate>) -> String {
+    difference.map_or_else(String::new, |_| format!(" ({WORSE_LABEL})"))
 }
 
 /// What the card's header says and the release does not.
@@ -127,6 +143,14 @@ fn facts(model: &ModelOverview, fits: Option<&Fits>) -> String {
         (
             "origin",
             release.campaign.as_ref().map(origin).unwrap_or_default(),
+        ),
+        (
+            "verdict",
+            release
+                .verdict
+                .as_ref()
+                .map(Verdict::describe)
+                .unwrap_or_default(),
         ),
     ];
     rows.extend(release.card.iter().flat_map(card_rows));

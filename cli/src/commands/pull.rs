@@ -61,7 +61,7 @@ pub(crate) fn pull(global: &Global, args: &Pull, out: &Output) -> anyhow::Result
         super::absolute(folder)
     });
     let copied = copied.transpose()?;
-    tell_withdrawn(&release, out);
+    print_notices(&release, out);
     for line in super::feedback::open_series(global, &release.row.name) {
         out.note(&line);
     }
@@ -164,15 +164,17 @@ pub(super) fn here(client: &Client, reference: &str, out: &Output) -> anyhow::Re
         // Its manifest and card are known only now.
         release = client.get(&format!("releases/{}", release.row.id))?;
     }
-    tell_withdrawn(&release, out);
+    print_notices(&release, out);
     Ok(release.into_read())
 }
 
-fn tell_withdrawn(release: &ReleaseDetail, out: &Output) {
+/// Reports a withdrawal, and a result that is worse than its parent.
+fn print_notices(release: &ReleaseDetail, out: &Output) {
     if release.row.withdrawn {
         let reason = release.withdrawn_reason.as_deref().unwrap_or_default();
         out.note(&releases::withdrawal(&title(&release.row), reason));
     }
+    super::models::warn_if_worse(&release.row, out);
 }
 
 /// Has the node fetch a release, and shows how far it is. Where it is `stoppable`, Ctrl-C ends the download, and a second
@@ -333,6 +335,7 @@ mod tests {
             whole: false,
             published_at_ms: 0,
             withdrawn: false,
+            worse_than_parent: None,
             access: fieldmark_protocol::release::Access::Public,
             origin: None,
             publisher: None,

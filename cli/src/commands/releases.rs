@@ -11,6 +11,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::Context as _;
+use fieldmark_api::campaigns::worse_warning;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::store::Overlay;
@@ -103,11 +104,17 @@ pub(crate) fn published(global: &Global, model: &Original) -> Option<RecordId> {
     is_same.then_some(found.id)
 }
 
-/// Says of a release that it was withdrawn, and why. Whoever asks for one that is not here learns that from what follows.
+/// Reports that a release was withdrawn, or is significantly worse than its parent. An unknown release is left to the caller.
 pub(crate) fn tell_withdrawn(global: &Global, reference: &str, out: &Output) {
     let home = data_dir(global).and_then(|folder| Ok(Home::open(&folder)?));
-    if let Ok(Some(withdrawn)) = home.and_then(|home| Ok(find(&home, reference)?.withdrawn)) {
-        out.note(&withdrawn);
+    let Ok(found) = home.and_then(|home| find(&home, reference)) else {
+        return;
+    };
+    if let Some(withdrawn) = &found.withdrawn {
+        out.note(withdrawn);
+    }
+    if let Some(worse) = &found.worse {
+        out.warning(worse);
     }
 }
 
@@ -211,6 +218,8 @@ struct Found {
     is_whole: bool,
     /// That it was withdrawn, and why.
     withdrawn: Option<String>,
+    /// The warning that it is significantly worse than its parent.
+    worse: Option<String>,
     /// Whether the company policy allows it.
     allowed: Result<(), CommandError>,
 }
@@ -245,12 +254,14 @@ fn asked(client: &Client, home: &Home, reference: &str) -> anyhow::Result<Found>
         .collect::<anyhow::Result<_>>()?;
     let title = format!("{}@{}", release.row.name, release.row.version);
     let reason = release.withdrawn_reason.as_deref();
+    let worse = release.row.worse_than_parent;
     Ok(Found {
         id: release.row.id,
         is_whole: release.row.whole,
         allowed: read_policy(home.path()).allows(&Subject::row(&release.row, &home.identity.public())),
         files,
         withdrawn: reason.map(|reason| withdrawal(&title, reason)),
+        worse: worse.map(|difference| worse_warning(&title, difference)),
     })
 }
 
@@ -270,11 +281,13 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
         .withdrawn
         .as_ref()
         .map(|withdrawn| withdrawn.reason.as_str());
+    let worse = fieldmark_node_core::campaigns::worse_than_parent(&view, &release)?;
     Ok(Found {
         id,
         is_whole: fieldmark_node_core::blobs::is_complete(&store, &id)?,
         allowed: home.policy_gate().check(&release),
         withdrawn: reason.map(|reason| withdrawal(&release.label(), reason)),
+        worse: worse.map(|difference| worse_warning(&release.label(), difference)),
         files: release.release.artifacts.into_iter().map(File).collect(),
     })
 }

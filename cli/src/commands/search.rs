@@ -234,8 +234,9 @@ fn label(release: &ReleaseRow) -> String {
         restricted => format!(" (access: {})", restricted.name()),
     };
     let withdrawn = if release.withdrawn { " (withdrawn)" } else { "" };
+    let worse = super::models::worse_mark(release.worse_than_parent);
     format!(
-        "{}@{}{republished}{access}{withdrawn}",
+        "{}@{}{republished}{access}{withdrawn}{worse}",
         release.name, release.version
     )
 }

@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 mod spec;
+mod verdict;
 
 pub use spec::CampaignSpec;
+pub use verdict::{Outcome, Verdict, WORSE_LABEL, worse_warning};
 
 /// The campaigns known to a node.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -24,6 +26,9 @@ pub struct CampaignDetail {
     pub summary: CampaignSummary,
     /// This node's participation; absent if it has not joined.
     pub own: Option<OwnPart>,
+    /// The payload of the Campaign record, in hex.
+    #[serde(default)]
+    pub payload: String,
 }
 
 /// A node's participation in a campaign.
@@ -38,6 +43,12 @@ pub struct OwnPart {
     pub epsilon_spent: f64,
     /// One charge per step that the node took part in.
     pub charges: Vec<StepCharge>,
+    /// The mode in which this node runs the model.
+    #[serde(default)]
+    pub mode: crate::challenges::Mode,
+    /// State and progress of this node's report for the latest step; absent if it has none.
+    #[serde(default)]
+    pub report: Option<crate::challenges::OwnContribution>,
 }
 
 /// The privacy charge for one campaign step.
@@ -122,8 +133,97 @@ pub struct CampaignSummary {
     pub steps: Vec<CampaignStep>,
     /// Scores on the author's own data before and after a rehearsal.
     pub rehearsed: Option<[f64; 2]>,
-    /// Maximum effect of one company's report on a round's mean gradient, in multiples of the clipping norm.
+    /// Maximum effect of one company's report on a round's mean gradient, in multiples of the clipping norm. If the rounds
+    /// have different bounds, this is the largest.
     pub influence: f64,
+    /// Whether the campaign trains a head on frozen features, instead of parameters inside the model.
+    #[serde(default)]
+    pub head: bool,
+    /// Bound and noise of each round of a head campaign; empty otherwise, because all rounds are then equal.
+    #[serde(default)]
+    pub schedule: Vec<ScheduledRound>,
+    /// Who may participate: `open` (anyone), `list` or `endorsed-by`.
+    #[serde(default)]
+    pub eligibility: String,
+    /// The listed participants, or the identities whose endorsement is required.
+    #[serde(default)]
+    pub eligible: Vec<Participant>,
+    /// Result of the held-out comparison; absent until it is released, or if it has too few records for an estimate.
+    #[serde(default)]
+    pub verdict: Option<Verdict>,
+}
+
+impl CampaignSummary {
+    /// Whether the campaign has finished or was stopped.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        matches!(self.stage.as_str(), "finished" | "stopped")
+    }
+
+    /// Whether any identity may participate.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.eligibility == "open"
+    }
+
+    /// The result's score minus its parent's, if it is significantly worse.
+    #[must_use]
+    pub fn worse_than_parent(&self) -> Option<crate::boards::Estimate> {
+        self.verdict.as_ref()?.worse_than_parent()
+    }
+
+    /// The bound and noise of a step; `None` for the comparison, and without a schedule.
+    #[must_use]
+    pub fn scheduled(&self, step: &CampaignStep) -> Option<&ScheduledRound> {
+        self.schedule.iter().find(|round| Some(round.round) == step.round)
+    }
+
+    /// The scheduled rounds that are still to start.
+    pub fn upcoming(&self) -> impl Iterator<Item = &ScheduledRound> {
+        let started = self.steps.iter().filter_map(|step| step.round).max();
+        let is_upcoming = move |round: &&ScheduledRound| !self.has_ended() && Some(round.round) > started;
+        self.schedule.iter().filter(is_upcoming)
+    }
+}
+
+/// The terms of one round. Norms are those of the mean over the campaign's `records`, in multiples of the largest
+/// contribution of one record.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ScheduledRound {
+    /// Round number, starting at 1.
+    pub round: u32,
+    /// `sums` or `gradients`.
+    pub kind: StepKind,
+    /// Maximum norm of one company's report.
+    pub bound: f64,
+    /// Expected norm of the committee's noise.
+    pub noise: f64,
+}
+
+/// What a step releases.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum StepKind {
+    /// The sum of features for each class, or of target × features for regression.
+    Sums,
+    /// The sum of clipped gradients.
+    #[default]
+    Gradients,
+    /// The scores of the base and the result on held-out records.
+    Comparison,
+}
+
+impl StepKind {
+    /// Its name in a table, for a campaign with this loss.
+    #[must_use]
+    pub fn label(self, loss: &str) -> &'static str {
+        match self {
+            Self::Sums if loss == fieldmark_protocol::campaign::Loss::SquaredError.name() => "target sums",
+            Self::Sums => "class sums",
+            Self::Gradients => "gradients",
+            Self::Comparison => "scores",
+        }
+    }
 }
 
 /// The campaign that produced a release.
@@ -173,10 +273,29 @@ pub struct CampaignStep {
     pub phase: String,
     /// Number of reports in the batch.
     pub contributors: u64,
-    /// Norm of the released mean gradient, in multiples of the clipping norm.
+    /// Norm of the released mean gradient, in multiples of the clipping norm; for sums, in multiples of the feature norm.
+    /// Absent while a share of the round is not on this node.
     pub length: Option<f64>,
     /// Norm attributable to the committee's noise alone.
     pub noise: Option<f64>,
+    /// `sums`, `gradients` or `comparison`.
+    #[serde(default)]
+    pub kind: StepKind,
+    /// Whether a later step repeats this one.
+    #[serde(default)]
+    pub repeated: bool,
+    /// Aggregators whose share was not delivered before the step was due.
+    #[serde(default)]
+    pub withheld: Vec<Participant>,
+}
+
+impl CampaignStep {
+    /// `round 3` or `the comparison`.
+    #[must_use]
+    pub fn title(&self) -> String {
+        let round = self.round.map(|round| format!("round {round}"));
+        round.unwrap_or_else(|| "the comparison".to_owned())
+    }
 }
 
 /// Request to join a campaign.
@@ -187,6 +306,23 @@ pub struct JoinCampaign {
     pub dataset: String,
     /// Maximum total ε per record over all steps.
     pub epsilon_max: f64,
+    /// How the model is run on the records. Only head campaigns support `trusted`.
+    #[serde(default, skip_serializing_if = "is_isolated")]
+    pub mode: crate::challenges::Mode,
+    /// Run every check, but do not join.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dry_run: bool,
+}
+
+fn is_isolated(mode: &crate::challenges::Mode) -> bool {
+    *mode == crate::challenges::Mode::Isolated
+}
+
+/// A campaign specification that passed every check that does not need its model.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CampaignPreview {
+    /// Campaign name.
+    pub name: String,
 }
 
 /// A campaign that this node has left.

@@ -281,6 +281,9 @@ pub struct VersionRow {
     pub published_at_ms: u64,
     /// Whether it was withdrawn.
     pub withdrawn: bool,
+    /// Its score minus its parent's, if it is the result of a campaign and significantly worse on the held-out comparison.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worse_than_parent: Option<Estimate>,
     /// Whether this is the newest release that is neither withdrawn nor a variant.
     pub is_latest: bool,
 }
@@ -368,6 +371,9 @@ pub struct LeaderboardEntry {
     pub publisher: Option<Publisher>,
     /// Whether the release was withdrawn.
     pub withdrawn: bool,
+    /// Its score minus its parent's, if it is the result of a campaign and significantly worse on the held-out comparison.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worse_than_parent: Option<Estimate>,
     /// Its result.
     pub evidence: FieldEvidence,
 }

@@ -9,7 +9,8 @@ use fieldmark_results::Trial;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::campaigns::Origin;
+use crate::boards::Estimate;
+use crate::campaigns::{Origin, Verdict};
 use crate::marketplace::{FieldEvidence, Publisher};
 
 mod held;
@@ -53,6 +54,9 @@ pub struct ReleaseRow {
     pub published_at_ms: u64,
     /// Whether it was withdrawn.
     pub withdrawn: bool,
+    /// Its score minus its parent's, if it is the result of a campaign and significantly worse on the held-out comparison.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worse_than_parent: Option<Estimate>,
     /// Who may download its weights.
     #[serde(default)]
     pub access: Access,
@@ -109,6 +113,9 @@ pub struct ReleaseDetail {
     pub parent: Option<RecordId>,
     /// The campaign that produced the release, if any.
     pub campaign: Option<Origin>,
+    /// The held-out comparison with its parent, for the result of a campaign.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verdict: Option<Verdict>,
 }
 
 /// A file of a release.
@@ -144,6 +151,9 @@ pub struct Publish {
     /// Confirms the right to redistribute an imported model that is gated, private or not openly licensed.
     #[serde(default)]
     pub confirm_redistribution: bool,
+    /// Allows publishing a model whose head was refitted on private records, which it may reveal.
+    #[serde(default)]
+    pub allow_private_data: bool,
     /// Who may download the weights. Default: as the model's previous release, or public for a new model.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
@@ -231,4 +241,7 @@ pub struct Pulled {
     pub author: PublicKey,
     /// Published name of that identity.
     pub author_name: Option<String>,
+    /// Its score minus its parent's, if it is the result of a campaign and significantly worse on the held-out comparison.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worse_than_parent: Option<Estimate>,
 }

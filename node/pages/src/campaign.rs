@@ -3,10 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::campaigns::{Outcome, StepKind, Verdict};
 use fieldmark_node_core::board::Board;
 use fieldmark_node_core::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use maud::{Markup, html};
 
+use crate::catalogue::worse_badge;
 use crate::identity::Identities;
 use crate::layout::{Document, PageHost, Section};
 use crate::leaderboard::{self, Setting};
@@ -24,8 +26,8 @@ pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Markup {
     let body = html! {
         h1 { "Campaigns" }
         p.scenario {
-            "Federated training on data that stays with its owners. Companies send secret shares of their summed, clipped \
-                gradients. A committee adds noise, and every node computes the same weight update."
+            "Federated training on data that stays with its owners. Companies send secret shares of their class sums or \
+                clipped gradients. A committee adds noise, and every node computes the same weight update."
         }
         @if all.is_empty() {
             p.empty { "No campaigns yet. Create one with " code { "fieldmark campaign create FILE.toml" } "." }
@@ -43,7 +45,7 @@ pub fn campaigns(site: Site, all: &[CampaignSummary]) -> Markup {
 }
 
 fn goes_on(campaign: &CampaignSummary) -> bool {
-    !matches!(campaign.stage.as_str(), "finished" | "stopped")
+    !campaign.has_ended()
 }
 
 fn entry(campaign: &CampaignSummary) -> Markup {
@@ -51,7 +53,7 @@ fn entry(campaign: &CampaignSummary) -> Markup {
         li {
             div.entry-head {
                 h2 { a href={ "/campaigns/" (campaign.id) } { (campaign.name) } }
-                (badge(campaign))
+                span { (badge(campaign)) (worse_badge(campaign.worse_than_parent())) }
             }
             p.summary { (campaign.about) }
             p.meta {
@@ -78,7 +80,41 @@ fn badge(campaign: &CampaignSummary) -> Markup {
         "gathering" => ("live", "○"),
         _ => ("live", "◐"),
     };
-    html! { span class={ "badge " (class) } { span aria-hidden="true" { (sign) } " " (campaign.stage) } }
+    html! {
+        span class={ "badge " (class) } { span aria-hidden="true" { (sign) } " " (campaign.stage) }
+        @if campaign.is_open() { " " span.badge.warn { "open to anyone" } }
+    }
+}
+
+/// The warning at the top of a page about a result that is significantly worse than its parent.
+pub(crate) fn worse_banner(verdict: Option<&Verdict>) -> Markup {
+    html! {
+        @if let Some(verdict) = verdict.filter(|verdict| verdict.outcome == Outcome::Worse) {
+            p.banner.bad.typed {
+                strong { "Significantly worse than its parent." } " On held-out records, the result's score minus that of "
+                (release(Some(&verdict.parent))) " is " (difference(verdict)) " (95% confidence interval)."
+            }
+        }
+    }
+}
+
+/// The result of the held-out comparison, in one sentence.
+pub(crate) fn verdict(verdict: Option<&Verdict>) -> Markup {
+    html! {
+        @if let Some(verdict) = verdict {
+            p {
+                "Held-out comparison with " (release(Some(&verdict.parent))) ": " strong { (verdict.outcome.label()) } ", "
+                (difference(verdict)) " (95% confidence interval)."
+                @if !verdict.trusted { " " span.badge.warn { "untrusted committee" } }
+            }
+        }
+    }
+}
+
+fn difference(verdict: &Verdict) -> Markup {
+    let found = verdict.difference;
+    let [value, lo, hi] = [found.value, found.lo, found.hi].map(|end| text::change(end.to_f64()));
+    html! { span.nobreak { (value) " [" (lo) ", " (hi) "]" } }
 }
 
 fn release(named: Option<&NamedRelease>) -> Markup {
@@ -118,10 +154,11 @@ pub fn campaign(
             "Improves " (release(campaign.base.as_ref())) " · run by "
             (identities.byline(campaign.author, campaign.author_name.as_deref()))
         }
+        (worse_banner(campaign.verdict.as_ref()))
         (standing(campaign))
         (figures(campaign))
         @if let Some(board) = board { (comparison(campaign, board, &setting)) }
-        (rounds(campaign))
+        (rounds(campaign, identities))
         (privacy(campaign))
         (people(campaign, identities))
     };
@@ -150,6 +187,13 @@ fn standing(campaign: &CampaignSummary) -> Markup {
                 }
             }
             @if let Some(reason) = &campaign.stopped { p { "Reason: " q { (reason) } } }
+            (verdict(campaign.verdict.as_ref()))
+            @if campaign.head && campaign.stage == "finished" {
+                p {
+                    "Adapt it to your own data, at no privacy cost, with "
+                    code { "fieldmark campaign refit " (campaign.name) " --dataset NAME" } "."
+                }
+            }
             @if campaign.stage == "training" {
                 progress max=(campaign.rounds) value=(campaign.released) aria-label="Rounds released" {}
             }
@@ -191,7 +235,7 @@ fn comparison(campaign: &CampaignSummary, board: &Board, setting: &Setting<'_>) 
     }
 }
 
-fn rounds(campaign: &CampaignSummary) -> Markup {
+fn rounds(campaign: &CampaignSummary, identities: &Identities) -> Markup {
     let released: Vec<(&CampaignStep, f64, f64)> = campaign
         .steps
         .iter()
@@ -207,15 +251,31 @@ fn rounds(campaign: &CampaignSummary) -> Markup {
                 p.note {
                     "Dots show the norm of each round's released mean gradient, and bars the norm of its noise, in units of the \
                     clipping norm. Noise is independent between rounds and mostly cancels out, while gradients accumulate."
+                    @if campaign.head { " Round 1 releases " (StepKind::Sums.label(&campaign.loss)) ", in units of the feature norm." }
                 }
                 (drawing(&released, most.max(1e-9)))
             }
-            @if !campaign.steps.is_empty() {
+            @for step in campaign.steps.iter().filter(|step| !step.withheld.is_empty()) { (withheld(step, identities)) }
+            @if campaign.head { (table(campaign)) } @else if !campaign.steps.is_empty() {
                 details {
                     summary { "All " (campaign.steps.len()) " steps" }
                     (table(campaign))
                 }
             }
+        }
+    }
+}
+
+fn withheld(step: &CampaignStep, identities: &Identities) -> Markup {
+    html! {
+        p.banner {
+            "In " (step.title()) ", a share was withheld by "
+            @for (at, one) in step.withheld.iter().enumerate() {
+                @if at > 0 { ", " }
+                (identities.byline(one.identity, one.name.as_deref()))
+            }
+            @if step.repeated { "; it was repeated" }
+            "."
         }
     }
 }
@@ -247,20 +307,34 @@ fn table(campaign: &CampaignSummary) -> Markup {
             table.plain {
                 thead {
                     tr {
-                        th scope="col" { "Round" } th scope="col" { "Phase" } th.number scope="col" { "Reports" }
-                        th.number scope="col" { "Mean gradient norm" } th.number scope="col" { "Noise norm" }
+                        th scope="col" { "Round" } th scope="col" { "Releases" } th scope="col" { "Phase" }
+                        th.number scope="col" { "Reports" } th.number scope="col" { "Norm of the mean" }
+                        th.number scope="col" { "Noise norm" } th.number scope="col" { "Bound per company" }
                     }
                 }
                 tbody {
                     @for step in &campaign.steps {
+                        @let scheduled = campaign.scheduled(step);
+                        @let bound = scheduled.map_or(campaign.influence, |round| round.bound);
                         tr {
                             th scope="row" {
                                 @match step.round { Some(round) => (round), None => "comparison" }
                             }
-                            td { (phase::badge(&step.phase)) }
+                            td { (step.kind.label(&campaign.loss)) }
+                            td { (phase::badge(&step.phase)) @if step.repeated { " " span.badge.warn { "repeated" } } }
                             td.number { (step.contributors) }
                             td.number { (length(step.length)) }
-                            td.number { (length(step.noise)) }
+                            td.number { (length(step.noise.or(scheduled.map(|round| round.noise)))) }
+                            td.number { (length(step.round.map(|_| bound))) }
+                        }
+                    }
+                    @for round in campaign.upcoming() {
+                        tr {
+                            th scope="row" { (round.round) }
+                            td { (round.kind.label(&campaign.loss)) }
+                            td { "not started" } td {} td {}
+                            td.number { (length(Some(round.noise))) }
+                            td.number { (length(Some(round.bound))) }
                         }
                     }
                 }
@@ -282,8 +356,13 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
                     can be revealed."
                 }
                 li {
-                    "One dishonest company can shift the mean gradient of each round by " (format!("{:.3}", campaign.influence))
-                    " times the clipping norm at most. Reports with a larger norm are rejected without being revealed."
+                    "One dishonest company can shift the mean of a round by " (format!("{:.3}", campaign.influence))
+                    " times the clipping norm at most"
+                    @if campaign.head { " (in round 1, the feature norm)" }
+                    ". Reports with a larger norm are rejected without being revealed."
+                }
+                @if campaign.is_open() {
+                    li { "Anyone may join, so one party can act as several companies and multiply its influence." }
                 }
                 li { "The participants and the number of reports per round are public." }
                 li {
@@ -307,11 +386,17 @@ fn people(campaign: &CampaignSummary, identities: &Identities) -> Markup {
         section aria-labelledby="people" {
             h2 #people { "Participants" }
             @if campaign.participants.is_empty() { p.empty { "No participants yet." } } @else { (names(&campaign.participants)) }
+            @if !campaign.eligible.is_empty() {
+                h3 { @if campaign.eligibility == "endorsed-by" { "Open to companies endorsed by" } @else { "Eligible companies" } }
+                (names(&campaign.eligible))
+            }
             h3 { "Committee" }
             (names(&campaign.committee))
             p.note {
-                "The campaign trains " (campaign.numbers) " parameters: " (campaign.parameters.join(", ")) ". The loss is "
-                (campaign.loss) ", computed over the views " (campaign.slices.join(", ")) " of each record."
+                "The campaign trains "
+                @if campaign.head { "a head with " (text::plural(campaign.numbers.into(), "parameter")) " on the frozen features of the base model" }
+                @else { (campaign.numbers) " parameters: " (campaign.parameters.join(", ")) }
+                ". The loss is " (campaign.loss) ", computed over the views " (campaign.slices.join(", ")) " of each record."
             }
         }
     }

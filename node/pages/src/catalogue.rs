@@ -1,5 +1,7 @@
 //! The catalogue: the search form, and the releases that match with their field evidence.
 
+use fieldmark_api::boards::Estimate;
+use fieldmark_api::campaigns::{WORSE_LABEL, worse_warning};
 use fieldmark_api::releases::{ReleaseRow, Releases, Search, Sort};
 use fieldmark_protocol::release::Access;
 use maud::{Markup, html};
@@ -106,6 +108,7 @@ fn title(row: &ReleaseRow) -> Markup {
         a href={ "/models/" (row.id) } { (row.name) wbr; span.version { "@" (row.version) } }
         " " (access_badge(row.access))
         @if row.withdrawn { " " (withdrawn_badge()) }
+        (worse_badge(row.worse_than_parent))
     }
 }
 
@@ -161,6 +164,18 @@ pub(crate) fn access_label(access: Access) -> &'static str {
 
 pub(crate) fn withdrawn_badge() -> Markup {
     html! { span.badge.bad { span aria-hidden="true" { "✕" } " withdrawn" } }
+}
+
+/// Marks a campaign's result that is significantly worse than its parent; empty for other releases.
+pub(crate) fn worse_badge(difference: Option<Estimate>) -> Markup {
+    html! {
+        @if let Some(difference) = difference {
+            " "
+            span.badge.bad title=(worse_warning("This release", difference)) {
+                span aria-hidden="true" { "▼" } " " (WORSE_LABEL)
+            }
+        }
+    }
 }
 
 /// Tags as links into the catalogue.

@@ -6,10 +6,12 @@ use fieldmark_api::marketplace::{ModelOverview, VersionRow};
 use fieldmark_protocol::release::Access;
 use maud::{Markup, html};
 
-use crate::catalogue::{access_badge, access_label, license, summary, tags, task_link, withdrawn_badge};
+use crate::catalogue::{
+    access_badge, access_label, license, summary, tags, task_link, withdrawn_badge, worse_badge,
+};
 use crate::layout::{Document, PageHost, Section, by_host, on_node};
 use crate::view::{ModelPage, Site};
-use crate::{evidence, identity, issues, text};
+use crate::{campaign, evidence, identity, issues, text};
 
 mod files;
 mod results;
@@ -69,6 +71,7 @@ fn head(overview: &ModelOverview) -> Markup {
                 }
             }
         }
+        (campaign::worse_banner(release.verdict.as_ref()))
         @if release.author_equivocated {
             p.banner.bad { strong { "The publisher signed conflicting records." } " Its key may be compromised." }
         }
@@ -183,6 +186,7 @@ fn versions(overview: &ModelOverview) -> Markup {
                     (format!("{:.2}", origin.epsilon)) " per source record."
                 }
             }
+            (campaign::verdict(release.verdict.as_ref()))
         }
     }
 }
@@ -196,6 +200,7 @@ fn version(row: &VersionRow, is_current: bool) -> Markup {
                 @if row.is_latest { " " span.badge.good { "latest" } }
                 @if row.variant_of.is_some() { " " span.badge { "variant" } }
                 @if row.withdrawn { " " (withdrawn_badge()) }
+                (worse_badge(row.worse_than_parent))
             }
             span.meta {
                 (row.runtime) " · " (text::bytes(row.size_bytes)) " · " (access_label(row.access)) " · "

@@ -4,7 +4,7 @@ use fieldmark_api::marketplace::{LeaderboardEntry, TaskLeaderboard, TaskList, Ta
 use fieldmark_api::releases::{Search, Sort};
 use maud::{Markup, html};
 
-use crate::catalogue::{address, task_link, withdrawn_badge};
+use crate::catalogue::{address, task_link, withdrawn_badge, worse_badge};
 use crate::layout::{Document, PageHost, Section};
 use crate::text;
 use crate::view::Site;
@@ -87,6 +87,7 @@ fn label(entry: &LeaderboardEntry) -> Markup {
         span.place { span.hidden { "Rank " } (text::ranks(entry.evidence.rank_set)) } " "
         strong { @if entry.publisher.is_some() { a href={ "/models/" (entry.release) } { (name) } } @else { (name) } }
         @if entry.withdrawn { " " (withdrawn_badge()) }
+        (worse_badge(entry.worse_than_parent))
         @if let Some(origin) = &entry.evidence.origin { " " span.badge.wraps { (origin) } }
         @if let Some(publisher) = &entry.publisher { p.meta { (identity::byline(publisher)) } }
         @if let Some(worst) = &entry.evidence.worst_slice {

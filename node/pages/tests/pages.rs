@@ -10,6 +10,9 @@ use fieldmark_pages::{Identities, Site};
 mod sample;
 
 #[cfg(test)]
+#[path = "pages/campaigns.rs"]
+mod campaigns;
+#[cfg(test)]
 #[path = "pages/marketplace.rs"]
 mod marketplace;
 #[cfg(test)]
@@ -58,6 +61,8 @@ fn gallery() -> Vec<String> {
             Identities::NONE,
         )
         .into_string(),
+        pages::campaign(SITE, &sample::head_campaign(true), None, Identities::NONE).into_string(),
+        pages::model(SITE, &sample::trained_model(-0.12)).into_string(),
         pages::tasks(SITE, &sample::tasks()).into_string(),
         pages::task(SITE, &sample::task()).into_string(),
         pages::publisher(SITE, &sample::publisher()).into_string(),

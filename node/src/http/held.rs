@@ -13,7 +13,7 @@ use fieldmark_api::releases::{
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::identity;
 use fieldmark_node_core::io::{Command, Reply};
-use fieldmark_node_core::{blobs, held};
+use fieldmark_node_core::{blobs, campaigns, held};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{PublicKey, RecordId};
@@ -70,6 +70,9 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
     let uses = held::uses(store, id, now_ms())?.into_iter().map(|found| found.by);
     let runner = handle.runners.is_loaded(id).then(|| "its runner".to_owned());
     let held_bytes = held_bytes(&release, &handle.blobs);
+    let worse = view
+        .as_ref()
+        .map(|view| campaigns::worse_than_parent(store, view));
     Ok(Some(HeldRow {
         id: *id,
         author,
@@ -80,6 +83,7 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
         state: state.to_owned(),
         reference,
         used_by: uses.chain(runner).collect(),
+        worse_than_parent: worse.transpose()?.flatten(),
         withdrawn: view.is_some_and(|view| view.withdrawn.is_some()),
         name: release.name,
         version: release.version,

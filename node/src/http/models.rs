@@ -120,6 +120,7 @@ pub(crate) fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Re
         whole: held_bytes == release.size() && is_complete(store, &view.id)?,
         published_at_ms: view.created_at_ms,
         withdrawn: view.withdrawn.is_some(),
+        worse_than_parent: campaigns::worse_than_parent(store, view)?,
         access: release.access(),
         origin: release.origin.clone(),
         publisher: None,
@@ -204,5 +205,10 @@ pub(super) fn detail(
             .map(|newer| newer.release.version),
         parent: release.parent,
         campaign: campaigns::origin(store, view)?,
+        // The trust policy is read from disk, so only where it is needed.
+        verdict: match release.trained {
+            Some(_) => campaigns::verdict(store, view, &handle.trust()?)?,
+            None => None,
+        },
     })
 }

@@ -232,9 +232,10 @@ pub(super) fn challenges_page(
 
 /// `GET /campaigns`
 pub(super) async fn campaigns(State(handle): State<NodeHandle>) -> Page {
-    let all = super::read(&handle, |store| {
+    let trust = handle.trust()?;
+    let all = super::read(&handle, move |store| {
         let all = fieldmark_ledger::campaigns::campaigns(store)?;
-        let all = all.iter().map(|view| campaigns::summary(store, view));
+        let all = all.iter().map(|view| campaigns::summary(store, view, &trust));
         Ok(all.collect::<Result<Vec<_>, _>>()?)
     });
     Ok(html(pages::campaigns(site(&handle), &all.await?)).into_response())
@@ -245,10 +246,11 @@ pub(super) async fn campaign(State(handle): State<NodeHandle>, Path(id): Path<St
     let trust = handle.trust()?;
     let node = handle.clone();
     let (summary, board, identities) = super::read(&handle, move |store| {
-        let summary = campaigns::summary(store, &super::campaigns::find(store, &id)?)?;
+        let summary = campaigns::summary(store, &super::campaigns::find(store, &id)?, &trust)?;
         let board = summary.comparison.map(|id| board::board(store, &id, &trust));
         let board = board.transpose()?;
         let members = summary.participants.iter().chain(&summary.committee);
+        let members = members.chain(&summary.eligible);
         let keys = members.map(|member| member.identity).chain([summary.author]);
         let identities = identities(&node, store, keys.chain(board.iter().flat_map(named_on)))?;
         Ok((summary, board, identities))

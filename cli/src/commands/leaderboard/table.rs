@@ -78,10 +78,18 @@ fn parents_text(board: &Board) -> Option<String> {
     let row = |model: &ModelRow| {
         let against = model.against_parent.as_ref()?;
         let difference = format!("{:+}", against.difference);
-        Some(vec![model.name.clone(), against.name.clone(), difference])
+        let verdict = fieldmark_api::campaigns::Outcome::of(&against.difference)
+            .label()
+            .to_owned();
+        Some(vec![
+            model.name.clone(),
+            against.name.clone(),
+            difference,
+            verdict,
+        ])
     };
     let rows: Vec<Vec<String>> = board.models.iter().filter_map(row).collect();
-    (!rows.is_empty()).then(|| text::table(&["model", "parent", "difference"], &rows))
+    (!rows.is_empty()).then(|| text::table(&["model", "parent", "difference", "verdict"], &rows))
 }
 
 /// Field scores and ranks without each of the replicate groups; nothing where there are none.
@@ -416,7 +424,8 @@ mod tests {
         } });
         let text = text_of(json!({}), model);
         assert!(
-            text.contains("digits@1.0.0") && text.contains("-0.010 [-0.030, +0.010]"),
+            text.contains("digits@1.0.0")
+                && text.contains("-0.010 [-0.030, +0.010]  no significant difference"),
             "{text}"
         );
         assert!(!text_of(json!({}), json!({})).contains("parent"));

@@ -2,6 +2,7 @@
 
 use fieldmark_api::access::Standing;
 use fieldmark_api::boards::{Direction, Estimate};
+use fieldmark_api::campaigns::WORSE_LABEL;
 use fieldmark_api::marketplace::{
     AccessTerms, ConditionScore, FetchStep, FieldResult, HistoryPoint, LeaderboardEntry, ModelOverview,
     OpenChallenge, OpenIssueRow, TaskLeaderboard, TaskList, TaskOverview, TaskSummary, VersionRow,
@@ -61,6 +62,7 @@ pub(super) fn sections(model: &ModelOverview) -> Vec<String> {
             (row.is_latest, "latest"),
             (row.variant_of.is_some(), "variant"),
             (row.withdrawn, "withdrawn"),
+            (row.worse_than_parent.is_some(), WORSE_LABEL),
         ];
         let notes: Vec<&str> = notes
             .iter()
@@ -231,7 +233,11 @@ fn leaderboard(board: &TaskLeaderboard) -> String {
         let origin = evidence.origin.as_ref().map(|origin| format!(" ({origin})"));
         vec![
             evidence.rank_text(),
-            format!("{}{withdrawn}", entry.name),
+            format!(
+                "{}{withdrawn}{}",
+                entry.name,
+                super::worse_mark(entry.worse_than_parent)
+            ),
             entry
                 .publisher
                 .as_ref()

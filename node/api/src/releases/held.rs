@@ -4,6 +4,8 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use crate::boards::Estimate;
+
 /// Locally stored releases and their disk usage.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Held {
@@ -42,6 +44,9 @@ pub struct HeldRow {
     pub used_by: Vec<String>,
     /// Whether it was withdrawn.
     pub withdrawn: bool,
+    /// Its score minus its parent's, if it is the result of a campaign and significantly worse on the held-out comparison.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub worse_than_parent: Option<Estimate>,
 }
 
 /// Options for removing a release.

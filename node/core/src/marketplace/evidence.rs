@@ -22,6 +22,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{Directory, Reader};
 use crate::board::{self, BoardError, TrendCache};
+use crate::campaigns::worse_than_parent;
 
 /// Most leaderboards that are returned for one release or task.
 const LEADERBOARDS_MAX: usize = 16;
@@ -470,6 +471,8 @@ impl Evidence {
             let view = catalogue::release(directory.store, &row.release)?;
             let publisher = view.as_ref().map(|view| directory.publisher(&view.author));
             let publisher = publisher.transpose()?;
+            let worse = view.as_ref().map(|view| worse_than_parent(directory.store, view));
+            let worse = worse.transpose()?.flatten();
             entries.extend(board.evidence(leaderboard.clone(), row).map(|evidence| {
                 LeaderboardEntry {
                     release: row.release,
@@ -478,6 +481,7 @@ impl Evidence {
                         .map_or_else(|| row.name.clone(), |view| view.label()),
                     publisher,
                     withdrawn: view.is_some_and(|view| view.withdrawn.is_some()),
+                    worse_than_parent: worse,
                     evidence,
                 }
             }));

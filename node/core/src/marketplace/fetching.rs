@@ -47,6 +47,8 @@ pub fn instructions(
     };
     let (repository, revision) = hub_name(view, is_unique);
     let client = match view.release.runtime {
+        // Other clients would run the backbone without its head.
+        _ if view.release.has_head() => None,
         Runtime::Transformers => Some(step(
             "transformers",
             "Or load it with transformers",

@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .map(PathBuf::from)
         .ok_or("usage: gallery FOLDER")?;
     std::fs::create_dir_all(&folder)?;
-    for (name, html) in all().into_iter().chain(marketplace()) {
+    for (name, html) in all().into_iter().chain(marketplace()).chain(campaigns()) {
         std::fs::write(folder.join(name), html)?;
     }
     Ok(())
@@ -50,24 +50,6 @@ fn all() -> Vec<(&'static str, String)> {
         (
             "challenges.html",
             pages::challenges(SITE, &sample::challenges()).into_string(),
-        ),
-        (
-            "campaigns.html",
-            pages::campaigns(SITE, &[sample::campaign(12), sample::campaign(30)]).into_string(),
-        ),
-        (
-            "campaign.html",
-            pages::campaign(SITE, &sample::campaign(12), None, &sample::identities()).into_string(),
-        ),
-        (
-            "campaign-over.html",
-            pages::campaign(
-                SITE,
-                &sample::campaign(30),
-                Some(&sample::board()),
-                &sample::identities(),
-            )
-            .into_string(),
         ),
         (
             "status.html",
@@ -103,6 +85,38 @@ fn marketplace() -> [(&'static str, String); 6] {
         ("tasks.html", pages::tasks(SITE, &sample::tasks())),
         ("task.html", pages::task(SITE, &sample::task())),
         ("publisher.html", pages::publisher(SITE, &sample::publisher())),
+    ]
+    .map(|(name, page)| (name, page.into_string()))
+}
+
+fn campaigns() -> [(&'static str, String); 6] {
+    let (board, identities) = (sample::board(), sample::identities());
+    let all = [
+        sample::campaign(12),
+        sample::campaign(30),
+        sample::head_campaign(false),
+        sample::head_campaign(true),
+    ];
+    let [running, over, head, worse] = &all;
+    [
+        ("campaigns.html", pages::campaigns(SITE, &all)),
+        ("campaign.html", pages::campaign(SITE, running, None, &identities)),
+        (
+            "campaign-over.html",
+            pages::campaign(SITE, over, Some(&board), &identities),
+        ),
+        (
+            "campaign-head.html",
+            pages::campaign(SITE, head, None, &identities),
+        ),
+        (
+            "campaign-worse.html",
+            pages::campaign(SITE, worse, None, &identities),
+        ),
+        (
+            "model-worse.html",
+            pages::model(SITE, &sample::trained_model(-0.12)),
+        ),
     ]
     .map(|(name, page)| (name, page.into_string()))
 }

@@ -26,8 +26,8 @@ mod sample_simulation;
 pub(crate) use sample_boards::{
     close_board, grouped_board, in_phase, in_use_board, pairs_board, too_few, trend,
 };
-pub(crate) use sample_campaign::campaign;
-pub(crate) use sample_models::{catalogue, identities, issue, model, publisher, task, tasks};
+pub(crate) use sample_campaign::{campaign, head_campaign};
+pub(crate) use sample_models::{catalogue, identities, issue, model, publisher, task, tasks, trained_model};
 pub(crate) use sample_server::server;
 pub(crate) use sample_simulation::simulation;
 

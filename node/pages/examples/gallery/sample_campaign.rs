@@ -1,8 +1,10 @@
-//! A campaign, half of whose rounds are released, and one that is over.
+//! Invented campaigns, over parameters inside a model and over a head. No number here was measured.
 
+use fieldmark_api::boards::Estimate;
+use fieldmark_api::campaigns::{Outcome, ScheduledRound, StepKind, Verdict};
 use fieldmark_node_core::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 
-use super::{MARCH, id, key};
+use super::{MARCH, fixed, id, key};
 
 const ROUNDS: u32 = 30;
 
@@ -29,6 +31,23 @@ fn step(number: u32) -> CampaignStep {
         contributors: 5,
         length: Some(0.08 + 0.3 / f64::from(number)),
         noise: Some(0.09),
+        kind: StepKind::Gradients,
+        repeated: false,
+        withheld: Vec::new(),
+    }
+}
+
+/// A comparison with this difference, ± 0.03.
+pub(super) fn verdict(difference: f64) -> Verdict {
+    let [value, lo, hi] = [difference, difference - 0.03, difference + 0.03].map(fixed);
+    let difference = Estimate { value, lo, hi };
+    Verdict {
+        outcome: Outcome::of(&difference),
+        difference,
+        release: id("digits-cnn@1.1.0"),
+        parent: release("digits-cnn@1.0.0"),
+        task: id("comparison task"),
+        trusted: true,
     }
 }
 
@@ -69,5 +88,58 @@ pub(crate) fn campaign(released: u32) -> CampaignSummary {
         steps: (1..=released).map(step).collect(),
         rehearsed: Some([0.46, 0.77]),
         influence: 0.03,
+        head: false,
+        schedule: Vec::new(),
+        eligibility: "endorsed-by".to_owned(),
+        eligible: vec![one("chiara")],
+        verdict: is_over.then(|| verdict(0.28)),
+    }
+}
+
+/// An open campaign of five rounds over a head. A share of round 2 was withheld, and the result is worse than its parent.
+pub(crate) fn head_campaign(is_over: bool) -> CampaignSummary {
+    let kind = |round: u32| {
+        if round == 1 {
+            StepKind::Sums
+        } else {
+            StepKind::Gradients
+        }
+    };
+    let scheduled = |round: u32| ScheduledRound {
+        round,
+        kind: kind(round),
+        bound: if round == 1 { 0.03 } else { 0.0075 },
+        noise: if round == 1 { 0.04 } else { 0.09 },
+    };
+    let released = |round: u32| CampaignStep {
+        kind: kind(round),
+        noise: Some(scheduled(round).noise),
+        ..step(round)
+    };
+    let mut steps: Vec<CampaignStep> = (1..=if is_over { 5 } else { 2 }).map(released).collect();
+    let count = steps.len();
+    let withheld = CampaignStep {
+        task: id("round 2, withheld"),
+        length: None,
+        noise: None,
+        repeated: true,
+        withheld: vec![one("oakbridge")],
+        ..step(2)
+    };
+    steps.insert(1, withheld);
+    CampaignSummary {
+        id: id("head campaign"),
+        name: "digits-head".to_owned(),
+        parameters: Vec::new(),
+        numbers: 1_290,
+        rounds: 5,
+        released: count,
+        steps,
+        head: true,
+        schedule: (1..=5).map(scheduled).collect(),
+        eligibility: "open".to_owned(),
+        eligible: Vec::new(),
+        verdict: is_over.then(|| verdict(-0.12)),
+        ..campaign(if is_over { ROUNDS } else { 12 })
     }
 }

@@ -15,6 +15,7 @@ use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::issue::Environment;
 use fieldmark_protocol::release::Access;
 
+use super::sample_campaign::verdict;
 use super::{MARCH, author, cell, fixed, id, key};
 
 const DAY_MS: u64 = 86_400_000;
@@ -103,6 +104,7 @@ fn row(name: &str, publisher: Publisher, evidence: Vec<FieldEvidence>) -> Releas
         whole: false,
         published_at_ms: MARCH,
         withdrawn: false,
+        worse_than_parent: None,
         access: Access::Request,
         origin: None,
         publisher: Some(publisher),
@@ -113,7 +115,10 @@ fn row(name: &str, publisher: Publisher, evidence: Vec<FieldEvidence>) -> Releas
 fn rows() -> Vec<ReleaseRow> {
     vec![
         row("digits-augmented", north(true), vec![evidence(1, 0.89)]),
-        row("digits-vit-tiny", north(true), vec![evidence(3, 0.81)]),
+        ReleaseRow {
+            worse_than_parent: verdict(-0.12).worse_than_parent(),
+            ..row("digits-vit-tiny", north(true), vec![evidence(3, 0.81)])
+        },
         row("digits-linear", north(false), Vec::new()),
     ]
 }
@@ -153,6 +158,7 @@ pub(crate) fn task() -> TaskOverview {
             name: format!("{}@{}", row.name, row.version),
             publisher: row.publisher,
             withdrawn: false,
+            worse_than_parent: row.worse_than_parent,
             evidence: row.evidence.into_iter().next()?,
         })
     };
@@ -217,6 +223,7 @@ fn overview() -> ModelOverview {
         access: Access::Request,
         published_at_ms: MARCH,
         withdrawn: !is_latest,
+        worse_than_parent: None,
         is_latest,
     };
     let reference = format!("{}/digits-augmented@2.0.0", north(true).fingerprint);
@@ -270,6 +277,18 @@ pub(crate) fn model() -> ModelPage {
             }],
         },
     }
+}
+
+/// The result of a campaign, whose score differs from its parent's by this much.
+pub(crate) fn trained_model(difference: f64) -> ModelPage {
+    let (mut page, verdict) = (model(), verdict(difference));
+    let overview = &mut page.overview;
+    overview.release.row.worse_than_parent = verdict.worse_than_parent();
+    if let Some(latest) = overview.versions.first_mut() {
+        latest.worse_than_parent = verdict.worse_than_parent();
+    }
+    overview.release.verdict = Some(verdict);
+    page
 }
 
 fn issue_entry(title: &str, open: bool) -> IssueEntry {
@@ -344,6 +363,7 @@ fn release() -> ReleaseDetail {
         newest_version: None,
         parent: Some(id("1.0")),
         campaign: None,
+        verdict: None,
     }
 }
 

@@ -1,7 +1,8 @@
 //! Releases beside those that they were made from, such as a compressed model beside its original. Nothing where no parent is on
 //! the board.
 
-use fieldmark_node_core::board::{Board, Estimate, ModelRow};
+use fieldmark_api::campaigns::Outcome;
+use fieldmark_node_core::board::{Board, ModelRow};
 use maud::{Markup, html};
 
 use super::Setting;
@@ -44,17 +45,7 @@ fn line(row: &ModelRow, setting: &Setting<'_>) -> Markup {
             th.name scope="row" { (setting.model(row)) }
             td.cell { (against.name) }
             td.cell { strong { (value) } span.interval { "[" (lo) ", " (hi) "]" } }
-            td.cell { (verdict(found)) }
+            td.cell { (Outcome::of(found).label()) }
         }
-    }
-}
-
-fn verdict(difference: &Estimate) -> &'static str {
-    if difference.hi.to_f64() < 0.0 {
-        "significantly worse"
-    } else if difference.lo.to_f64() > 0.0 {
-        "significantly better"
-    } else {
-        "no significant difference"
     }
 }

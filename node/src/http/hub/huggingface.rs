@@ -118,7 +118,22 @@ pub(super) async fn respond(hub: &Arc<Hub>, request: &Parts, segments: &[&str]) 
             &format!("{} was withdrawn: {}", view.label(), withdrawn.reason),
         );
     }
+    if let Some(warning) = Box::pin(worse(hub, view)).await? {
+        warn(&mut response, &warning);
+    }
     Ok(response)
+}
+
+/// The warning about a campaign's result that is significantly worse than its parent.
+async fn worse(hub: &Hub, view: ReleaseView) -> Result<Option<String>, Failure> {
+    if view.release.trained.is_none() {
+        return Ok(None);
+    }
+    crate::http::read(&hub.node, move |store| {
+        let difference = fieldmark_node_core::campaigns::worse_than_parent(store, &view)?;
+        Ok(difference.map(|difference| fieldmark_api::campaigns::worse_warning(&view.label(), difference)))
+    })
+    .await
 }
 
 /// An unknown name is often that of a model on the Hugging Face Hub.

@@ -8,8 +8,8 @@ use fieldmark_api::access::Standing;
 use fieldmark_api::marketplace::{AccessTerms, CardStatus, ModelOverview, OpenIssueRow, VersionRow};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::issues;
-use fieldmark_node_core::access;
 use fieldmark_node_core::marketplace::{Directory, Reader, fetching, texts};
+use fieldmark_node_core::{access, campaigns};
 use fieldmark_package::inspect::gguf;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Access;
@@ -110,7 +110,7 @@ fn build(
             reader,
             &evidence.open_challenges(&view.id, reader.now_ms),
         )?,
-        versions: versions(&catalogue::of_model(store, &view.model())?),
+        versions: versions(store, &catalogue::of_model(store, &view.model())?)?,
         open_issues,
         closed_issues: closed.len(),
         fetch,
@@ -140,7 +140,7 @@ fn terms(directory: &mut Directory<'_>, view: &ReleaseView) -> Result<AccessTerm
 }
 
 /// The releases of a model, which come newest first, each followed by its variants.
-fn versions(releases: &[ReleaseView]) -> Vec<VersionRow> {
+fn versions(store: &dyn Read, releases: &[ReleaseView]) -> Result<Vec<VersionRow>, Failure> {
     let positions: BTreeMap<_, _> = releases.iter().map(|view| view.id).zip(0_usize..).collect();
     let row = |view: &ReleaseView| {
         let parent = view
@@ -157,6 +157,7 @@ fn versions(releases: &[ReleaseView]) -> Vec<VersionRow> {
             access: view.release.access(),
             published_at_ms: view.created_at_ms,
             withdrawn: view.withdrawn.is_some(),
+            worse_than_parent: None,
             is_latest: false,
         }
     };
@@ -174,5 +175,10 @@ fn versions(releases: &[ReleaseView]) -> Vec<VersionRow> {
         )
     });
     rows.truncate(VERSIONS_MAX);
-    rows
+    for row in &mut rows {
+        if let Some(view) = positions.get(&row.id).and_then(|at| releases.get(*at)) {
+            row.worse_than_parent = campaigns::worse_than_parent(store, view)?;
+        }
+    }
+    Ok(rows)
 }

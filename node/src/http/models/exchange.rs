@@ -135,9 +135,11 @@ pub(in crate::http) async fn pull(
     Json(pull): Json<Pull>,
 ) -> Result<Json<Pulled>, Failure> {
     let view = read(&handle, move |store| {
-        known(store, &catalogue::newest(store, &pull.release)?)
+        let view = known(store, &catalogue::newest(store, &pull.release)?)?;
+        let worse = fieldmark_node_core::campaigns::worse_than_parent(store, &view)?;
+        Ok((view, worse))
     });
-    let view = view.await?;
+    let (view, worse_than_parent) = view.await?;
     handle.home.policy_gate().check(&view)?;
     room::prepare(&handle, &view).await?;
     match fetch(&handle, Command::Pull { release: view.id }).await? {
@@ -147,6 +149,7 @@ pub(in crate::http) async fn pull(
             name: view.label(),
             author: view.author,
             author_name: view.author_name,
+            worse_than_parent,
         })),
         _ => Err(unexpected()),
     }

@@ -1,0 +1,372 @@
+//! `campaign list` and `campaign show`.
+
+use std::time::Duration;
+
+use fieldmark_api::campaigns::{
+    CampaignDetail, CampaignStep, CampaignSummary, Campaigns, NamedRelease, OwnPart, Participant,
+    ScheduledRound, StepKind, Verdict, WORSE_LABEL, worse_warning,
+};
+
+use crate::answer::Answer;
+use crate::args::Global;
+use crate::args::campaigns::Show;
+use crate::client::{Client, encoded};
+use crate::commands::challenges::own_text;
+use crate::commands::publishers::note_namesakes;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::text;
+
+/// How often `--wait` polls the node.
+const POLL: Duration = Duration::from_millis(500);
+/// Most eligible identities that are named.
+const ELIGIBLE_MAX: usize = 10;
+
+/// `campaign list`
+pub(super) fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
+    let is_empty = |found: &Campaigns| found.campaigns.is_empty();
+    let client = Client::connect(global)?;
+    let found = client.get_patiently("campaigns", is_empty)?;
+    out.result(&found, || list_text(&found.campaigns))?;
+    note_namesakes(&client, found.campaigns.iter().map(|row| row.author), out);
+    Ok(())
+}
+
+fn list_text(campaigns: &[CampaignSummary]) -> String {
+    if campaigns.is_empty() {
+        return "no campaigns found".to_owned();
+    }
+    let row = |campaign: &CampaignSummary| {
+        let base = campaign.base.as_ref().and_then(|base| base.name.clone());
+        let open = if campaign.is_open() { " (open)" } else { "" };
+        vec![
+            campaign.name.clone(),
+            match campaign.worse_than_parent() {
+                Some(_) => format!("{} (result {WORSE_LABEL})", campaign.stage),
+                None => campaign.stage.clone(),
+            },
+            text::named(campaign.author_name.as_deref(), &campaign.author),
+            base.unwrap_or_default(),
+            format!("{} of {}", campaign.released, campaign.rounds),
+            format!("{}{open}", campaign.participants.len()),
+            format!("{:.2}", ceiling(campaign.epsilon_total)),
+            campaign.id.short(),
+        ]
+    };
+    let rows: Vec<Vec<String>> = campaigns.iter().map(row).collect();
+    let header = [
+        "campaign",
+        "stage",
+        "author",
+        "base model",
+        "rounds",
+        "companies",
+        "ε",
+        "id",
+    ];
+    text::table(&header, &rows)
+}
+
+/// Rounds an ε up to a hundredth, so that it suffices as a limit.
+pub(super) fn ceiling(number: f64) -> f64 {
+    (number * 100.0).ceil() / 100.0
+}
+
+/// `campaign show`
+pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result<()> {
+    let client = Client::connect(global)?;
+    let path = format!("campaigns/{}", encoded(&args.campaign.reference));
+    let mut found = client.get::<CampaignDetail>(&path)?;
+    if args.wait && !found.summary.has_ended() {
+        found = wait(&client, &found.summary, out)?;
+    }
+    out.result(&found, || show_text(&found))?;
+    let campaign = &found.summary;
+    if let Some(difference) = campaign.worse_than_parent() {
+        out.warning(&worse_warning("the result", difference));
+    }
+    if args.wait && campaign.stage == "stopped" {
+        let reason = text::plain(campaign.stopped.as_deref().unwrap_or_default());
+        let message = format!("the campaign was stopped by its author: {reason}");
+        return Err(Failure::new(Exit::Failed, "stopped", message).into());
+    }
+    if let Some(next) = next_command(&found) {
+        out.note(&text::plain(&next));
+    }
+    Ok(())
+}
+
+/// Follows a campaign until it has ended. The bar counts the rounds and the comparison.
+fn wait(client: &Client, campaign: &CampaignSummary, out: &Output) -> anyhow::Result<Answer<CampaignDetail>> {
+    // By ID, because another campaign may take the same name meanwhile.
+    let path = format!("campaigns/{}", campaign.id);
+    let bar = out.bar(u64::from(campaign.rounds) + 1, "");
+    let ended = loop {
+        match client.get::<CampaignDetail>(&path) {
+            Ok(found) if !found.summary.has_ended() => {
+                bar.set_position(found.summary.released as u64);
+                bar.set_message(activity(&found));
+            }
+            ended => break ended,
+        }
+        std::thread::sleep(POLL);
+    };
+    bar.finish_and_clear();
+    ended
+}
+
+/// What a running campaign is doing, for the progress bar.
+fn activity(found: &CampaignDetail) -> String {
+    let campaign = &found.summary;
+    let Some(step) = campaign.steps.last() else {
+        let (joined, expected) = (campaign.participants.len(), campaign.participants_expected);
+        return format!("{joined} of {expected} companies have joined");
+    };
+    let own = found.own.as_ref().and_then(|own| own.report.as_ref()?.progress);
+    let state = match own {
+        Some(progress) => format!("{} of {} records", progress.done, progress.records),
+        None => step.phase.clone(),
+    };
+    format!("{}: {state}", step.title())
+}
+
+/// The command that the user is most likely to need next.
+fn next_command(found: &CampaignDetail) -> Option<String> {
+    let (campaign, name) = (&found.summary, &found.summary.name);
+    let dataset = found.own.as_ref().map(|own| own.dataset.as_str());
+    Some(match (campaign.stage.as_str(), dataset) {
+        ("stopped", _) => return None,
+        ("finished", _) if campaign.head => format!(
+            "Adapt the result to your own data, at no privacy cost, with `fieldmark campaign refit {name} --dataset {}`.",
+            dataset.unwrap_or("NAME")
+        ),
+        ("finished", _) => format!("Recompute the result with `fieldmark campaign verify {name}`."),
+        ("gathering", None) => format!(
+            "Join with `fieldmark campaign join {name} --dataset NAME --epsilon-max {:.2}`.",
+            ceiling(campaign.epsilon_total)
+        ),
+        _ => format!("Follow its progress with `fieldmark campaign show {name} --wait`."),
+    })
+}
+
+fn show_text(found: &CampaignDetail) -> String {
+    let campaign = &found.summary;
+    let started = campaign.steps.iter().map(|step| row(found, step));
+    let upcoming = campaign.upcoming().map(|round| upcoming_row(campaign, round));
+    let rows: Vec<Vec<String>> = started.chain(upcoming).collect();
+    let header = [
+        "round",
+        "releases",
+        "aggregation phase",
+        "reports",
+        "step norm",
+        "noise norm",
+        "bound",
+        "your charge",
+    ];
+    let mut parts = vec![summary(found)];
+    if !rows.is_empty() {
+        parts.push(text::table(&header, &rows));
+    }
+    parts.extend(campaign.steps.iter().filter_map(withheld));
+    parts.join("\n\n")
+}
+
+fn norm(norm: Option<f64>) -> String {
+    norm.map_or_else(String::new, |norm| format!("{norm:.3}"))
+}
+
+fn row(found: &CampaignDetail, step: &CampaignStep) -> Vec<String> {
+    let campaign = &found.summary;
+    let mut charges = found.own.iter().flat_map(|own| &own.charges);
+    let charge = charges.find(|charge| charge.task == step.task);
+    let charged = charge.map_or_else(String::new, |charge| {
+        let refunded = if charge.refunded { ", refunded" } else { "" };
+        format!("ρ = {:.5}{refunded}", charge.rho)
+    });
+    let scheduled = campaign.scheduled(step);
+    let bound = scheduled.map_or(campaign.influence, |round| round.bound);
+    // A node of an earlier version does not send `kind`.
+    let kind = step.round.map_or(StepKind::Comparison, |_| step.kind);
+    let repeated = if step.repeated { ", repeated" } else { "" };
+    vec![
+        step.round
+            .map_or_else(|| "comparison".to_owned(), |round| round.to_string()),
+        kind.label(&campaign.loss).to_owned(),
+        format!("{}{repeated}", step.phase),
+        step.contributors.to_string(),
+        norm(step.length),
+        norm(step.noise.or(scheduled.map(|round| round.noise))),
+        norm(step.round.map(|_| bound)),
+        charged,
+    ]
+}
+
+fn upcoming_row(campaign: &CampaignSummary, round: &ScheduledRound) -> Vec<String> {
+    vec![
+        round.round.to_string(),
+        round.kind.label(&campaign.loss).to_owned(),
+        "not started".to_owned(),
+        String::new(),
+        String::new(),
+        norm(Some(round.noise)),
+        norm(Some(round.bound)),
+        String::new(),
+    ]
+}
+
+/// Names the aggregators that withheld their share of a step.
+fn withheld(step: &CampaignStep) -> Option<String> {
+    let repeated = if step.repeated { "; it was repeated" } else { "" };
+    (!step.withheld.is_empty()).then(|| {
+        let (title, names) = (step.title(), names(&step.withheld));
+        format!("In {title}, a share was withheld by {names}{repeated}.")
+    })
+}
+
+/// A campaign's settings and state, without its steps.
+pub(super) fn summary(campaign: &CampaignDetail) -> String {
+    let own = campaign
+        .own
+        .iter()
+        .flat_map(|own| own_part(&campaign.summary, own));
+    let rows = [course(&campaign.summary), terms(&campaign.summary), own.collect()];
+    text::fields(&rows.concat())
+}
+
+/// What is trained, the progress, and the result.
+fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
+    let release = |release: &Option<NamedRelease>| match release {
+        Some(NamedRelease {
+            release,
+            name: Some(name),
+        }) => format!("{name} ({})", release.short()),
+        Some(unnamed) => unnamed.release.to_string(),
+        None => String::new(),
+    };
+    let trains = match campaign.head {
+        true => format!("a head with {} parameters, on frozen features", campaign.numbers),
+        false => format!(
+            "{} ({} parameters)",
+            text::joined(&campaign.parameters),
+            campaign.numbers
+        ),
+    };
+    let verdict = match campaign.verdict.as_ref().map(Verdict::describe) {
+        None if campaign.stage == "finished" => "too few held-out records for an estimate".to_owned(),
+        described => described.unwrap_or_default(),
+    };
+    let author = campaign.author_name.as_deref().unwrap_or_default();
+    let stopped = campaign.stopped.as_deref().unwrap_or_default();
+    vec![
+        ("campaign", campaign.name.clone()),
+        ("id", campaign.id.to_string()),
+        ("author", format!("{} {author}", campaign.author)),
+        ("about", campaign.about.clone()),
+        ("stage", format!("{} {stopped}", campaign.stage)),
+        ("base model", release(&campaign.base)),
+        ("result", release(&campaign.result)),
+        ("verdict", verdict),
+        ("trains", trains),
+        ("training", training(campaign)),
+        ("slices", text::joined(&campaign.slices)),
+        (
+            "rounds",
+            format!("{} of {} released", campaign.released, campaign.rounds),
+        ),
+    ]
+}
+
+fn training(campaign: &CampaignSummary) -> String {
+    let gradients = format!(
+        "{}, clip norm {}, learning rate {}, averaged over {} records",
+        campaign.loss,
+        text::decimal(campaign.clip),
+        text::decimal(campaign.learning_rate),
+        campaign.records
+    );
+    let sums = StepKind::Sums.label(&campaign.loss);
+    match (campaign.head, campaign.schedule.len().saturating_sub(1)) {
+        (false, _) => gradients,
+        (true, 0) => format!("one round of {sums}"),
+        (true, later) => format!(
+            "{sums}, then {}: {gradients}",
+            text::plural(later, "gradient round")
+        ),
+    }
+}
+
+fn names(all: &[Participant]) -> String {
+    let name = |one: &Participant| text::named(one.name.as_deref(), &one.identity);
+    all.iter().map(name).collect::<Vec<_>>().join(", ")
+}
+
+fn eligible(campaign: &CampaignSummary) -> String {
+    let all = &campaign.eligible;
+    let first = names(all.get(..ELIGIBLE_MAX).unwrap_or(all));
+    let named = match all.len().saturating_sub(ELIGIBLE_MAX) {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    };
+    match campaign.eligibility.as_str() {
+        "open" => "anyone (open campaign): one party can join under many identities".to_owned(),
+        "endorsed-by" => format!("companies endorsed by {named}"),
+        _ => named,
+    }
+}
+
+/// The privacy cost, and who takes part.
+fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
+    let privacy = format!(
+        "ε = {} for all rounds and {} for the comparison, {:.2} in total, at δ = {} per source record",
+        text::decimal(campaign.epsilon),
+        text::decimal(campaign.epsilon_comparison),
+        ceiling(campaign.epsilon_total),
+        text::decimal(campaign.delta)
+    );
+    let companies = format!(
+        "{} of {} expected, {} needed: {}",
+        campaign.participants.len(),
+        campaign.participants_expected,
+        campaign.min_batch,
+        names(&campaign.participants)
+    );
+    let influence = format!(
+        "one company can shift a round's mean by at most {:.3} times one record's maximum norm",
+        campaign.influence
+    );
+    let rehearsed = campaign.rehearsed.map(|[before, after]| {
+        let (before, after) = (text::decimal(before), text::decimal(after));
+        format!("{before} before, {after} after, on the author's own data")
+    });
+    let comparison = campaign.comparison.map(|id| id.to_string());
+    vec![
+        ("privacy", privacy),
+        ("released", format!("ε = {:.3} so far", campaign.epsilon_released)),
+        ("eligible", eligible(campaign)),
+        ("companies", companies),
+        ("influence", influence),
+        ("committee", names(&campaign.committee)),
+        ("comparison", comparison.unwrap_or_default()),
+        ("rehearsal", rehearsed.unwrap_or_default()),
+    ]
+}
+
+/// This node's dataset, and its report for the current step.
+fn own_part(campaign: &CampaignSummary, own: &OwnPart) -> [(&'static str, String); 2] {
+    let data = format!(
+        "dataset '{}' in {} mode: ε = {:.3} spent, limit {}",
+        own.dataset,
+        own.mode.name(),
+        own.epsilon_spent,
+        text::decimal(own.epsilon_max)
+    );
+    let current = campaign.steps.last().filter(|_| !campaign.has_ended());
+    let report = current
+        .zip(own.report.as_ref())
+        .map(|(step, report)| format!("{}: {}", step.title(), own_text(report)));
+    [("your data", data), ("your report", report.unwrap_or_default())]
+}
+
+#[cfg(test)]
+mod tests;

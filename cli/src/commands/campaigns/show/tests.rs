@@ -1,0 +1,101 @@
+//! Tests of the text of `campaign list` and `campaign show`.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+/// A campaign as a released node describes it, with these fields replaced or added.
+fn campaign(changes: &Value) -> CampaignDetail {
+    let id = "ab".repeat(32);
+    let mut sent = json!({
+        "id": id, "name": "intents", "about": "", "author": id, "stage": "training", "parameters": ["fc.weight"],
+        "numbers": 650, "loss": "cross-entropy", "clip": 0.5, "learning_rate": 2.0, "records": 800,
+        "records_max": 200, "slices": ["all"], "rounds": 3, "released": 1, "epsilon": 4.0, "delta": 1e-6,
+        "epsilon_released": 3.0, "epsilon_comparison": 2.0, "epsilon_total": 4.561, "participants": [],
+        "participants_expected": 5, "min_batch": 4, "gathers_until_ms": 0, "round_seconds": 60.0,
+        "committee": [], "steps": [], "influence": 0.06,
+    });
+    let fields = sent.as_object_mut().unwrap();
+    fields.extend(changes.as_object().unwrap().clone());
+    serde_json::from_value(sent).unwrap()
+}
+
+/// The lines of a text, with single spaces.
+fn lines(text: &str) -> Vec<String> {
+    let line = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
+    text.lines().map(line).collect()
+}
+
+#[test]
+fn a_head_campaign_shows_its_schedule_a_withheld_share_and_progress() {
+    let id = "cd".repeat(32);
+    let round = |round: u32, kind: &str, bound: f64| json!({ "round": round, "kind": kind, "bound": bound, "noise": 0.2 });
+    let report = fieldmark_api::challenges::OwnContribution {
+        state: "charged".to_owned(),
+        progress: Some(fieldmark_api::runs::Progress {
+            done: 40,
+            records: 200,
+        }),
+        ..Default::default()
+    };
+    let found = campaign(&json!({
+        "head": true, "eligibility": "open",
+        "schedule": [round(1, "sums", 0.06), round(2, "gradients", 0.01), round(3, "gradients", 0.01)],
+        "steps": [
+            { "task": id, "round": 1, "kind": "sums", "phase": "released", "contributors": 5, "repeated": true,
+              "withheld": [{ "identity": id, "name": "oak" }] },
+            { "task": id, "round": 1, "kind": "sums", "phase": "released", "contributors": 5, "length": 0.3 },
+            { "task": id, "round": 2, "kind": "gradients", "phase": "open", "contributors": 0 },
+        ],
+        "own": { "dataset": "tickets", "epsilon_max": 6.0, "epsilon_spent": 3.0, "charges": [], "report": report },
+    }));
+    let shown = lines(&show_text(&found));
+    for expected in [
+        "trains a head with 650 parameters, on frozen features",
+        "eligible anyone (open campaign): one party can join under many identities",
+        "your data dataset 'tickets' in isolated mode: ε = 3.000 spent, limit 6.0",
+        "your report round 2: charged; isolated mode; 40 of 200 records evaluated",
+        "1 class sums released, repeated 5 0.200 0.060",
+        "1 class sums released 5 0.300 0.200 0.060",
+        "2 gradients open 0 0.200 0.010",
+        "3 gradients not started 0.200 0.010",
+        "In round 1, a share was withheld by oak (cdcdcdcdcdcdcdcdcdcd); it was repeated.",
+    ] {
+        assert!(
+            shown.iter().any(|line| line == expected),
+            "{expected} in {shown:#?}"
+        );
+    }
+    assert_eq!(activity(&found), "round 2: 40 of 200 records");
+    assert!(list_text(&[found.summary]).contains("0 (open)"));
+}
+
+#[test]
+fn a_worse_result_is_marked_and_a_head_is_refitted_next() {
+    let id = "cd".repeat(32);
+    let found = campaign(&json!({
+        "head": true, "stage": "finished",
+        "verdict": {
+            "outcome": "worse", "difference": { "value": -0.12, "lo": -0.15, "hi": -0.09 }, "release": id,
+            "parent": { "release": id }, "task": id, "trusted": true,
+        },
+    }));
+    let verdict = "significantly worse than its parent: -0.120 [-0.150, -0.090] (95% confidence interval)";
+    assert!(summary(&found).contains(verdict));
+    let next = next_command(&found).unwrap();
+    assert!(next.contains("`fieldmark campaign refit intents --dataset NAME`"));
+    assert!(list_text(&[found.summary]).contains("finished (result worse than its parent)"));
+}
+
+#[test]
+fn the_response_of_a_released_node_is_still_shown() {
+    let found = campaign(&json!({ "stage": "gathering" }));
+    let shown = show_text(&found);
+    assert!(shown.contains("fc.weight (650 parameters)"), "{shown}");
+    assert!(
+        !shown.contains("eligible") && !shown.contains("verdict"),
+        "{shown}"
+    );
+    assert!(next_command(&found).unwrap().contains("--epsilon-max 4.57`"));
+    assert_eq!(activity(&found), "0 of 5 companies have joined");
+}

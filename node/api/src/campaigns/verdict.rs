@@ -1,0 +1,98 @@
+//! How a campaign's result compares with its parent on held-out records.
+
+use fieldmark_protocol::RecordId;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::NamedRelease;
+use crate::boards::{Estimate, Fixed};
+
+/// Marks a result that is significantly worse than its parent, in lists and tables.
+pub const WORSE_LABEL: &str = "worse than its parent";
+
+/// The warning about a release whose score minus its parent's is significantly negative.
+#[must_use]
+pub fn worse_warning(release: &str, difference: Estimate) -> String {
+    format!(
+        "{release} is significantly worse than its parent on the held-out comparison: {difference:+} (95% confidence interval)"
+    )
+}
+
+/// The direction of a difference, worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schema(as = ComparisonOutcome)]
+pub enum Outcome {
+    /// The confidence interval lies below zero.
+    Worse,
+    /// The confidence interval includes zero.
+    NoSignificantDifference,
+    /// The confidence interval lies above zero.
+    Better,
+}
+
+impl Outcome {
+    /// The outcome for a release's score minus its parent's.
+    #[must_use]
+    pub fn of(difference: &Estimate) -> Self {
+        if difference.hi < Fixed(0) {
+            Self::Worse
+        } else if difference.lo > Fixed(0) {
+            Self::Better
+        } else {
+            Self::NoSignificantDifference
+        }
+    }
+
+    /// Its name in text.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Worse => "significantly worse",
+            Self::NoSignificantDifference => "no significant difference",
+            Self::Better => "significantly better",
+        }
+    }
+}
+
+/// A campaign's result compared with its parent on held-out records. Of several released comparisons, this is the least
+/// favourable.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ComparisonVerdict)]
+pub struct Verdict {
+    /// `worse`, `no-significant-difference` or `better`.
+    pub outcome: Outcome,
+    /// The result's field score minus the parent's, with its paired 95% confidence interval.
+    pub difference: Estimate,
+    /// ID of the Release record that was compared.
+    pub release: RecordId,
+    /// The release that the campaign started from.
+    pub parent: NamedRelease,
+    /// ID of the comparison's Task record.
+    pub task: RecordId,
+    /// Whether the reader trusts the whole committee. `worse` is reported either way: the author chose the committee.
+    pub trusted: bool,
+}
+
+impl Verdict {
+    /// The difference, if the result is significantly worse.
+    #[must_use]
+    pub fn worse_than_parent(&self) -> Option<Estimate> {
+        (self.outcome == Outcome::Worse).then_some(self.difference)
+    }
+
+    /// `significantly worse than its parent: -0.120 [-0.150, -0.090] (95% confidence interval)`
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let preposition = match self.outcome {
+            Outcome::NoSignificantDifference => "from",
+            Outcome::Worse | Outcome::Better => "than",
+        };
+        let caveat = if self.trusted { "" } else { "; untrusted committee" };
+        format!(
+            "{} {preposition} its parent: {:+} (95% confidence interval{caveat})",
+            self.outcome.label(),
+            self.difference
+        )
+    }
+}

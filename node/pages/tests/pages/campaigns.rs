@@ -1,0 +1,94 @@
+//! Head campaigns, and the warning about a result that is worse than its parent.
+
+use fieldmark_api::campaigns::CampaignSummary;
+use fieldmark_pages as pages;
+use fieldmark_pages::{Identities, Site};
+
+use super::{HOSTILE, SITE, assert_inert, sample};
+
+const BADGE: &str = "</span> worse than its parent</span>";
+const BANNER: &str = "Significantly worse than its parent.";
+const DIFFERENCE: &str = "−0.120 [−0.150, −0.090]";
+
+fn page_of(campaign: &CampaignSummary) -> String {
+    pages::campaign(SITE, campaign, None, Identities::NONE).into_string()
+}
+
+#[test]
+fn a_head_campaign_shows_its_schedule_and_names_a_withheld_share() {
+    let page = page_of(&sample::head_campaign(false));
+    for expected in [
+        "a head with 1,290 parameters",
+        "open to anyone",
+        "In round 2, a share was withheld by ",
+        "; it was repeated.",
+    ] {
+        assert!(page.contains(expected), "{expected} is not in {page}");
+    }
+    let (_, notice) = page.split_once("withheld by ").unwrap();
+    assert!(notice.split_once("</p>").unwrap().0.contains("oakbridge"));
+    let cells = ["class sums", "gradients", "not started", "0.0300", "0.0075"];
+    let counts = cells.map(|cell| page.matches(&format!(">{cell}</td>")).count());
+    assert_eq!(counts, [1, 5, 3, 1, 5]);
+    assert!(!page.contains("campaign refit") && !page.contains(BANNER));
+
+    let finished = page_of(&sample::head_campaign(true));
+    assert!(finished.contains("fieldmark campaign refit digits-head --dataset NAME"));
+    let other = page_of(&sample::campaign(30));
+    assert!(other.contains("Open to companies endorsed by"));
+    assert!(!other.contains("campaign refit") && !other.contains("open to anyone"));
+}
+
+#[test]
+fn a_worse_result_is_marked_on_every_page_that_shows_it() {
+    let (worse, better) = (sample::head_campaign(true), sample::campaign(30));
+    for site in [SITE, Site::STATIC] {
+        let model = pages::model(site, &sample::trained_model(-0.12)).into_string();
+        for page in [&model, &page_of(&worse)] {
+            assert!(page.contains(BANNER) && page.contains(DIFFERENCE), "{page}");
+        }
+        for page in [
+            model,
+            pages::catalogue(site, &sample::catalogue()).into_string(),
+            pages::publisher(site, &sample::publisher()).into_string(),
+            pages::task(site, &sample::task()).into_string(),
+            pages::campaigns(site, &[worse.clone(), better.clone()]).into_string(),
+        ] {
+            assert_eq!(page.matches(BADGE).count(), 1, "{page}");
+        }
+    }
+}
+
+#[test]
+fn other_verdicts_are_stated_without_a_warning() {
+    for (difference, label) in [
+        (0.1, "significantly better"),
+        (-0.01, "no significant difference"),
+    ] {
+        let mut model = sample::trained_model(difference);
+        let page = pages::model(SITE, &model).into_string();
+        assert!(page.contains(&format!("<strong>{label}</strong>")), "{page}");
+        assert!(!page.contains(BANNER) && !page.contains(BADGE) && !page.contains("untrusted committee"));
+        model.overview.release.verdict.as_mut().unwrap().trusted = false;
+        assert!(
+            pages::model(SITE, &model)
+                .into_string()
+                .contains("untrusted committee")
+        );
+    }
+}
+
+#[test]
+fn names_in_verdicts_and_withheld_shares_are_escaped() {
+    let changes: [fn(&mut CampaignSummary) -> &mut Option<String>; 3] = [
+        |campaign| &mut campaign.verdict.as_mut().unwrap().parent.name,
+        |campaign| &mut campaign.steps[1].withheld[0].name,
+        |campaign| &mut campaign.eligible[0].name,
+    ];
+    for name in changes {
+        let mut campaign = sample::head_campaign(true);
+        campaign.eligible = campaign.committee.clone();
+        *name(&mut campaign) = Some(HOSTILE.to_owned());
+        assert_inert(&page_of(&campaign));
+    }
+}
