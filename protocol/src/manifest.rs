@@ -4,12 +4,14 @@ use serde::Deserialize;
 
 use crate::card::{Card, CardError};
 use crate::release::{Artifact, LANGUAGE_BYTES_MAX, LANGUAGES_MAX, Release, ReleaseError};
-use crate::task::SCORER_VERSION;
+use crate::task::{HEAD_VERSION, SCORER_VERSION};
 use crate::{RecordId, Runtime};
 
+mod head;
 mod language;
 mod tensors;
 
+pub use head::{HEAD_FILE, HeadSection, LAST_LAYER, LAYER_BYTES_MAX};
 pub use language::{ANSWER_TOKENS, Language};
 pub use tensors::{
     Colour, DESCRIPTION_VERSION, DescriptionError, Filter, Input, Output, Picture, Resize, Role, Rounding,
@@ -68,6 +70,8 @@ pub struct Manifest {
     pub tokenizer: Option<Tokenizer>,
     /// `[language]`: how a language model is run and asked.
     pub language: Option<Language>,
+    /// `[head]`: a linear model on a vector of the model that the runtime loads.
+    pub head: Option<HeadSection>,
     /// `[sample]`, used by `check` and for public latency figures.
     pub sample: Option<Sample>,
     /// `[drift]`: how inputs and answers were distributed when the release was made.
@@ -137,6 +141,7 @@ impl Manifest {
         manifest.model.check_python()?;
         manifest.inputs.iter().try_for_each(Input::check)?;
         manifest.check_tokenizer()?;
+        manifest.check_head()?;
         manifest.check_language()?;
         Ok(manifest)
     }
@@ -187,6 +192,7 @@ impl Manifest {
         }
         release.check()?;
         self.check_adapters(&release)?;
+        self.check_head_file(&release)?;
         Ok(release)
     }
 
@@ -200,6 +206,9 @@ impl Manifest {
 
     /// The least version of tasks that measure what the release's other fields do not tell.
     fn measured_from(&self) -> u32 {
+        if self.head.is_some() {
+            return HEAD_VERSION;
+        }
         // Earlier versions tokenize only for ONNX.
         if self.tokenizer.is_some() && self.model.runtime == Runtime::TorchScript {
             return SCORER_VERSION;

@@ -6,6 +6,7 @@ use prost::Message;
 
 use crate::decode::{self, DecodeError};
 use crate::id::{ContentHash, IdError};
+use crate::manifest::HEAD_FILE;
 use crate::record::{PAYLOAD_BYTES_MAX, STORED_BYTES_MAX};
 use crate::text::{self, TextError};
 use crate::{RecordId, Runtime, wire};
@@ -281,6 +282,12 @@ impl Release {
     #[must_use]
     pub fn entry_artifact(&self) -> Option<&Artifact> {
         self.artifacts.iter().find(|a| a.path == self.entry)
+    }
+
+    /// Whether its output is that of a head, which Fieldmark applies to a vector of the model in [`Self::entry`].
+    #[must_use]
+    pub fn has_head(&self) -> bool {
+        self.artifacts.iter().any(|artifact| artifact.path == HEAD_FILE)
     }
 
     /// Bytes of all artifacts.

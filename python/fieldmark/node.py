@@ -301,6 +301,7 @@ class Node:
         license: str = "unstated",
         dry_run: bool = False,
         confirm_redistribution: bool = False,
+        allow_private_data: bool = False,
         access: str | None = None,
         mirrors: Sequence[str] | None = None,
     ) -> str:
@@ -313,7 +314,8 @@ class Node:
 
         A package directory already contains all of this, so pass only its path. A name such as "hf:OWNER/NAME" or
         "ollama:NAME" is imported with its own card. If that model is gated, private or not openly licensed,
-        `confirm_redistribution` must confirm that you may redistribute it.
+        `confirm_redistribution` must confirm that you may redistribute it. A model that was refitted on private records may
+        reveal them, so it is rejected without `allow_private_data`.
 
         `access` is "public", "request" or "feedback", and `mirrors` lists the identities that may also serve a restricted
         release. Both default to those of the model's previous version; a new model is public.
@@ -342,6 +344,7 @@ class Node:
                 folder = packages.package(model, sample, name, scratch)
                 packages.describe(folder, card, version=version, license=license)
             flags = ["--dry-run"] * dry_run + ["--confirm-redistribution"] * confirm_redistribution
+            flags += ["--allow-private-data"] * allow_private_data
             flags += [] if access is None else [f"--access={access}"]
             flags += [] if mirrors is None else [f"--mirror={mirror}" for mirror in mirrors] or ["--no-mirrors"]
             published = self._ask("publish", *flags, folder)

@@ -120,6 +120,7 @@ def _spoken(text: str) -> str:
     # Of a model that is no folder, the version is an argument.
     text = text.replace("raise the version in fieldmark.toml", "raise the version")
     text = text.replace("--confirm-redistribution", "confirm_redistribution=True")
+    text = text.replace("--allow-private-data", "allow_private_data=True")
     if re.search(rf"{scratch}data\.csv", text):
         # The first line of a table is its header, and the first row of a DataFrame is row 0.
         text = re.sub(r"\bline (\d+)", lambda found: f"row {int(found[1]) - 2}", text)

@@ -12,6 +12,7 @@ use fieldmark_package::Package;
 use fieldmark_pipeline::models::Models;
 use fieldmark_prediction::PixelRange;
 use fieldmark_protocol::Runtime;
+use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 use fieldmark_tensors::Tensor;
 use indicatif::ProgressBar;
@@ -83,6 +84,7 @@ pub(crate) fn export(global: &Global, args: &Export, out: &Output) -> anyhow::Re
 impl Work<'_> {
     fn run(&self) -> anyhow::Result<Exported> {
         let (package, release) = (self.package, self.release);
+        refuse_head(release)?;
         refuse_runtime(&release.runtime)?;
         let entry = release.artifacts.iter().find(|file| file.path == release.entry);
         let bytes = entry.map_or(0, |file| file.size);
@@ -227,6 +229,17 @@ fn answers(
         }
         Ok(all)
     })
+}
+
+fn refuse_head(release: &Release) -> Result<(), Failure> {
+    if !release.has_head() {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "the model has a head ({HEAD_FILE}), which Fieldmark applies outside the runtime, so an export would contain only \
+         the backbone. Serve it to phones over the network with `fieldmark serve`, or export the backbone and apply the head \
+         in your app (see docs/models.md)"
+    )))
 }
 
 fn refuse_runtime(runtime: &Runtime) -> Result<(), Failure> {

@@ -44,11 +44,7 @@ pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> an
     super::compress::parent::fill_in(global, &folder, args.dry_run, out)?;
     // The node reports why a directory is not a valid package.
     let package = Package::read(&folder).ok();
-    if let Some(message) = package
-        .as_ref()
-        .and_then(Package::unconfirmed)
-        .filter(|_| !args.confirm_redistribution)
-    {
+    if let Some(message) = package.as_ref().and_then(|package| refusal(package, args)) {
         return Err(Failure::new(Exit::Failed, "refused", message).into());
     }
     let warnings = package.map(|package| [package.advice(), package.placeholders()].concat());
@@ -57,6 +53,7 @@ pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> an
     let request = Publish {
         package: folder,
         confirm_redistribution: args.confirm_redistribution,
+        allow_private_data: args.allow_private_data,
         access: args.access,
         mirrors: (args.no_mirrors || !args.mirrors.is_empty()).then(|| args.mirrors.clone()),
     };
@@ -91,6 +88,14 @@ pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> an
     })?;
     out.note(&spread.describe());
     Ok(())
+}
+
+/// Why the node would refuse the package for lack of a flag. It is reported before the warnings and their delay.
+fn refusal(package: &Package, args: &args::Publish) -> Option<String> {
+    let private = package
+        .private_data_refusal()
+        .filter(|_| !args.allow_private_data);
+    private.or_else(|| package.unconfirmed().filter(|_| !args.confirm_redistribution))
 }
 
 /// Who gets the weights, and from whom.

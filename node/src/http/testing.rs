@@ -56,6 +56,7 @@ pub(crate) async fn publish(node: &NodeHandle, package: &Path) -> RecordId {
     let body = Json(Publish {
         package: package.to_owned(),
         confirm_redistribution: false,
+        allow_private_data: false,
         access: None,
         mirrors: None,
     });

@@ -29,10 +29,10 @@ pub struct Language {
 }
 
 impl Manifest {
-    /// Whether it answers a text with a vector.
+    /// Whether the runtime returns an embedding and nothing else.
     #[must_use]
     pub fn embeds(&self) -> bool {
-        matches!(self.outputs.as_slice(), [output] if output.role == Some(Role::Embedding))
+        matches!(self.runtime_outputs(), [output] if output.role == Some(Role::Embedding))
     }
 
     pub(super) fn check_language(&self) -> Result<(), DescriptionError> {
@@ -46,7 +46,7 @@ impl Manifest {
         }
         let takes_texts =
             matches!(self.inputs.as_slice(), [input] if input.datatype == "BYTES" && input.shape == [-1]);
-        let answers = match self.outputs.as_slice() {
+        let answers = match self.runtime_outputs() {
             [output] if self.embeds() => output.datatype == "FP32" && matches!(output.shape[..], [-1, _]),
             [output] => output.datatype == "BYTES" && output.shape == [-1],
             _ => false,

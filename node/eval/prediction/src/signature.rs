@@ -54,7 +54,7 @@ impl Signature {
             inputs: release.inputs.iter().map(input).collect(),
             outputs: release.outputs.iter().map(output).collect(),
             labels: release.labels.clone(),
-            is_language: release.runtime == Runtime::Gguf,
+            is_language: release.runtime == Runtime::Gguf && !release.has_head(),
         }
     }
 
@@ -115,7 +115,7 @@ impl Signature {
             inputs: manifest.inputs.clone(),
             outputs: manifest.outputs.iter().map(output).collect(),
             labels: manifest.model.labels.clone(),
-            is_language: manifest.model.runtime == Runtime::Gguf,
+            is_language: manifest.model.runtime == Runtime::Gguf && manifest.head.is_none(),
         }
     }
 }

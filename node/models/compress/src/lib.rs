@@ -81,14 +81,15 @@ impl Converter {
     }
 
     /// Writes the weights in `model`, which are those of `package` or their export to ONNX, compressed as the new file `file`.
-    /// `calibration` is requests to the package, which [`Method::Int8`] alone reads.
+    /// `calibration` is requests to the package, which [`Method::Int8`] alone reads. `hidden_layer` is the tensor of `model`
+    /// that a head reads, which keeps its name.
     ///
     /// # Errors
     /// [`ConvertError::NotApplicable`] if the method cannot make the model smaller, [`ConvertError::Tool`] with the tool's
     /// words, and those of [`Self::prepare`].
     pub async fn compress(
         &self,
-        (package, model): (&Package, &Path),
+        (package, model, hidden_layer): (&Package, &Path, Option<&str>),
         method: Method,
         calibration: &[Vec<Tensor>],
         file: &Path,
@@ -98,7 +99,7 @@ impl Converter {
             return quantize(job, model, kind, file).await;
         }
         job.give(model, "model.onnx")?;
-        let mut order = json!({ "do": method.name() });
+        let mut order = json!({ "do": method.name(), "keep": hidden_layer });
         if method.is_calibrated() {
             let tokenizer = package.manifest().tokenizer.as_ref();
             if let Some(tokenizer) = tokenizer {
@@ -106,6 +107,7 @@ impl Converter {
             }
             order = json!({
                 "do": method.name(),
+                "keep": hidden_layer,
                 "requests": script::requests(&job, calibration)?,
                 "tokenizer": tokenizer.map(|found| json!({ "length_max": found.length_max, "prefix": found.prefix })),
             });

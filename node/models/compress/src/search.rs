@@ -186,6 +186,8 @@ struct Maker<'a> {
     scratch: Scratch,
     /// The original's weights, or their export to ONNX.
     weights: PathBuf,
+    /// The tensor in them that the head reads, if it reads a hidden layer.
+    hidden_layer: Option<String>,
     notes: Vec<String>,
 }
 
@@ -204,6 +206,8 @@ impl<'a> Maker<'a> {
         }
         let (scratch, model) = (converter.scratch()?, &subject.package.manifest().model);
         let mut weights = subject.package.folder().join(&model.artifact);
+        let head = subject.package.manifest().head.as_ref();
+        let mut hidden_layer = head.and_then(|head| head.layer.clone());
         let mut notes: Vec<String> = calibration.note.iter().cloned().collect();
         if model.runtime == Runtime::TorchScript {
             spinner.set_message("exporting to ONNX");
@@ -214,6 +218,7 @@ impl<'a> Maker<'a> {
                  the sample input",
                 exported.difference
             ));
+            hidden_layer = exported.hidden_layer;
         }
         spinner.finish_and_clear();
         Ok(Self {
@@ -223,6 +228,7 @@ impl<'a> Maker<'a> {
             calibration,
             scratch,
             weights,
+            hidden_layer,
             notes,
         })
     }
@@ -253,9 +259,12 @@ impl<'a> Maker<'a> {
             calibrated_on: self.calibrated_on(method),
         };
         let file = variant::lay_out(package, (method, &made), self.subject.id, &folder)?;
+        if let Some(tensor) = &self.hidden_layer {
+            variant::set_hidden_layer(&folder, tensor)?;
+        }
         let converter = Converter::new(&builder);
         let making = converter.compress(
-            (package, &self.weights),
+            (package, &self.weights, self.hidden_layer.as_deref()),
             method,
             &self.calibration.requests,
             &file,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use fieldmark_package::{Package, Source};
+use fieldmark_package::{Package, Source, head};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_supervisor::{Runner, RunnerSpec, Runtime};
 use fieldmark_tensors::{Tensor, concatenate};
@@ -31,10 +31,12 @@ const OF_GPUS: [&str; 10] = [
 const EMPTY: &str = "libtorch_global_deps.so";
 
 /// An export that answers as its original does.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct Exported {
     /// Largest difference from the original's outputs.
     pub difference: f64,
+    /// The tensor of the export that the package's head reads, if it reads a hidden layer.
+    pub hidden_layer: Option<String>,
 }
 
 impl Converter {
@@ -45,9 +47,9 @@ impl Converter {
     /// [`ConvertError::Tool`] with the exporter's words, [`ConvertError::Unfaithful`]; no file is left then.
     pub async fn to_onnx(&self, package: &Package, file: &Path) -> Result<Exported, ConvertError> {
         let (manifest, title) = (package.manifest(), package.title());
+        let outputs = manifest.runtime_outputs();
         let types = manifest.inputs.iter().map(|input| &input.datatype);
-        if (types.chain(manifest.outputs.iter().map(|output| &output.datatype))).any(|found| found == "BYTES")
-        {
+        if (types.chain(outputs.iter().map(|output| &output.datatype))).any(|found| found == "BYTES") {
             return Err(ConvertError::Tool {
                 tool: "torch.onnx",
                 cause: format!(
@@ -69,10 +71,7 @@ impl Converter {
         job.give(&package.folder().join(&manifest.model.artifact), "model.pt")?;
         stand_ins(&job, &TORCH_EXPORT.environment(&self.builder).await?.1)?;
         let inputs = manifest.inputs.iter().map(|input| (&input.name, &input.shape));
-        let outputs = manifest
-            .outputs
-            .iter()
-            .map(|output| (&output.name, &output.shape));
+        let outputs = outputs.iter().map(|output| (&output.name, &output.shape));
         let order = json!({
             "requests": script::requests(&job, &requests)?,
             "inputs": inputs.collect::<Vec<_>>(),
@@ -82,21 +81,45 @@ impl Converter {
         });
         TORCH_EXPORT.run(&job, &order).await?;
         job.take("result.onnx", file)?;
-        let exported = RunnerSpec {
+        let compared = Box::pin(self.compare(manifest, original, file, &requests, &expected)).await;
+        compared.map_err(|problem| {
+            // The error is about the export, whether its file goes or not.
+            drop(std::fs::remove_file(file));
+            ConvertError::Unfaithful { title, problem }
+        })
+    }
+
+    /// Runs the export in `file` as `original` is run, with its head if it has one, and compares the outputs.
+    async fn compare(
+        &self,
+        manifest: &Manifest,
+        original: RunnerSpec,
+        file: &Path,
+        requests: &[Vec<Tensor>],
+        expected: &[Tensor],
+    ) -> Result<Exported, String> {
+        let mut exported = RunnerSpec {
             runtime: Runtime::Onnx,
             artifact: file.to_owned(),
             ..original
         };
-        let found = self.answers(exported, &requests).await;
-        let found = found.map_err(|cause| format!("the exported model failed to run ({cause})"));
-        match found.and_then(|found| difference(&expected, &found)) {
-            Ok(difference) => Ok(Exported { difference }),
-            Err(problem) => {
-                // The error is about the export, whether its file goes or not.
-                drop(std::fs::remove_file(file));
-                Err(ConvertError::Unfaithful { title, problem })
-            }
+        if let Some(section) = manifest.head.as_ref().filter(|section| section.layer.is_some()) {
+            let output = section
+                .backbone_outputs
+                .iter()
+                .find(|output| output.name == section.output);
+            let found = output.and_then(|output| head::onnx_hidden_layer(file, output).ok().flatten());
+            let (tensor, _) =
+                found.ok_or("the hidden layer that its head reads was not found in the export")?;
+            (exported.hidden_layer, exported.outputs) = (Some(tensor), vec![section.output.clone()]);
         }
+        let hidden_layer = exported.hidden_layer.clone();
+        let found = self.answers(exported, requests).await;
+        let found = found.map_err(|cause| format!("the exported model failed to run ({cause})"))?;
+        Ok(Exported {
+            difference: difference(expected, &found)?,
+            hidden_layer,
+        })
     }
 
     /// The outputs of all requests, one after the other.

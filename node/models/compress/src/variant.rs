@@ -42,7 +42,7 @@ pub fn lay_out(
         copy(&original.folder().join(file), &folder.join(file))?;
     }
     let version = format!("{}+{}", original.manifest().model.version, method.name());
-    change_model(folder, |model| {
+    change_table(folder, "model", |model| {
         model.insert("version", value(version));
         model.insert("runtime", value(runtime.to_string()));
         model.insert("artifact", value(&artifact));
@@ -89,13 +89,24 @@ pub fn keep(package: &Package, folder: &Path) -> Result<(), ConvertError> {
 /// # Errors
 /// [`ConvertError::Io`], [`ConvertError::Manifest`].
 pub fn set_parent(folder: &Path, parent: RecordId) -> Result<(), ConvertError> {
-    change_model(folder, |model| {
+    change_table(folder, "model", |model| {
         model.insert("parent", value(parent.to_string()));
     })
 }
 
-/// Changes `[model]` of a manifest in one step; comments and order stay.
-fn change_model(folder: &Path, change: impl FnOnce(&mut dyn TableLike)) -> Result<(), ConvertError> {
+/// Names the tensor of a variant's ONNX file that its head reads.
+pub(crate) fn set_hidden_layer(folder: &Path, tensor: &str) -> Result<(), ConvertError> {
+    change_table(folder, "head", |head| {
+        head.insert("layer", value(tensor));
+    })
+}
+
+/// Changes a table of a manifest in one step; comments and order stay.
+fn change_table(
+    folder: &Path,
+    name: &str,
+    change: impl FnOnce(&mut dyn TableLike),
+) -> Result<(), ConvertError> {
     let path = folder.join(MANIFEST_FILE);
     let wrong = |cause: String| ConvertError::Manifest {
         path: path.clone(),
@@ -105,10 +116,8 @@ fn change_model(folder: &Path, change: impl FnOnce(&mut dyn TableLike)) -> Resul
     let mut manifest = text
         .parse::<DocumentMut>()
         .map_err(|error| wrong(error.to_string()))?;
-    let model = manifest
-        .get_mut("model")
-        .and_then(|model| model.as_table_like_mut());
-    change(model.ok_or_else(|| wrong("the [model] table is missing".to_owned()))?);
+    let table = manifest.get_mut(name).and_then(|table| table.as_table_like_mut());
+    change(table.ok_or_else(|| wrong(format!("the [{name}] table is missing")))?);
     let draft = folder.join(format!(".{MANIFEST_FILE}.new"));
     let written = fs::write(&draft, manifest.to_string()).and_then(|()| fs::rename(&draft, &path));
     written.map_err(ConvertError::io(&path))

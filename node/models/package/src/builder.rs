@@ -4,6 +4,7 @@
 //! package's files, an interpreter and, where there are requirements, an environment; all three are made ready here,
 //! in folders that can be deleted at any time and are then made again. Weights in GGUF are read where they lie.
 
+mod head;
 mod language;
 mod transformers;
 
@@ -19,6 +20,8 @@ use crate::allowance::{self, Allowance, Allowances};
 use crate::folder::{self, Source};
 use crate::python::{Environments, Interpreter, Lock, REQUIREMENTS_FILE};
 use crate::{PackageError, Progress, blocking, files};
+
+pub use head::VectorModel;
 
 /// Where releases are made ready to run, and with what.
 #[derive(Debug, Clone)]
@@ -86,6 +89,14 @@ impl RunnerBuilder {
     /// # Errors
     /// [`PackageError`] naming the file or step.
     pub async fn prepare(&self, release: &Release, source: Source<'_>) -> Result<RunnerSpec, PackageError> {
+        match release.has_head() {
+            true => Box::pin(self.with_head(release, source)).await,
+            false => self.runtime_spec(release, source).await,
+        }
+    }
+
+    /// What loads the entry of a release, and returns the outputs that the release names.
+    async fn runtime_spec(&self, release: &Release, source: Source<'_>) -> Result<RunnerSpec, PackageError> {
         let title = format!("{}@{}", release.name, release.version);
         let entry = release.entry_artifact().ok_or_else(|| PackageError::Lost {
             path: release.entry.clone().into(),

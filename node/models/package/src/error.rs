@@ -170,6 +170,14 @@ pub enum PackageError {
         /// First size of the output.
         answered: i64,
     },
+    /// A model that cannot be the backbone of a head.
+    #[error("{title} cannot be used as a backbone: {reason}")]
+    NoVector {
+        /// `name@version`.
+        title: String,
+        /// What it returns instead of a vector, and what to do.
+        reason: String,
+    },
     /// The blob store failed.
     #[error("{}: cannot add the file to the blob store: {source}", path.display())]
     Store { path: PathBuf, source: BlobError },

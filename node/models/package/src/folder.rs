@@ -16,10 +16,11 @@ use std::io::{self, Read, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::{Artifact, Release};
 use fieldmark_store::{BlobHash, BlobStore};
 
-use crate::PackageError;
+use crate::{PackageError, files};
 
 /// Bytes copied at once.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -36,6 +37,18 @@ pub enum Source<'a> {
 }
 
 impl Source<'_> {
+    /// The path of the file of a release that has this name.
+    pub(crate) fn file(&self, release: &Release, name: &str) -> Result<PathBuf, PackageError> {
+        let artifact = release.artifacts.iter().find(|artifact| artifact.path == name);
+        self.path(artifact.ok_or_else(|| PackageError::Lost { path: name.into() })?)
+    }
+
+    /// The manifest of a release.
+    pub(crate) fn manifest(&self, release: &Release) -> Result<Manifest, PackageError> {
+        let path = self.file(release, MANIFEST_FILE)?;
+        Manifest::parse(&files::read_text(&path)?).map_err(PackageError::manifest(&path))
+    }
+
     /// The path of one file.
     pub(crate) fn path(&self, artifact: &Artifact) -> Result<PathBuf, PackageError> {
         match self {

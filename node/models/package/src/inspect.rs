@@ -24,6 +24,7 @@ use fieldmark_protocol::runtime::{Artifact, Facts, Runtime};
 
 pub use folder::Folder;
 pub(crate) use names::{in_order, labels_in};
+pub(crate) use onnx::hidden_layer;
 pub use onnx::{Mend, Pooling, TextVector};
 
 use crate::PackageError;

@@ -16,6 +16,7 @@ mod error;
 mod files;
 mod folder;
 mod guess;
+pub mod head;
 pub mod inspect;
 pub mod origin;
 mod pickle;
@@ -34,7 +35,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_fl::drift::Reference;
 use fieldmark_fl::drift::reference::weights;
 use fieldmark_protocol::id::ContentHash;
-use fieldmark_protocol::manifest::{CARD_FILE, Counted, MANIFEST_FILE, Manifest};
+use fieldmark_protocol::manifest::{CARD_FILE, Counted, HEAD_FILE, MANIFEST_FILE, Manifest};
 use fieldmark_protocol::release::{Artifact, Release};
 use fieldmark_protocol::runtime::{self, Runtime};
 use fieldmark_store::{BlobHash, BlobStore};
@@ -43,7 +44,7 @@ use fieldmark_tensors::{Tensor, values, zeros};
 use inspect::gguf;
 
 pub use allowance::{Allowance, Allowances, Bytes, ComputeDevice, EVERY};
-pub use builder::RunnerBuilder;
+pub use builder::{RunnerBuilder, VectorModel};
 pub use compressed::{COMPRESSED_FILE, CalibratedOn, Compressed, Original};
 pub use error::PackageError;
 pub use folder::Source;
@@ -127,6 +128,9 @@ impl Package {
             pickle::refuse(&path)?;
         }
         package.check_runtime()?;
+        if package.manifest.head.is_some() {
+            head::read_for(&folder.join(HEAD_FILE), package.manifest.model.labels.len())?;
+        }
         Ok(package)
     }
 
@@ -259,12 +263,7 @@ impl Package {
         let path = self.folder.join(&sample.file);
         let named = format!("listed in [sample] of {MANIFEST_FILE}, but not found in the package");
         let text = files::read_listed(&self.folder, &self.files, &sample.file, &named)?;
-        let fail = |detail: String| PackageError::Sample {
-            path: path.clone(),
-            detail,
-        };
-        let json = values::parse(&text).map_err(|e| fail(e.to_string()))?;
-        values::read(&json, &release.inputs).map_err(|e| fail(e.to_string()))
+        parse_sample(&path, &text, &release)
     }
 
     /// How inputs and answers were distributed when the release was made, if the package says so.
@@ -373,6 +372,16 @@ async fn try_import(
 ) -> Result<Trial, PackageError> {
     let servable = builder.servable(release, Source::Store(store)).await?;
     trial::run(servable, release, package).await
+}
+
+/// The inputs in the text of the sample file at `path`.
+fn parse_sample(path: &Path, text: &str, release: &Release) -> Result<Vec<Tensor>, PackageError> {
+    let fail = |detail: String| PackageError::Sample {
+        path: path.to_owned(),
+        detail,
+    };
+    let json = values::parse(text).map_err(|e| fail(e.to_string()))?;
+    values::read(&json, &release.inputs).map_err(|e| fail(e.to_string()))
 }
 
 async fn read_off_thread(folder: &Path) -> Result<Package, PackageError> {

@@ -264,11 +264,8 @@ pub(crate) fn check_package(
 ) -> Result<(), PackageError> {
     let checkpoint = Checkpoint::read(folder, listed)?;
     let inputs: Vec<&str> = manifest.inputs.iter().map(|input| input.name.as_str()).collect();
-    let outputs: Vec<&str> = manifest
-        .outputs
-        .iter()
-        .map(|output| output.name.as_str())
-        .collect();
+    let outputs = manifest.runtime_outputs().iter();
+    let outputs: Vec<&str> = outputs.map(|output| output.name.as_str()).collect();
     let checked = if manifest.model.artifact != TRANSFORMERS_ENTRY {
         Err(format!(
             "the artifact of a Transformers package must be {TRANSFORMERS_ENTRY}"

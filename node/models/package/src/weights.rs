@@ -126,6 +126,26 @@ pub fn parameters(file: &mut (impl Read + Seek), part: &str) -> Result<Vec<Strin
     })
 }
 
+/// The FP32 matrices named `weight` in an archive, in the module's order, with their rows and columns.
+pub(crate) fn matrices(file: &mut (impl Read + Seek)) -> Vec<(String, [usize; 2])> {
+    let archive = ZipArchive::new(file).ok();
+    let tensors = archive.and_then(|mut archive| named(&mut archive).ok());
+    let matrix = |(name, tensor): (String, Described)| {
+        let [rows, columns] = tensor.shape.as_slice() else {
+            return None;
+        };
+        let shape = [usize::try_from(*rows).ok()?, usize::try_from(*columns).ok()?];
+        let is_weight = name.rsplit('.').next() == Some("weight") && tensor.storage.ends_with("FloatStorage");
+        is_weight.then_some((name, shape))
+    };
+    tensors
+        .unwrap_or_default()
+        .1
+        .into_iter()
+        .filter_map(matrix)
+        .collect()
+}
+
 /// The folder of an archive, and its tensors by their names in the module.
 fn named<R: Read + Seek>(
     archive: &mut ZipArchive<R>,

@@ -5,6 +5,7 @@ use crate::{Device, LanguageRelease, Limits};
 use fieldmark_protocol::Runtime;
 use fieldmark_tensors::{Arena, Tensor};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -173,6 +174,20 @@ pub struct RunnerSpec {
     pub is_sample_longest: bool,
     /// What it answers gradients of, in place of its outputs: see [`Training`]. Default: nothing.
     pub training: Option<Training>,
+    /// Makes the runner return the input of the model's last linear layer in place of that layer's output: the name of that
+    /// tensor for ONNX, which then has one output, the name of the layer's weight for TorchScript, and `last` for Transformers.
+    pub hidden_layer: Option<String>,
+    /// What is applied to the outputs of every request, in this process. Default: nothing.
+    pub postprocessor: Option<Arc<dyn Postprocessor>>,
+}
+
+/// Turns what a runner returns into the outputs of its release, as a head does.
+pub trait Postprocessor: fmt::Debug + Send + Sync {
+    /// The release's outputs for a request with at most `rows_max` records. It is called where it may block.
+    ///
+    /// # Errors
+    /// What is wrong with the runner's outputs, which are untrusted.
+    fn apply(&self, outputs: &[Tensor], rows_max: usize) -> Result<Vec<Tensor>, String>;
 }
 
 /// What a TorchScript release is trained on. Every request then has two more inputs, behind the release's own: the trained
@@ -226,6 +241,8 @@ impl RunnerSpec {
             record_room: Duration::ZERO,
             is_sample_longest: false,
             training: None,
+            hidden_layer: None,
+            postprocessor: None,
         }
     }
 

@@ -48,7 +48,8 @@ mod worker;
 
 pub use choice::Fit;
 pub use config::{
-    Adapter, Isolation, Loss, PythonRelease, RunnerSpec, SupervisorConfig, TokenizerFile, Training,
+    Adapter, Isolation, Loss, Postprocessor, PythonRelease, RunnerSpec, SupervisorConfig, TokenizerFile,
+    Training,
 };
 pub use error::{ConfigError, InferError, ProbeError, StartError};
 pub use fieldmark_gpus::{Device, Gpu, Machine, Memory, NoDevice, WSL_NODE};

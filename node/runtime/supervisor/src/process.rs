@@ -220,6 +220,7 @@ impl Process {
             artifact_bytes,
             input_names: spec.inputs.clone(),
             output_names: spec.outputs.clone(),
+            hidden_layer: spec.hidden_layer.clone().unwrap_or_default(),
             tokenizer,
             tokens_max: spec.tokenizer.as_ref().map_or(0, |file| file.tokens_max),
             pads_to_max: spec.tokenizer.as_ref().is_some_and(|file| file.pads_to_max),

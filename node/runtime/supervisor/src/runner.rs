@@ -7,7 +7,7 @@
 use crate::status::SharedStatus;
 use crate::worker::{ForwardResult, Worker};
 use crate::{EscapeCheck, InferError, RunnerSpec, RunnerStatus, StartError, SupervisorConfig};
-use crate::{FailureCode, LanguageRelease, Listener};
+use crate::{FailureCode, LanguageRelease, Listener, Postprocessor};
 use fieldmark_tensors::Tensor;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ pub struct Runner {
     shared_status: SharedStatus,
     /// Of a language model whose process answers several requests at once.
     shared: Option<Arc<LanguageRelease>>,
+    postprocessor: Option<Arc<dyn Postprocessor>>,
 }
 
 impl Runner {
@@ -38,11 +39,13 @@ impl Runner {
             ..RunnerStatus::default()
         });
         let shared = spec.language.clone().filter(|_| spec.private.is_none());
+        let postprocessor = spec.postprocessor.clone();
         let worker = Box::pin(Worker::start_chosen(config, spec, limits, shared_status.clone())).await?;
         Ok(Self {
             worker: Arc::new(Mutex::new(worker)),
             shared_status,
             shared,
+            postprocessor,
         })
     }
 
@@ -59,6 +62,31 @@ impl Runner {
     /// # Errors
     /// As [`Runner::infer`]; also if a shared part is not of this release's arena.
     pub async fn forward(&self, inputs: Vec<Tensor>) -> Result<ForwardResult, InferError> {
+        let Some(postprocessor) = self.postprocessor.clone() else {
+            return self.exchange(inputs).await;
+        };
+        let rows = |input: &Tensor| usize::try_from(*input.shape.first()?).ok();
+        let rows_max = inputs.iter().filter_map(rows).max().unwrap_or(1);
+        let ForwardResult { outputs, forward } = Box::pin(self.exchange(inputs)).await?;
+        let started = Instant::now();
+        match tokio::task::spawn_blocking(move || postprocessor.apply(&outputs, rows_max)).await {
+            Ok(Ok(outputs)) => Ok(ForwardResult {
+                outputs,
+                forward: forward.saturating_add(started.elapsed()),
+            }),
+            Ok(Err(message)) => Err(InferError::Rejected {
+                name: self.status().name,
+                code: FailureCode::Output,
+                message,
+            }),
+            Err(_) => Err(InferError::Stopped {
+                name: self.status().name,
+            }),
+        }
+    }
+
+    /// What the process returns for a request.
+    async fn exchange(&self, inputs: Vec<Tensor>) -> Result<ForwardResult, InferError> {
         if let Some(release) = &self.shared {
             let started = Instant::now();
             let outputs = Box::pin(self.beside_others(release, inputs, None)).await?;
@@ -71,7 +99,7 @@ impl Runner {
 
     /// How many requests its process works on at once, if it is a language model's. Those are broken off when they are dropped.
     pub fn slots(&self) -> Option<usize> {
-        usize::try_from(self.shared.as_ref()?.slots).ok()
+        usize::try_from(self.language_model()?.slots).ok()
     }
 
     /// As [`Runner::infer`], with somebody who hears the answer while it is made.
@@ -79,12 +107,17 @@ impl Runner {
     /// # Errors
     /// As [`Runner::infer`]; also if it has no [`Runner::slots`].
     pub async fn tell(&self, inputs: Vec<Tensor>, listener: Listener) -> Result<Vec<Tensor>, InferError> {
-        let release = self.shared.as_ref().ok_or_else(|| InferError::Rejected {
+        let release = self.language_model().ok_or_else(|| InferError::Rejected {
             name: self.status().name,
             code: FailureCode::Input,
             message: "not a language model".to_owned(),
         })?;
         Box::pin(self.beside_others(release, inputs, Some(listener))).await
+    }
+
+    /// Its server, unless the outputs are postprocessed: clients that talk to the server would bypass that step.
+    fn language_model(&self) -> Option<&Arc<LanguageRelease>> {
+        self.shared.as_ref().filter(|_| self.postprocessor.is_none())
     }
 
     /// Holds the worker only to get the process, and to tell it of trouble.

@@ -28,6 +28,12 @@ const NATIVE_TEMPLATES: (u32, u32) = (0, 30);
 /// The model file of a GGUF release, for a client that runs nothing else.
 pub(super) fn weights(hub: &Arc<Hub>, view: &Arc<ReleaseView>, client: &str) -> Result<File, Failure> {
     let release = &view.release;
+    if release.has_head() {
+        return Err(Failure::refused(format!(
+            "{} has a head, and {client} would run only its backbone; run it with `fieldmark serve`",
+            view.label()
+        )));
+    }
     let weights = File::find(hub, view, &release.entry).filter(|_| release.runtime == Runtime::Gguf);
     weights.ok_or_else(|| {
         Failure::refused(format!(

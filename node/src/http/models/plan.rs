@@ -20,8 +20,8 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Refuses a relative path, a model with restricted redistribution unless that is confirmed, and one whose access its
-    /// publisher has to choose.
+    /// Refuses a relative path, a model with restricted redistribution or a refitted head unless that is confirmed, and one
+    /// whose access its publisher has to choose.
     pub(super) async fn new(handle: &NodeHandle, request: Publish) -> Result<Self, Failure> {
         if !request.package.is_absolute() {
             return Err(Failure::invalid("'package' must be an absolute path"));
@@ -39,6 +39,12 @@ impl Plan {
         read(handle, move |store| {
             let package = Package::read(&request.package)?;
             if let Some(message) = package.unconfirmed().filter(|_| !request.confirm_redistribution) {
+                return Err(Failure::refused(message));
+            }
+            if let Some(message) = package
+                .private_data_refusal()
+                .filter(|_| !request.allow_private_data)
+            {
                 return Err(Failure::refused(message));
             }
             let model = &package.manifest().model;

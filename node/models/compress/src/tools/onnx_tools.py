@@ -28,9 +28,27 @@ def opset(model: onnx.ModelProto) -> int:
     return max((found.version for found in model.opset_import if found.domain in ("", "ai.onnx")), default=0)
 
 
+def source() -> onnx.ModelProto:
+    """The model. The tensor that a head reads becomes an output, because only outputs survive fusion under their names."""
+    model, name = onnx.load(MODEL), ORDER.get("keep")
+    if name and all(value.name != name for value in [*model.graph.input, *model.graph.output]):
+        inferred = onnx.shape_inference.infer_shapes(model).graph.value_info
+        unknown = onnx.helper.make_tensor_value_info(name, onnx.TensorProto.FLOAT, [None, None])
+        known = (value for value in inferred if value.name == name and value.type.tensor_type.HasField("shape"))
+        model.graph.output.append(next(known, unknown))
+        notes = [note for note in model.graph.value_info if note.name != name]
+        del model.graph.value_info[:]
+        model.graph.value_info.extend(notes)
+    return model
+
+
 def prepared() -> onnx.ModelProto:
     """The model with constants and normalisations folded into its weights, and with a set of operators that is new enough."""
-    quantization.quant_pre_process(MODEL, "prepared.onnx", skip_symbolic_shape=True)
+    path = MODEL
+    if ORDER.get("keep"):
+        path = Path("source.onnx")
+        onnx.save(source(), path)
+    quantization.quant_pre_process(path, "prepared.onnx", skip_symbolic_shape=True)
     model = onnx.load("prepared.onnx")
     # skl2onnx imports the default operator set twice, which the quantizers reject.
     imports = {found.domain: found.version for found in model.opset_import}
@@ -146,7 +164,7 @@ def fp16() -> None:
     from onnxruntime.transformers.float16 import DEFAULT_OP_BLOCK_LIST, convert_float_to_float16
 
     float32_only = [*DEFAULT_OP_BLOCK_LIST, "TfIdfVectorizer"]
-    model = convert_float_to_float16(onnx.load(MODEL), keep_io_types=True, op_block_list=float32_only)
+    model = convert_float_to_float16(source(), keep_io_types=True, op_block_list=float32_only)
     ONNXModel(model).save_model_to_file(RESULT)
 
 

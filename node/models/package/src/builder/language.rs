@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use fieldmark_protocol::manifest::{ANSWER_TOKENS, MANIFEST_FILE, Manifest};
+use fieldmark_protocol::manifest::ANSWER_TOKENS;
 use fieldmark_protocol::release::Release;
 use fieldmark_supervisor::{Answers, LanguageRelease, Limits, LlamaServer, RunnerSpec};
 
+use crate::PackageError;
 use crate::allowance::{self, Allowance};
 use crate::folder::Source;
 use crate::inspect::gguf;
-use crate::{PackageError, files};
 
 /// Tokens of all requests at once, unless the model was trained for fewer. All that models know today would take more memory
 /// than their weights.
@@ -31,18 +31,14 @@ pub(super) fn spec(
     said: &[&Allowance],
     usual: &Limits,
 ) -> Result<RunnerSpec, PackageError> {
-    let place = |path: &str| {
-        let artifact = release.artifacts.iter().find(|artifact| artifact.path == path);
-        source.path(artifact.ok_or_else(|| PackageError::Lost { path: path.into() })?)
-    };
+    let place = |path: &str| source.file(release, path);
     let places = |paths: &[String]| {
         paths
             .iter()
             .map(|path| place(path))
             .collect::<Result<Vec<PathBuf>, _>>()
     };
-    let path = place(MANIFEST_FILE)?;
-    let manifest = Manifest::parse(&files::read_text(&path)?).map_err(PackageError::manifest(&path))?;
+    let manifest = source.manifest(release)?;
     let language = manifest.language.clone().unwrap_or_default();
     let header = gguf::read(&place(&release.entry)?)?;
     let trained = language.context.or(header.context).unwrap_or(CONTEXT);

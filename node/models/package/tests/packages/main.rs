@@ -2,5 +2,6 @@
 
 mod environments;
 mod exports;
+mod heads;
 mod language;
 mod starting;

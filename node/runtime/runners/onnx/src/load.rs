@@ -1,7 +1,7 @@
 //! From streamed bytes to a session, or why they are none.
 
 use crate::model::OnnxModel;
-use crate::{thrown, tokens};
+use crate::{hidden, thrown, tokens};
 use fieldmark_proto::onnx;
 use fieldmark_sandbox::{Device, Failure, FailureCode, RunnerLoad};
 use ort::environment::Environment;
@@ -54,6 +54,10 @@ pub(crate) fn load(
             ),
         ));
     }
+    let is_hidden = !request.hidden_layer.is_empty();
+    if is_hidden {
+        hidden::expose(&mut bytes, &request.hidden_layer);
+    }
     let session = session(environment, settings, &bytes).map_err(|error| {
         let failure = thrown(FailureCode::Artifact, &error);
         match failure.code {
@@ -68,7 +72,11 @@ pub(crate) fn load(
         }
     })?;
     let tokenizer = tokens::load(request, &session)?;
-    let mut model = OnnxModel::new(session, tokenizer, &request.input_names, &request.output_names)?;
+    let (inputs, outputs) = (&request.input_names, &request.output_names);
+    let mut model = match is_hidden {
+        true => OnnxModel::of_hidden_layer(session, tokenizer, inputs, outputs.first())?,
+        false => OnnxModel::new(session, tokenizer, inputs, outputs)?,
+    };
     // Splitting can change the outputs of a dynamically quantised model, and all contributors to a task must compute the same.
     model.is_batchable &= !settings.forks;
     Ok(model)

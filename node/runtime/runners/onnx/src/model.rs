@@ -1,7 +1,7 @@
 //! A loaded model: inputs in by name, outputs out by name. Texts are run in batches of a limited number of tokens.
 
 use crate::tensor::{concatenated_shape, from_onnx, to_onnx};
-use crate::{thrown, tokens};
+use crate::{hidden, thrown, tokens};
 use fieldmark_sandbox::{Failure, FailureCode, Input, Model, OUTPUTS_MAX, Outputs, in_order};
 use fieldmark_tokens::Tokens;
 use ort::session::{Session, SessionInputValue};
@@ -14,6 +14,8 @@ pub(crate) struct OnnxModel {
     session: Session,
     inputs: Vec<(String, ValueType)>,
     outputs: Vec<String>,
+    /// The name under which the only output is returned, if it is not the graph's.
+    alias: Option<String>,
     /// Makes the inputs out of texts.
     tokens: Option<Tokens>,
     /// Whether the graph's shapes allow a request to be run in several batches.
@@ -67,8 +69,21 @@ impl OnnxModel {
             session,
             inputs: found,
             outputs,
+            alias: None,
             tokens,
         })
+    }
+
+    /// A model that returns only the tensor that [`hidden::expose`] added, under the name `output`.
+    pub(crate) fn of_hidden_layer(
+        session: Session,
+        tokens: Option<Tokens>,
+        inputs: &[String],
+        output: Option<&String>,
+    ) -> Result<Self, Failure> {
+        let mut model = Self::new(session, tokens, inputs, &[hidden::OUTPUT.to_owned()])?;
+        model.alias = output.cloned();
+        Ok(model)
     }
 }
 
@@ -161,7 +176,7 @@ impl Model for OnnxModel {
     fn run(&mut self, inputs: &[Input<'_>], outputs: &mut Outputs<'_>) -> Result<Duration, Failure> {
         let passes = self.passes(inputs)?;
         for (name, values) in self.outputs.iter().zip(&passes.values) {
-            from_onnx(name.clone(), values, outputs)?;
+            from_onnx(self.alias.as_ref().unwrap_or(name).clone(), values, outputs)?;
         }
         Ok(passes.elapsed)
     }

@@ -8,6 +8,7 @@
 mod arguments;
 mod artifact;
 mod cuda;
+mod hidden;
 mod model;
 mod module;
 mod tensor;
@@ -76,6 +77,9 @@ impl Runtime for Torch {
             warm_up::optimiser().map_err(|error| thrown(FailureCode::Device, &error))?;
         }
         let mut module = artifact::load(artifact, self.device)?;
+        if !request.hidden_layer.is_empty() {
+            hidden::expose(&module, &request.hidden_layer)?;
+        }
         let arguments = arguments::Arguments::new(&module, request, self.device)?;
         if self.forks {
             if request.training.is_none() {

@@ -35,12 +35,12 @@ class Failure(Exception):
 class Model:
     """The package's predict.py, or the Transformers adapter, loaded."""
 
-    def __init__(self, settings, input_names, output_names):
+    def __init__(self, settings, input_names, output_names, hidden_layer):
         self.input_names, self.output_names = input_names, output_names
         self.folder, self.entry = settings["package"], settings["entry"]
         if settings.get("task"):
             self.what = "Transformers"
-            self.model = self._guarded(ARTIFACT, self.what, lambda: load_transformers(settings))
+            self.model = self._guarded(ARTIFACT, self.what, lambda: load_transformers(settings, hidden_layer))
             self.predict, self.numpy = type(self.model).predict, sys.modules["numpy"]
             return
         self.what = "predict(model, inputs)"
@@ -289,7 +289,7 @@ class Server:
         return False
 
     def _load(self, body):
-        started, artifact, inputs, outputs = time.monotonic(), 0, [], []
+        started, artifact, inputs, outputs, hidden_layer = time.monotonic(), 0, [], [], ""
         for field, value in fields(body):
             if field == 1:
                 artifact = value
@@ -297,9 +297,11 @@ class Server:
                 inputs.append(plain(message(value)))
             elif field == 3:
                 outputs.append(plain(message(value)))
+            elif field == 10:
+                hidden_layer = plain(message(value))
         self.channel.skip(artifact)
         try:
-            self.model = Model(self.settings, inputs, outputs)
+            self.model = Model(self.settings, inputs, outputs, hidden_layer)
         except Failure as failure:
             self.fail(0, failure)
             return False

@@ -28,7 +28,7 @@ POOLING_KEYS = {
 }
 
 
-def load_transformers(settings):
+def load_transformers(settings, hidden_layer):
     """Imports the libraries, and loads the package with the class for its task."""
     global numpy, torch, transformers
     import gc
@@ -55,6 +55,8 @@ def load_transformers(settings):
         torch.set_grad_enabled(False)
         torch.set_num_threads(settings["threads"])
         task = TASKS[settings["task"]](settings["package"], _device(settings))
+        if hidden_layer:
+            task.expose_hidden_layer()
     except ImportError as error:
         cause = " ".join(str(error).split())[:300]
         raise Failure(ARTIFACT, f"a package is missing ({cause}); run `pip install 'fieldmark[transformers]'`") from None
@@ -102,6 +104,15 @@ class Task:
         if missing:
             raise Failure(ARTIFACT, f"the weights lack {', '.join(missing[:4])}, so the model's predictions would be random")
         self.model = model.to(self.device).eval()
+
+    def expose_hidden_layer(self):
+        """Makes a classifier return the input of its last linear layer. One without such a layer keeps its logits."""
+        is_classifier = lambda layer: isinstance(layer, torch.nn.Linear) and layer.out_features == self.config.num_labels
+        layers = [layer for layer in self.model.modules() if is_classifier(layer)]
+        # A distilled model, such as DeiT, averages two classifiers.
+        is_pair = len(layers) > 1 and layers[-2].in_features == layers[-1].in_features != self.config.num_labels
+        for layer in layers[-2 if is_pair else -1 :]:
+            layer.forward = lambda hidden: hidden
 
     def load_tokenizer(self, limit=None):
         self.tokenizer = transformers.AutoTokenizer.from_pretrained(self.folder, **OFFLINE)
