@@ -7,7 +7,8 @@
 //! counts when a seat signed it and it cites exactly the k shares in committee order: it is only
 //! compared with the sum. An Abort counts while no share does. A complete result survives the end of a seat's log (`retained.rs`).
 //!
-//! The sum itself is computed elsewhere, from the shares: this package knows no field arithmetic.
+//! The sum itself is computed elsewhere, from the shares: this package knows no field arithmetic. A share in a blob counts
+//! by its hash and length, whether or not this node has its bytes.
 
 use fieldmark_protocol::aggregation::{
     Abort, Aggregate, AggregateShare, BatchId, ShareCommitment, Transcript,

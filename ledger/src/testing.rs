@@ -2,7 +2,7 @@
 
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::aggregation::{
-    Abort, AbortReason, Aggregate, AggregateShare, BatchId, ShareCommitment, Transcript, commitment,
+    Abort, AbortReason, Aggregate, AggregateShare, BatchId, Share, ShareCommitment, Transcript, commitment,
 };
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::fork::EquivocationProof;
@@ -225,7 +225,7 @@ impl World {
         for (seat, node) in (0u8..).zip(&mut self.nodes) {
             let share = AggregateShare {
                 batch,
-                share: vec![seat + 1; 32],
+                share: Share::Inline(vec![seat + 1; 32]),
                 nonce: [seat; 32],
             };
             let commitment = commitment(batch, &share.share, &share.nonce);

@@ -11,6 +11,7 @@ use fieldmark_libp2p::{
     own_address_towards, scope_of,
 };
 use fieldmark_node_core::io::{Input, Output, Verdict};
+use fieldmark_node_core::rpc;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::address::MULTIADDRS_MAX;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -31,10 +32,11 @@ pub(crate) fn command(output: Output, counters: &Counters) -> Result<Option<NetC
     Ok(Some(match output {
         Output::Send { peer, request, data } => {
             sent(data.len());
-            NetCommand::Request {
-                peer: *peer.as_bytes(),
-                request,
-                data,
+            let peer = *peer.as_bytes();
+            if rpc::is_large_upload(&data) {
+                NetCommand::Upload { peer, request, data }
+            } else {
+                NetCommand::Request { peer, request, data }
             }
         }
         Output::Respond { inbound, data } => {

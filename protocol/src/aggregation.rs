@@ -12,9 +12,11 @@ use crate::{RecordId, wire};
 
 mod abort;
 mod rejection;
+mod share;
 
 pub use abort::{Abort, AbortReason};
 pub use rejection::RejectionReason;
+pub use share::{AggregateShare, SHARE_BLOB_BYTES_MAX, Share, ShareBlob, commitment};
 
 /// Bytes of one field element of a share.
 pub const FIELD_BYTES: usize = 16;
@@ -42,6 +44,12 @@ pub enum AggregationError {
     /// A share that is not a whole number of field elements.
     #[error("a share of {0} bytes is not a vector of {FIELD_BYTES}-byte field elements")]
     Share(usize),
+    /// A blob that is longer than any share.
+    #[error("a share's blob has {0} bytes, the limit is {SHARE_BLOB_BYTES_MAX}")]
+    BlobSize(usize),
+    /// A share in both forms.
+    #[error("an aggregate share contains its bytes and also refers to a blob")]
+    ShareForm,
     /// More shares than a committee has members.
     #[error("an aggregate references an invalid number of shares: {0}")]
     Shares(usize),
@@ -188,63 +196,6 @@ impl ShareCommitment {
             commitment: self.commitment.to_vec(),
         }
         .encode_to_vec()
-    }
-}
-
-/// The commitment to `share` under `nonce` in `batch`: a BLAKE3 hash keyed by the nonce.
-#[must_use]
-pub fn commitment(batch: BatchId, share: &[u8], nonce: &[u8; NONCE_BYTES]) -> ContentHash {
-    let mut hasher = blake3::Hasher::new_keyed(nonce);
-    hasher.update(&batch.key());
-    hasher.update(share);
-    ContentHash::new(*hasher.finalize().as_bytes())
-}
-
-/// An aggregator's published share: its sum of report shares plus its own noise.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AggregateShare {
-    pub batch: BatchId,
-    /// Field elements, little endian; of one replicate group after the other where there are several.
-    pub share: Vec<u8>,
-    /// Opens the commitment.
-    pub nonce: [u8; NONCE_BYTES],
-}
-
-impl AggregateShare {
-    /// Decodes a payload.
-    ///
-    /// # Errors
-    /// [`AggregationError`] naming the field.
-    pub fn decode(payload: &[u8]) -> Result<Self, AggregationError> {
-        let wire: wire::AggregateShare = decode::bounded("an aggregate share", payload, PAYLOAD_BYTES_MAX)?;
-        if wire.share.is_empty() || !wire.share.len().is_multiple_of(FIELD_BYTES) {
-            return Err(AggregationError::Share(wire.share.len()));
-        }
-        let nonce = ContentHash::from_slice(&wire.nonce).map_err(id("the nonce"))?;
-        Ok(Self {
-            batch: BatchId::from_wire(&wire.task, wire.window)?,
-            share: wire.share,
-            nonce: *nonce.as_bytes(),
-        })
-    }
-
-    /// The payload bytes.
-    #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        wire::AggregateShare {
-            task: self.batch.task.to_vec(),
-            window: self.batch.window,
-            share: self.share.clone(),
-            nonce: self.nonce.to_vec(),
-        }
-        .encode_to_vec()
-    }
-
-    /// Whether this share is the one that was committed to.
-    #[must_use]
-    pub fn opens(&self, commitment_record: &ShareCommitment) -> bool {
-        self.batch == commitment_record.batch
-            && commitment(self.batch, &self.share, &self.nonce) == commitment_record.commitment
     }
 }
 

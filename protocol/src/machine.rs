@@ -27,7 +27,7 @@ pub enum Column {
     Budgets,
     /// Datasets this node was told of.
     Datasets,
-    /// Downloads under way.
+    /// Downloads under way, and the blobs of aggregate shares.
     Downloads,
     /// Predictions this node served, and the truth about them.
     Served,
@@ -315,7 +315,7 @@ impl Topic {
 /// in a version that would serve every file to everyone.
 pub const RESTRICTED_FILES_KEY: &[u8] = b"restricted-files";
 
-/// Most bytes of one request or response between two nodes.
+/// Most bytes of one request or response between two nodes, except [an upload](crate::report::UPLOAD_BYTES_MAX).
 pub const RPC_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 #[cfg(test)]

@@ -9,8 +9,17 @@ use crate::key::{BadSignature, Domain};
 use crate::task::{COMMITTEE_MAX, COMMITTEE_MIN, PROTOCOL_VERSION};
 use crate::{PublicKey, ReportId, SecretKey, wire};
 
-/// Most bytes of one sealed share.
+/// Most bytes of one sealed share, except the leader's.
 pub const SEALED_BYTES_MAX: usize = 1024 * 1024;
+/// Most bytes of the leader's sealed share: 10,000 parameters of 30 field elements each, and the proof. Only rounds of
+/// protocol version 8 exceed [`SEALED_BYTES_MAX`], and a leader accepts only the exact lengths of its task.
+pub const LEADER_SEALED_BYTES_MAX: usize = 4_900_000;
+/// Most bytes of a request that uploads a report.
+pub const UPLOAD_BYTES_MAX: usize = LEADER_SEALED_BYTES_MAX + UPLOAD_OVERHEAD_BYTES;
+/// Uploads that are longer than this use a libp2p protocol with a longer timeout. No task before version 8 has any.
+pub const ORDINARY_UPLOAD_BYTES_MAX: usize = SEALED_BYTES_MAX + UPLOAD_OVERHEAD_BYTES;
+/// Room in an upload for the helpers' shares, which are seeds, and for the public share, metadata and signature.
+const UPLOAD_OVERHEAD_BYTES: usize = 4096;
 /// Most bytes of a public share.
 pub const PUBLIC_SHARE_BYTES_MAX: usize = 1024;
 
@@ -127,7 +136,8 @@ impl Report {
     pub fn check(wire: wire::Report) -> Result<Self, ReportError> {
         let metadata = Metadata::from_wire(wire.metadata)?;
         let seats = (COMMITTEE_MIN..=COMMITTEE_MAX).contains(&wire.sealed.len());
-        if !seats || wire.sealed.iter().any(|s| s.len() > SEALED_BYTES_MAX) {
+        let limits = std::iter::once(LEADER_SEALED_BYTES_MAX).chain(std::iter::repeat(SEALED_BYTES_MAX));
+        if !seats || wire.sealed.iter().zip(limits).any(|(s, limit)| s.len() > limit) {
             return Err(ReportError::Field("list of sealed shares"));
         }
         if wire.public_share.len() > PUBLIC_SHARE_BYTES_MAX {
@@ -391,6 +401,18 @@ mod tests {
         let mut wire = sample().to_wire();
         wire.sealed.truncate(1);
         assert!(Report::check(wire).is_err());
+    }
+
+    #[test]
+    fn only_the_leaders_share_may_be_longer_than_a_mebibyte() {
+        let check = |sizes: [usize; 2]| {
+            let (node, sealed) = (SecretKey::from_seed(&[4; 32]), sizes.map(|size| vec![1; size]));
+            let report = Report::sign(&node, sample().metadata, Vec::new(), sealed.into());
+            Report::check(report.to_wire()).is_ok()
+        };
+        assert!(check([LEADER_SEALED_BYTES_MAX, 1]));
+        assert!(!check([LEADER_SEALED_BYTES_MAX + 1, 1]));
+        assert!(!check([1, SEALED_BYTES_MAX + 1]));
     }
 
     #[test]

@@ -17,7 +17,7 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, SecretKey};
 use crate::host::EPOCH_MS;
 use crate::participant::{HostId, Participant, Role};
 use crate::scenario::{EligibilityPlan, Scenario};
-use crate::workload::release;
+use crate::workload;
 
 /// Tag of a release whose artifacts are complete, in `Column::Downloads`.
 const COMPLETE: u8 = b'c';
@@ -81,8 +81,9 @@ impl Acquaintance {
             }
             put_address(&mut store, at, participant);
         }
+        let has_head = scenario.trains_head();
         let models = (0..scenario.researchers).map(|number| {
-            let record = model(number);
+            let record = model(number, has_head);
             take(&mut store, &record);
             record.id()
         });
@@ -143,7 +144,7 @@ type Remembered<K, V> = OnceLock<Mutex<BTreeMap<K, V>>>;
 static ADDRESSES: Remembered<(HostId, PublicKey), NodeAddress> = OnceLock::new();
 static INTRODUCTIONS: Remembered<PublicKey, Vec<Record>> = OnceLock::new();
 static ENDORSING: Remembered<u64, Vec<Record>> = OnceLock::new();
-static MODELS: Remembered<u64, Record> = OnceLock::new();
+static MODELS: Remembered<(u64, bool), Record> = OnceLock::new();
 
 /// A value that is made once per process; it must follow from its key.
 fn remembered<K: Ord, V: Clone>(values: &Remembered<K, V>, key: K, make: impl FnOnce() -> V) -> V {
@@ -202,9 +203,9 @@ fn endorsing(operator: &Participant, companies: u64, accomplices: &[Participant]
     })
 }
 
-fn model(number: u64) -> Record {
-    remembered(&MODELS, number, || {
-        let payload = release(&format!("model-{number}")).encode();
+fn model(number: u64, has_head: bool) -> Record {
+    remembered(&MODELS, (number, has_head), || {
+        let payload = workload::model(number, has_head).encode();
         chain(&publisher(number), [(Kind::Release, payload)])
             .pop()
             .expect("one payload makes one record")

@@ -11,6 +11,7 @@ mod replays;
 pub(crate) mod sends_more;
 mod spoils_shares;
 mod spoils_work;
+pub(crate) mod withholds_share;
 
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::compute::{Job, JobResult};
@@ -88,6 +89,7 @@ pub(crate) fn of(deed: Deed, seed: u64, participant: &Participant) -> Box<dyn Ad
         Deed::OutOfRange => Box::new(spoils_work::SpoilsReport::value()),
         Deed::TwoReports => Box::new(sends_more::SendsMore::two_reports(draws)),
         Deed::Sybils => Box::new(sends_more::SendsMore::sybils(draws, &accomplices())),
+        Deed::WithholdsShare => Box::new(withholds_share::WithholdsShare::new(draws)),
     }
 }
 

@@ -7,7 +7,7 @@ mod access;
 mod aggregation;
 pub(crate) mod audit;
 mod budgets;
-mod campaigns;
+pub(crate) mod campaigns;
 mod committee;
 mod ledgers;
 pub(crate) mod results;
@@ -123,7 +123,7 @@ impl Evidence {
 pub(crate) fn check(evidence: &Evidence) -> Violations {
     type Checker = fn(&Evidence) -> Result<Violations, StoreError>;
     type OfBatch = fn(&Evidence, &Task, &BatchView) -> Result<Violations, StoreError>;
-    let checkers: [(&str, Checker); 13] = [
+    let checkers: [(&str, Checker); 15] = [
         ("convergence", ledgers::converged),
         ("forks", ledgers::forks_are_proven),
         ("acknowledged records", ledgers::acknowledged_are_held),
@@ -134,6 +134,8 @@ pub(crate) fn check(evidence: &Evidence) -> Violations {
         ("outcome", ended_as_expected),
         ("secrecy", committee::nobody_learns_a_report),
         ("campaign", campaigns::anybody_can_recompute),
+        ("blobs", campaigns::blobs_have_records),
+        ("withheld shares", campaigns::a_withheld_round_is_repeated),
         ("weights", access::weights_need_a_grant),
         ("grants", access::decisions_survive),
         ("customers", access::customers_are_confidential),

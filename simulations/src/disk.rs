@@ -21,6 +21,8 @@ pub(crate) const NOISY: u8 = b'N';
 pub(crate) const GROUP_SEED: u8 = b'M';
 /// Tag of the batch as concluded.
 pub(crate) const CONCLUDED: u8 = b'D';
+/// First byte of the key of a share's blob, in `Column::Downloads`.
+pub(crate) const SHARE_BLOB: u8 = b's';
 
 /// A fault to come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

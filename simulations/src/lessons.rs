@@ -1,22 +1,26 @@
-//! What companies learn in a simulated campaign: softmax regression over records around one centre for each class, with the
-//! production code for everything but the records.
+//! What companies learn in a simulated campaign, with the production code for everything but the records: softmax regression
+//! over records around one centre for each class, or a head whose features are those records.
 
 use fieldmark_fl::gradient::GradientSum;
+use fieldmark_fl::head::{Example, HeadTraining, Label, Linear, Start};
 use fieldmark_fl::softmax;
 use fieldmark_fl::training::Training;
 use fieldmark_node_core::campaigns::{Finished, Lesson};
-use fieldmark_node_core::compute::gradient_shape;
-use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 
 use crate::draws::Draws;
-use crate::workload::release;
+use crate::workload::model;
 
 const CLASSES: usize = 3;
 const FEATURES: usize = 5;
-/// Numbers of the model.
+/// Parameters of the model.
 pub(crate) const LENGTH: u8 = 18;
+/// Outputs of a head: the labels of every simulated release. Records have only the first [`CLASSES`].
+const OUTPUTS: usize = 10;
+/// Parameters of a head.
+pub(crate) const HEAD_LENGTH: u8 = 60;
 
 /// A record with its class.
 pub(crate) type Labelled = (Vec<f32>, usize);
@@ -50,38 +54,70 @@ fn training(lesson: &Lesson) -> Training {
     training
 }
 
+fn head_training(lesson: &Lesson, start: Start) -> HeadTraining {
+    let base = Linear::new(vec![0.0; OUTPUTS * FEATURES], vec![0.0; OUTPUTS]).expect("the sizes match");
+    let mut training = HeadTraining::new(lesson.recipe, start, &base);
+    for released in &lesson.released {
+        training.step(released);
+    }
+    training
+}
+
+/// A record as a head sees it: one view with unit norm.
+fn example((features, class): &Labelled) -> Example {
+    let norm = features.iter().map(|value| value * value).sum::<f32>().sqrt();
+    Example {
+        views: vec![features.iter().map(|value| value / norm).collect()],
+        label: Some(Label::Class(*class)),
+    }
+}
+
 /// The report of a round, as the port answers with it.
 pub(crate) fn learn(lesson: &Lesson, records: &[Labelled]) -> Result<Vec<u64>, String> {
-    let shape = gradient_shape(lesson.length, lesson.norm_max).ok_or("no report holds this")?;
-    let (weights, mut sum) = (training(lesson).weights(), GradientSum::new(shape));
-    for (features, class) in records {
-        sum.add(&softmax::gradient(&weights, features, *class), lesson.recipe.clip);
-    }
-    Ok(sum.report().into_iter().map(i64::cast_unsigned).collect())
+    let shape = lesson.shape().ok_or("no report holds this")?;
+    let report = if let Some(start) = lesson.head {
+        let examples: Vec<Example> = records.iter().map(example).collect();
+        head_training(lesson, start).report(shape, &examples)
+    } else {
+        let (weights, mut sum) = (training(lesson).weights(), GradientSum::new(shape));
+        for (features, class) in records {
+            sum.add(&softmax::gradient(&weights, features, *class), lesson.recipe.clip);
+        }
+        sum.report()
+    };
+    Ok(report.into_iter().map(i64::cast_unsigned).collect())
 }
 
 /// What the weights of a finished campaign hash to.
-pub(crate) fn artifact(finished: &Finished) -> ContentHash {
-    let weights = training(&finished.lesson).result();
+fn weights_hash(lesson: &Lesson) -> ContentHash {
+    let weights = match lesson.head {
+        Some(start) => {
+            let linear = head_training(lesson, start).result();
+            [linear.weights(), linear.bias()].concat()
+        }
+        None => training(lesson).result(),
+    };
     let bytes: Vec<u8> = weights.iter().flat_map(|weight| weight.to_le_bytes()).collect();
     ContentHash::of(&bytes)
 }
 
-/// The release that comes of a campaign.
-pub(crate) fn improve(finished: &Finished, name: &str) -> Release {
-    let mut result = release(name);
+/// The release that comes of a campaign over the first model: its base, with the trained file replaced.
+pub(crate) fn improve(finished: &Finished) -> Release {
+    let has_head = finished.lesson.head.is_some();
+    let mut result = model(0, has_head);
     result.version.clone_from(&finished.version);
     result.parent = Some(finished.lesson.base);
     result.trained = Some(finished.last);
     for artifact in &mut result.artifacts {
-        artifact.blake3 = self::artifact(finished);
+        if !has_head || artifact.path == HEAD_FILE {
+            artifact.blake3 = weights_hash(&finished.lesson);
+        }
     }
     result
 }
 
 /// Whether the result of a campaign is what its released rounds come to.
 pub(crate) fn follows(finished: &Finished, result: &Release) -> bool {
-    let base: RecordId = finished.lesson.base;
-    let hash = artifact(finished);
-    result.parent == Some(base) && result.artifacts.iter().all(|held| held.blake3 == hash)
+    let expected = improve(finished);
+    result.parent == expected.parent && result.artifacts == expected.artifacts
 }

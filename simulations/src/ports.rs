@@ -140,7 +140,7 @@ impl Ports {
                 Some(JobResult::Evaluated(self.learn(host, identity, *batch, lesson)))
             }
             Job::Improve(finished) => {
-                let release = lessons::improve(finished, "model-0");
+                let release = lessons::improve(finished);
                 Some(JobResult::Improved(Ok(Box::new(release))))
             }
             Job::Noise {

@@ -45,6 +45,9 @@ pub struct Report {
     /// What adversaries did, by the name of the deed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub deeds: Vec<String>,
+    /// Aggregators that an honest node found to withhold a share.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub withheld: Vec<String>,
     /// How the batch ended: `released`, `aborted`, …
     pub outcome: &'static str,
     /// How to run the same again.
@@ -79,6 +82,8 @@ impl Report {
             crashes: counters.crashes,
             receipts: u64::try_from(ended.evidence.receipts.len()).unwrap_or(u64::MAX),
             deeds: ended.deeds,
+            // A store that cannot be read is among the violations.
+            withheld: checkers::campaigns::withholders(&ended.evidence).unwrap_or_default(),
             outcome: checkers::outcome_name(&ended.evidence),
             replay: String::new(),
             tail: if passed { Vec::new() } else { tail },

@@ -231,6 +231,9 @@ impl Default for ChallengePlan {
 pub struct CampaignPlan {
     /// Rounds: 1 to 100.
     pub rounds: u64,
+    /// Whether it trains a head: class sums, then gradients, with the shares in blobs. Default false.
+    #[serde(default)]
+    pub head: bool,
     /// Seeds in which its author stops it on the way, in percent: 0 to 100. Default 0.
     #[serde(default)]
     pub stopped_percent: u64,
@@ -392,6 +395,11 @@ impl Scenario {
     pub(crate) fn roles(&self) -> u64 {
         let researchers = if self.acquainted { 0 } else { self.researchers };
         1 + researchers + self.aggregators + self.companies + self.equivocators
+    }
+
+    /// Whether it has a campaign that trains a head.
+    pub(crate) fn trains_head(&self) -> bool {
+        self.campaign.as_ref().is_some_and(|plan| plan.head)
     }
 
     /// Nodes without a role of their own.

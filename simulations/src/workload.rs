@@ -12,8 +12,9 @@ use fieldmark_node_core::io::{Command, CommandError, CommandId, DatasetSketch, R
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::{Artifact, Release, TensorSpec};
-use fieldmark_protocol::task::SKEW_MS;
+use fieldmark_protocol::task::{HEAD_VERSION, SKEW_MS};
 
 use crate::draws::Draws;
 use crate::equivocator;
@@ -236,8 +237,9 @@ impl Workload {
         Ok(match (action, user.participant.role) {
             (Action::Publish, Role::Researcher(number)) => {
                 let restricted = self.market.release_of(user.participant.identity());
+                let has_head = self.campaign.as_ref().is_some_and(|plan| plan.head);
                 Some(Command::Publish(
-                    restricted.unwrap_or_else(|| release(&format!("model-{number}"))),
+                    restricted.unwrap_or_else(|| model(number, has_head)),
                 ))
             }
             (Action::Publish, Role::Face { half, .. }) => Some(Command::Publish(equivocator::story(
@@ -268,6 +270,7 @@ impl Workload {
                         campaign: posed.challenge,
                         dataset,
                         epsilon_max: self.plan.budget_epsilon,
+                        mode: Default::default(),
                     })),
                 }
             }),
@@ -366,6 +369,23 @@ impl Workload {
             }
         }
     }
+}
+
+/// A researcher's release.
+pub(crate) fn model(number: u64, has_head: bool) -> Release {
+    let mut model = release(&format!("model-{number}"));
+    if has_head {
+        // Artifacts are sorted by path.
+        let head = Artifact {
+            path: HEAD_FILE.to_owned(),
+            blake3: ContentHash::of(b"head"),
+            sha256: ContentHash::of(b"head as SHA-256"),
+            size: 1_000,
+        };
+        model.artifacts.insert(0, head);
+        model.measured_from = HEAD_VERSION;
+    }
+    model
 }
 
 /// A release of one file.

@@ -7,7 +7,9 @@ use fieldmark_fl::vdaf::AggregateShare as Elements;
 use fieldmark_node_core::board::{self, Requirements};
 use fieldmark_node_core::params::schema_params;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
-use fieldmark_protocol::aggregation::{AggregateShare, BatchId, ShareCommitment, Transcript, commitment};
+use fieldmark_protocol::aggregation::{
+    AggregateShare, BatchId, Share, ShareCommitment, Transcript, commitment,
+};
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::id::ContentHash;
@@ -160,7 +162,7 @@ impl Sample<'_> {
             Transcript::decode(&self.payload(Kind::Transcript, transcript.encode())).unwrap_or(transcript);
         let share = AggregateShare {
             batch,
-            share: Elements::of(sums).encode(),
+            share: Share::Inline(Elements::of(sums).encode()),
             nonce: [9; 32],
         };
         let share =

@@ -2,10 +2,10 @@
 
 use fieldmark_protocol::address::{NodeAddress, NodeCertificate, Roles};
 use fieldmark_protocol::aggregation::{
-    Abort, AbortReason, Aggregate, AggregateShare, BatchId, RejectionReason, ShareCommitment, Transcript,
-    commitment,
+    Abort, AbortReason, Aggregate, AggregateShare, BatchId, RejectionReason, Share, ShareBlob,
+    ShareCommitment, Transcript, commitment,
 };
-use fieldmark_protocol::campaign::{Campaign, Participation, TaskPosition};
+use fieldmark_protocol::campaign::{Campaign, HeadPlan, Participation, RoundPlan, TaskPosition};
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::fork::EquivocationProof;
@@ -14,7 +14,7 @@ use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::report::{Metadata, Receipt, Report};
 use fieldmark_protocol::submission::{Admission, Decision, Rule, Submission};
-use fieldmark_protocol::task::Task;
+use fieldmark_protocol::task::{HEAD_VERSION, Task};
 use fieldmark_protocol::wire::{announcement, rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, ReportId, SecretKey, merkle, wire};
 use prost::Message;
@@ -85,7 +85,12 @@ pub(super) fn payloads() -> Vec<Vec<u8>> {
         of(Kind::Transcript, first(transcripts())),
         of(Kind::ShareCommitment, first(committee())),
         of(Kind::Abort, abort().encode()),
+        of(Kind::AggregateShare, share_in_blob().encode()),
         of(Kind::Campaign, campaign()),
+        of(
+            Kind::Campaign,
+            head_campaign().map(|head| head.encode()).unwrap_or_default(),
+        ),
         of(Kind::Participation, participation.encode()),
         of(Kind::Checkpoint, cosignature.encode()),
         of(Kind::Submission, submission.encode()),
@@ -155,6 +160,24 @@ fn task() -> Task {
     held.unwrap_or_else(Task::example)
 }
 
+/// The golden campaign as one that trains a head.
+fn head_campaign() -> Option<Campaign> {
+    let mut campaign = Campaign::decode(&campaign()).ok()?;
+    let first = campaign.round.round()?;
+    let round = RoundPlan {
+        sigma_squared: campaign.round.privacy.sigma_squared,
+        norm_max: first.norm_max,
+    };
+    campaign.head = Some(HeadPlan {
+        rounds: (0..first.rounds).map(|_| round).collect(),
+        scale_micro: 20_000_000,
+        prior_micro: 500_000,
+        round_ms: 60_000,
+    });
+    campaign.round.version = HEAD_VERSION;
+    Some(campaign)
+}
+
 /// A campaign, as its golden bytes have it.
 fn campaign() -> Vec<u8> {
     let golden = include_str!("../../../protocol/src/campaign/golden_campaign.hex");
@@ -167,6 +190,7 @@ pub(super) fn tasks() -> Vec<Vec<u8>> {
         let step = campaign.compared(&TaskPosition::default(), RecordId::new([8; 32]));
         all.extend([campaign.round.encode(), step.encode()]);
     }
+    all.extend(head_campaign().map(|campaign| campaign.round.encode()));
     all
 }
 
@@ -215,8 +239,16 @@ fn abort() -> Abort {
     }
 }
 
+fn share_in_blob() -> AggregateShare {
+    AggregateShare {
+        batch: batch(),
+        share: Share::Blob(ShareBlob::of(&[1; 48])),
+        nonce: [2; 32],
+    }
+}
+
 pub(super) fn committee() -> Vec<Vec<u8>> {
-    let (share, nonce) = (vec![1; 48], [2; 32]);
+    let (share, nonce) = (Share::Inline(vec![1; 48]), [2; 32]);
     let promise = ShareCommitment {
         batch: batch(),
         transcript: ContentHash::new([3; 32]),
@@ -236,6 +268,7 @@ pub(super) fn committee() -> Vec<Vec<u8>> {
     vec![
         promise.encode(),
         share.encode(),
+        share_in_blob().encode(),
         aggregate.encode(),
         abort().encode(),
     ]
@@ -300,6 +333,7 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
         rpc_request::Body::FetchProofs(wire::FetchProofs {
             logs: vec![vec![2; 32]],
         }),
+        rpc_request::Body::FetchShare(wire::FetchShare { hash: vec![1; 32] }),
         rpc_request::Body::Upload(a_report().to_wire()),
         rpc_request::Body::VerifyKeyShare(wire::VerifyKeyShare {
             task: task.clone(),
@@ -341,6 +375,7 @@ pub(super) fn responses() -> Vec<Vec<u8>> {
     let record = record_of(Kind::Profile, b"\x0a\x05alice".to_vec());
     let receipt = Receipt::sign(&key(8), batch(), ReportId::new([2; 16]), 12);
     let bodies = [
+        rpc_response::Body::Share(wire::ShareBytes { share: vec![1; 48] }),
         rpc_response::Body::Records(wire::Records {
             records: vec![record.to_wire()],
         }),

@@ -1,10 +1,12 @@
 //! Messages and records.
 
 use fieldmark_ledger::payload::Body;
+use fieldmark_node_core::campaigns::Cost;
 use fieldmark_node_core::rpc;
 use fieldmark_protocol::access::Statement;
 use fieldmark_protocol::address::{NodeAddress, NodeCertificate};
 use fieldmark_protocol::aggregation::{Abort, Aggregate, AggregateShare, ShareCommitment, Transcript};
+use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::fork::EquivocationProof;
 use fieldmark_protocol::invite::{self, Invite};
@@ -38,7 +40,11 @@ pub(super) fn payload(bytes: &[u8]) {
     let key = SecretKey::from_seed(&[7; 32]);
     let kind = Kind::from_number(u32::from(kind));
     let record = Record::sign(&key, key.public(), None, kind, payload.to_vec(), 1);
-    drop(Body::of(&record));
+    if let Some(Body::Campaign(campaign)) = Body::of(&record) {
+        // A company computes the cost of every round before it joins.
+        drop(Cost::of(&campaign));
+        assert_eq!(Campaign::decode(&campaign.encode()), Ok(*campaign));
+    }
 }
 
 pub(super) fn fork(bytes: &[u8]) {
@@ -91,7 +97,9 @@ pub(super) fn transcript(bytes: &[u8]) {
 
 pub(super) fn committee(bytes: &[u8]) {
     drop(ShareCommitment::decode(bytes));
-    drop(AggregateShare::decode(bytes));
+    if let Ok(share) = AggregateShare::decode(bytes) {
+        assert_eq!(AggregateShare::decode(&share.encode()), Ok(share));
+    }
     drop(Aggregate::decode(bytes));
     drop(Abort::decode(bytes));
 }

@@ -72,7 +72,7 @@ fn a_share_that_does_not_open_its_commitment_is_no_share() {
     world.transcripts();
     world.commitments();
     let other = AggregateShare {
-        share: vec![99; 32],
+        share: fieldmark_protocol::aggregation::Share::Inline(vec![99; 32]),
         ..world.shares[0].clone()
     };
     world

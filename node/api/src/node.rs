@@ -233,7 +233,7 @@ pub enum Event {
         /// Human-readable details.
         detail: String,
     },
-    /// An aggregator violated the protocol in a batch that this node leads.
+    /// An aggregator violated the protocol in a batch that this node leads, or withheld its share of a training round.
     Misbehaviour {
         /// The task.
         task: RecordId,

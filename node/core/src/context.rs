@@ -100,6 +100,11 @@ pub(crate) enum Purpose {
     Holder(CommandId),
     /// To fetch this release first, for this node reaches nobody who has it.
     Help(RecordId),
+    /// For the blob of an aggregator's share in a round.
+    Share {
+        task: RecordId,
+        seat: usize,
+    },
     Inclusion {
         batch: BatchId,
         seat: usize,

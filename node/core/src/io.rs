@@ -352,6 +352,9 @@ pub enum Command {
     Access(crate::access::Command),
     /// About a campaign.
     Campaign(campaigns::Request),
+    /// Fetch the share blobs of a campaign's released rounds. Replies when all are here, or names the aggregators whose
+    /// shares could not be fetched.
+    FetchShares { campaign: RecordId },
     /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.
     Label(ServedId, String, bool),
     /// Forget what was served before this time.

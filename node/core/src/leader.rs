@@ -83,7 +83,7 @@ impl Leader {
                 None => led.stage = Stage::Done,
             }
         } else if view.task.reports_expected != 0 {
-            led.rejected = inbox::rejected(&ctx.view, batch)?;
+            led.rejected = inbox::rejected(&ctx.view, batch, led.sizes.chunk())?;
         }
         self.batches.insert(batch, led);
         self.tick(ctx)

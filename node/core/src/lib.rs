@@ -44,6 +44,7 @@ pub mod rpc;
 pub mod search;
 pub mod seat;
 pub mod served;
+pub mod shares;
 pub mod spec_file;
 pub mod spending;
 pub mod subscriptions;

@@ -51,13 +51,16 @@ pub enum Traffic {
     /// Statements about access to restricted releases. Default 5 messages a second, 50 at once; a peer has one under way.
     /// Each costs up to [`crate::access::STATEMENTS_MAX`] signature checks and a synced write.
     Access,
+    /// Blobs of aggregate shares. Default 50 a second, 500 at once: all shares of 100 rounds with five aggregators. Each
+    /// costs a read, a hash and a response of up to 160 KB.
+    Share,
     /// What does not decode. Default 1 a second, 16 at once: a later version's requests are among it.
     Malformed,
 }
 
 impl Traffic {
     /// Every kind.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Gossip,
         Self::Digest,
         Self::Part,
@@ -66,6 +69,7 @@ impl Traffic {
         Self::Upload,
         Self::Committee,
         Self::Access,
+        Self::Share,
         Self::Malformed,
     ];
 
@@ -81,6 +85,7 @@ impl Traffic {
             }
             Body::Upload(_) => Self::Upload,
             Body::Access(_) => Self::Access,
+            Body::FetchShare(_) => Self::Share,
             Body::VerifyKeyShare(_) | Body::VerifyInit(_) | Body::VerifyFinish(_) | Body::Conclude(_) => {
                 Self::Committee
             }
@@ -97,6 +102,7 @@ impl Traffic {
             Self::Fetch | Self::Committee => 1_000,
             Self::Upload => 4,
             Self::Access => 5,
+            Self::Share => 50,
             Self::Malformed => 1,
         }
     }
@@ -110,6 +116,7 @@ impl Traffic {
             Self::Part => 100,
             Self::Upload => 64,
             Self::Access => 50,
+            Self::Share => 500,
             Self::Committee => 2_000,
             Self::Malformed => 16,
         }
@@ -271,6 +278,8 @@ mod tests {
             (Traffic::Frontier, 1_200, 60_000),
             // Two nodes that hold 100,000 different logs each, at 100 ms there and back.
             (Traffic::Part, 80, 8_000),
+            // A node that verifies a campaign of 100 rounds with five aggregators.
+            (Traffic::Share, 500, 100),
             (Traffic::Gossip, 30_000, 60_000),
         ] {
             let found = admitted(&mut Limiter::new(), traffic, count, ms);

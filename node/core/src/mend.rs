@@ -22,7 +22,7 @@ use prost::Message as _;
 use crate::author::{self, Signer};
 use crate::context::Context;
 use crate::io::Event;
-use crate::{blobs, budgets, consent, contributor, datasets};
+use crate::{blobs, budgets, consent, contributor, datasets, shares};
 
 const NOTES: &[u8] = b"unreadable/";
 /// Bytes of a batch in a key: the task's id and the window's number.
@@ -152,6 +152,9 @@ fn own_state(ctx: &Context<'_>, damage: &Damage) -> Result<(Batch, &'static str)
     writes.delete(damage.column, damage.key.as_slice());
     let meaning = match damage.column {
         Column::Addresses => "the node will be rediscovered when it next announces itself",
+        Column::Downloads if shares::is_blob_key(&damage.key) => {
+            "the aggregate share will be fetched from other nodes again"
+        }
         Column::Downloads => "the release's files will be checked again when they are needed",
         Column::Datasets => "add the dataset again with `fieldmark data add`; its budget is preserved",
         Column::Served => {

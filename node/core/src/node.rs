@@ -40,6 +40,7 @@ use crate::reveal::Reveal;
 use crate::rpc::{self, RefusalCode};
 use crate::seat::{self, Concluded};
 use crate::served::{self, NewRequest, labels, traffic};
+use crate::shares::{self, Shares};
 use crate::subscriptions::Subscriptions;
 use crate::sync::Sync;
 use crate::witness;
@@ -82,6 +83,7 @@ struct Machines {
     leader: Leader,
     helper: Helper,
     reveal: Reveal,
+    shares: Shares,
     subscriptions: Subscriptions,
     feedback: Feedback,
     consents: Consents,
@@ -193,6 +195,7 @@ impl Machines {
         self.blobs.start(ctx)?;
         self.leader.start(ctx)?;
         self.reveal.start(ctx)?;
+        self.shares.start(ctx)?;
         witness::start(ctx)?;
         self.subscriptions.start(ctx)?;
         self.feedback.start(ctx)?;
@@ -224,6 +227,7 @@ impl Machines {
                 ctx.shared.connected.insert(peer);
                 self.peers.connected(ctx, peer);
                 self.grants.connected(peer);
+                self.shares.connected(ctx.now, &peer);
                 self.sync.connected(ctx, peer)
             }
             Input::Met { peer, multiaddr } => {
@@ -240,6 +244,7 @@ impl Machines {
                 ctx.shared.digests.remove(&peer);
                 ctx.shared.clocks.left(&peer);
                 self.peers.disconnected(ctx, &peer);
+                self.shares.disconnected(&peer);
                 self.sync.disconnected(&peer);
                 Ok(())
             }
@@ -287,6 +292,7 @@ impl Machines {
             | rpc_request::Body::VerifyFinish(_)
             | rpc_request::Body::Conclude(_) => self.helper.request(ctx, peer, inbound, body),
             rpc_request::Body::Inclusion(query) => included(ctx, inbound, &query),
+            rpc_request::Body::FetchShare(request) => shares::serve(ctx, inbound, &request),
             rpc_request::Body::Holds(question) => self.blobs.asked(ctx, peer, inbound, &question),
             rpc_request::Body::Access(statements) => self.grants.received(ctx, (peer, inbound), statements),
             _ => self.sync.request(ctx, peer, inbound, body),
@@ -314,6 +320,10 @@ impl Machines {
                 self.blobs.holds(ctx, peer, purpose, body);
                 Ok(())
             }
+            Purpose::Share { task, seat } => match self.shares.answered(ctx, peer, (task, seat), body) {
+                Some(batch) => self.batch_moved(ctx, batch),
+                None => Ok(()),
+            },
             Purpose::Access(serial) => self.grants.responded(ctx, (peer, serial), body),
             _ => self.sync.response(ctx, peer, purpose, body),
         }
@@ -340,7 +350,8 @@ impl Machines {
             }
             (Work::Fetch { release, blob }, JobResult::Fetched(result)) => {
                 self.blobs.fetched(ctx, release, blob, result)?;
-                held::fetched(ctx, &release)
+                held::fetched(ctx, &release)?;
+                self.shares.release_held(ctx, &release)
             }
             (Work::LeaderInit { batch, chunk }, JobResult::Initiated(results)) => {
                 self.leader.initiated(ctx, batch, chunk, results)
@@ -454,6 +465,7 @@ impl Machines {
             Command::CompanyPolicy(policy) => Ok(crate::company_policy::set(ctx, policy)),
             Command::Pull { release } => return self.pull(ctx, id, release),
             Command::Cache { release } => return self.cache(ctx, id, release),
+            Command::FetchShares { campaign } => return self.shares.fetch(ctx, id, &campaign),
             Command::CancelPull { release } => Ok(self.blobs.cancel(ctx, release)),
             Command::Reach(nodes) => Ok(texts::reach(ctx, &nodes)?),
             // Replies when the peers have.
@@ -488,6 +500,7 @@ impl Machines {
             return Ok(());
         }
         held::wanted(ctx, &release)?;
+        self.shares.release_held(ctx, &release)?;
         self.blobs.pull(ctx, id, release)
     }
 
@@ -521,6 +534,7 @@ impl Machines {
             first_seen::stored(ctx, &record.header().author)?;
             self.sync.stored(ctx, &record)?;
             self.campaigns.stored(ctx, &record)?;
+            self.shares.stored(ctx, &record)?;
             self.grants.stored(&record);
             self.consents.stored(&record);
             if record.header().kind == Kind::Task
@@ -528,6 +542,7 @@ impl Machines {
             {
                 self.leader.task(ctx, &task)?;
                 self.reveal.task(ctx, &task)?;
+                self.shares.task(ctx, &task)?;
                 self.feedback.task(ctx, &task)?;
                 self.campaigns.task(ctx, &task)?;
             }
@@ -543,6 +558,7 @@ impl Machines {
         if self.reveal.advance(ctx, batch)? {
             self.leader.ended(&batch);
         }
+        self.shares.moved(ctx, &batch.task)?;
         self.campaigns.moved(ctx, batch)?;
         self.contributor.advance(ctx, &mut self.blobs, batch)
     }
@@ -563,6 +579,9 @@ impl Machines {
         self.grants.tick(ctx)?;
         self.blobs.tick(ctx)?;
         self.leader.tick(ctx)?;
+        for batch in self.shares.tick(ctx)? {
+            self.campaigns.moved(ctx, batch)?;
+        }
         self.subscriptions.tick(ctx)?;
         self.feedback.tick(ctx, &mut self.contributor, &mut self.blobs)?;
         self.consents.tick(ctx, &mut self.contributor, &mut self.blobs)?;
@@ -586,6 +605,7 @@ impl Machines {
             self.sync.deadline(),
             self.blobs.deadline(),
             self.leader.deadline(),
+            self.shares.deadline(),
             self.contributor.deadline(),
             self.subscriptions.deadline(ctx.shared.ledger_revision),
             self.feedback.deadline(),

@@ -1,6 +1,6 @@
 //! The end of a batch, the same for every aggregator: Transcript, then ShareCommitment
 //! when all k Transcripts are equal, then AggregateShare when all k commitments are held. The leader adds
-//! the Aggregate.
+//! the Aggregate, except in rounds whose shares are in blobs ([`crate::shares`]).
 //!
 //! The noisy share is persisted with its nonce before the commitment is signed: noise is drawn once and
 //! cannot be averaged away, whatever restarts. Output shares are added up a few at a time and their sum is
@@ -16,7 +16,8 @@ use std::collections::BTreeSet;
 use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Ending, Phase};
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::{
-    Abort, AbortReason, Aggregate, AggregateShare, BatchId, NONCE_BYTES, ShareCommitment, commitment,
+    Abort, AbortReason, Aggregate, AggregateShare, BatchId, NONCE_BYTES, Share, ShareBlob, ShareCommitment,
+    commitment,
 };
 use fieldmark_protocol::machine::{Batch, Column, StoreError};
 use fieldmark_protocol::task::Task;
@@ -26,8 +27,12 @@ use crate::author::{self, Signer};
 use crate::compute::Job;
 use crate::context::{Context, Work};
 use crate::io::{Event, phase_name};
-use crate::params;
 use crate::seat::{self, Concluded};
+use crate::{params, shares};
+
+mod sums;
+
+pub use sums::{group_sums, is_summable, round_sum, sum, total};
 
 /// Most output shares added up at a time.
 pub const ADD_MAX: usize = 256;
@@ -255,9 +260,10 @@ fn step(
     if view.agreed != Some(transcript.digest()) {
         return Ok(());
     }
-    let Some((share, nonce)) = noisy_share(ctx, task, batch, concluded)? else {
+    let Some((bytes, nonce)) = noisy_share(ctx, task, batch, concluded)? else {
         return Ok(());
     };
+    let share = published_form(task, &bytes);
     let Some(held) = &own.commitment else {
         let commitment = commitment(batch, &share, &nonce);
         let promise = ShareCommitment {
@@ -272,8 +278,33 @@ fn step(
         let share = AggregateShare { batch, share, nonce };
         // A share that was not promised would not count: this seat stays silent rather than try for ever.
         if share.opens(&held.value) {
-            author::say(ctx, Signer::Node, Kind::AggregateShare, share.encode())?;
+            publish(ctx, &share, bytes)?;
         }
+    }
+    Ok(())
+}
+
+/// The form in which a task's shares appear in their records.
+#[must_use]
+pub fn published_form(task: &Task, share: &[u8]) -> Share {
+    if task.has_share_blobs() {
+        Share::Blob(ShareBlob::of(share))
+    } else {
+        Share::Inline(share.to_vec())
+    }
+}
+
+/// Signs this node's share. Its blob is stored, and therefore served, in the same write as the record and never without
+/// it: until the record is signed, this node may still abort.
+fn publish(ctx: &mut Context<'_>, share: &AggregateShare, bytes: Vec<u8>) -> Result<(), StoreError> {
+    let signed = author::append(ctx, Signer::Node, Kind::AggregateShare, share.encode())?;
+    match (signed, share.share.blob()) {
+        (Ok(_), Some(blob)) => shares::store(ctx, &blob, bytes),
+        (Ok(_), None) => {}
+        (Err(error), _) => ctx.event(Event::Unsigned {
+            kind: Kind::AggregateShare.name().to_owned(),
+            detail: error.message,
+        }),
     }
     Ok(())
 }
@@ -375,7 +406,7 @@ fn outputs(
     Ok((outputs.len(), outputs))
 }
 
-/// The leader adds up the shares and publishes the sum, once.
+/// The leader adds up inline shares and publishes the sum, once.
 fn aggregate(ctx: &mut Context<'_>, task: &Task, view: &BatchView) -> Result<(), StoreError> {
     // An aggregate vouches for the shares, which a stolen key may have signed.
     if task.seat(&ctx.node_key()) != Some(0) || !view.aggregates.is_empty() || view.is_displaced() {
@@ -396,43 +427,4 @@ fn aggregate(ctx: &mut Context<'_>, task: &Task, view: &BatchView) -> Result<(),
     };
     author::say(ctx, Signer::Node, Kind::Aggregate, aggregate.encode())?;
     Ok(())
-}
-
-/// The noisy sum of a released batch: of all its groups, where it has several. `None` while a share is
-/// missing or none fits the statistics.
-#[must_use]
-pub fn sum(task: &Task, view: &BatchView) -> Option<Vec<i128>> {
-    Some(total(&group_sums(task, view)?))
-}
-
-/// The sum of vectors of equal length.
-#[must_use]
-pub fn total(sums: &[Vec<i128>]) -> Vec<i128> {
-    let mut total = Vec::new();
-    for sum in sums {
-        total.resize(sum.len(), 0);
-        for (total, value) in total.iter_mut().zip(sum) {
-            *total += value;
-        }
-    }
-    total
-}
-
-/// The noisy sums of a released batch, one of each replicate group in their order; `None` while a share is
-/// missing or none fits the statistics and the groups.
-#[must_use]
-pub fn group_sums(task: &Task, view: &BatchView) -> Option<Vec<Vec<i128>>> {
-    let vdaf = params::shape(task).vdaf().ok()?;
-    let shares = view.shares()?;
-    let groups = usize::try_from(task.replicate_groups).ok()?;
-    let bytes = vdaf.aggregate_share_bytes();
-    if shares.iter().any(|held| held.value.share.len() != groups * bytes) {
-        return None;
-    }
-    let of_group = |group: usize| {
-        let part = |share: &[u8]| Some(share.get(group * bytes..(group + 1) * bytes)?.to_vec());
-        let parts = shares.iter().map(|held| part(&held.value.share));
-        fieldmark_fl::jobs::sum_shares(&vdaf, &parts.collect::<Option<Vec<_>>>()?).ok()
-    };
-    (0..groups).map(of_group).collect()
 }

@@ -2,6 +2,7 @@
 
 use fieldmark_protocol::decode::{self, DecodeError};
 use fieldmark_protocol::machine::RPC_BYTES_MAX;
+use fieldmark_protocol::report::{ORDINARY_UPLOAD_BYTES_MAX, UPLOAD_BYTES_MAX};
 use fieldmark_protocol::wire;
 
 mod decoded_size;
@@ -42,14 +43,35 @@ impl RefusalCode {
     }
 }
 
-/// Decodes a request.
+/// The first byte of an encoded upload: field 5 of `RpcRequest`, length-delimited.
+const UPLOAD_TAG: u8 = 0x2a;
+
+/// Whether an encoded request uploads a report that is too long for the timeout of ordinary requests.
+#[must_use]
+pub fn is_large_upload(bytes: &[u8]) -> bool {
+    bytes.first() == Some(&UPLOAD_TAG) && bytes.len() > ORDINARY_UPLOAD_BYTES_MAX
+}
+
+/// Decodes a request. Only an upload may be longer than [`RPC_BYTES_MAX`].
 ///
 /// # Errors
 /// [`DecodeError`], also when the body is missing or of a later version.
 pub fn request(bytes: &[u8]) -> Result<wire::rpc_request::Body, DecodeError> {
     let what = "a request";
-    let message: wire::RpcRequest = decode(what, bytes, Shape::Request)?;
-    message.body.ok_or(DecodeError::NotCanonical { what })
+    let limit = if is_large_upload(bytes) {
+        UPLOAD_BYTES_MAX
+    } else {
+        RPC_BYTES_MAX
+    };
+    let message: wire::RpcRequest = decode(what, bytes, Shape::Request, limit)?;
+    // A later field replaces the first, so the first byte does not prove that the body is an upload.
+    let fits = |body: &wire::rpc_request::Body| {
+        bytes.len() <= RPC_BYTES_MAX || matches!(body, wire::rpc_request::Body::Upload(_))
+    };
+    message
+        .body
+        .filter(fits)
+        .ok_or(DecodeError::NotCanonical { what })
 }
 
 /// Decodes a response.
@@ -58,7 +80,7 @@ pub fn request(bytes: &[u8]) -> Result<wire::rpc_request::Body, DecodeError> {
 /// [`DecodeError`], also when the body is missing or of a later version.
 pub fn response(bytes: &[u8]) -> Result<wire::rpc_response::Body, DecodeError> {
     let what = "a response";
-    let message: wire::RpcResponse = decode(what, bytes, Shape::Response)?;
+    let message: wire::RpcResponse = decode(what, bytes, Shape::Response, RPC_BYTES_MAX)?;
     message.body.ok_or(DecodeError::NotCanonical { what })
 }
 
@@ -66,13 +88,14 @@ fn decode<M: prost::Message + Default>(
     what: &'static str,
     bytes: &[u8],
     shape: Shape,
+    limit: usize,
 ) -> Result<M, DecodeError> {
-    let is_short = bytes.len() <= RPC_BYTES_MAX;
+    let is_short = bytes.len() <= limit;
     // What is malformed, the decoder says better.
     if is_short && decoded_size::fits(bytes, shape) == Ok(false) {
         return Err(DecodeError::NotCanonical { what });
     }
-    decode::bounded(what, bytes, RPC_BYTES_MAX)
+    decode::bounded(what, bytes, limit)
 }
 
 #[cfg(test)]
@@ -214,6 +237,37 @@ mod tests {
             assert_eq!(message.encode_to_vec(), golden);
             assert_eq!(response(&golden).unwrap(), body);
         }
+    }
+
+    #[test]
+    fn golden_bytes_of_a_request_for_a_share_and_of_its_response() {
+        let fetch = wire::FetchShare { hash: vec![1; 2] };
+        assert_eq!(
+            asked(wire::rpc_request::Body::FetchShare(fetch)),
+            "ca01040a020101"
+        );
+        let share = |share| wire::rpc_response::Body::Share(wire::ShareBytes { share });
+        assert_eq!(response(&[0xca, 1, 4, 10, 2, 7, 7]).unwrap(), share(vec![7; 2]));
+        assert_eq!(response(&[0xca, 1, 0]).unwrap(), share(Vec::new()));
+    }
+
+    #[test]
+    fn only_an_upload_may_be_longer_than_other_requests() {
+        use wire::rpc_request::Body;
+        let encoded = |body| wire::RpcRequest { body: Some(body) }.encode_to_vec();
+        let upload = |size| {
+            encoded(Body::Upload(wire::Report {
+                sealed: vec![vec![1; size]],
+                ..Default::default()
+            }))
+        };
+        assert!(!is_large_upload(&upload(1 << 20)));
+        assert!(is_large_upload(&upload(4_900_000)) && request(&upload(4_900_000)).is_ok());
+        assert!(request(&upload(UPLOAD_BYTES_MAX)).is_err());
+        let hash = vec![1; RPC_BYTES_MAX];
+        let other = encoded(Body::FetchShare(wire::FetchShare { hash }));
+        assert!(!is_large_upload(&other) && request(&other).is_err());
+        assert!(request(&[vec![UPLOAD_TAG, 0], other].concat()).is_err());
     }
 
     #[test]

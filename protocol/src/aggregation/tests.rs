@@ -38,7 +38,7 @@ fn committee_records_survive_their_payloads() {
 fn only_the_committed_share_opens_a_commitment() {
     let share = AggregateShare {
         batch: batch(),
-        share: vec![1; 32],
+        share: Share::Inline(vec![1; 32]),
         nonce: [9; 32],
     };
     let promised = ShareCommitment {
@@ -50,7 +50,7 @@ fn only_the_committed_share_opens_a_commitment() {
     assert_eq!(ShareCommitment::decode(&promised.encode()).unwrap(), promised);
     assert!(share.opens(&promised));
     let other = AggregateShare {
-        share: vec![2; 32],
+        share: Share::Inline(vec![2; 32]),
         ..share
     };
     assert!(!other.opens(&promised));
@@ -74,7 +74,7 @@ fn repeated_rejection_reasons_are_refused() {
 fn a_share_of_broken_field_elements_is_refused() {
     let share = AggregateShare {
         batch: batch(),
-        share: vec![1; 33],
+        share: Share::Inline(vec![1; 33]),
         nonce: [9; 32],
     };
     assert_eq!(
@@ -114,4 +114,62 @@ fn golden_bytes_of_a_transcript_with_groups_begin_as_without() {
             ..
         })
     ));
+}
+
+fn in_blob(hash: ContentHash, size: usize) -> AggregateShare {
+    AggregateShare {
+        batch: batch(),
+        share: Share::Blob(ShareBlob { hash, size }),
+        nonce: [9; 32],
+    }
+}
+
+#[test]
+fn a_commitment_to_a_blob_binds_its_hash_its_length_and_its_form() {
+    let bytes = vec![1; 32];
+    let hash = ContentHash::of(&bytes);
+    let share = in_blob(hash, 32);
+    let promised = ShareCommitment {
+        batch: batch(),
+        transcript: ContentHash::of(b"t"),
+        commitment: commitment(batch(), &share.share, &share.nonce),
+    };
+    let bound = [&[9; 32][..], &batch().key(), hash.as_bytes(), &[0, 0, 0, 32]].concat();
+    let specified = blake3::derive_key("fieldmark v1 share blob commitment", &bound);
+    assert_eq!(promised.commitment, ContentHash::new(specified));
+    assert!(share.opens(&promised));
+    assert!(!in_blob(hash, 48).opens(&promised));
+    assert!(!in_blob(ContentHash::of(b"other"), 32).opens(&promised));
+    let inline = AggregateShare {
+        share: Share::Inline(bytes),
+        ..share
+    };
+    assert!(!inline.opens(&promised));
+}
+
+#[test]
+fn golden_bytes_of_a_share_in_a_blob() {
+    let share = in_blob(ContentHash::new([2; 32]), SHARE_BLOB_BYTES_MAX);
+    let golden = format!(
+        "0a20{}10032220{}2a260a20{}1080e209",
+        "01".repeat(32),
+        "09".repeat(32),
+        "02".repeat(32)
+    );
+    assert_eq!(hex::encode(share.encode()), golden);
+    assert_eq!(AggregateShare::decode(&share.encode()).unwrap(), share);
+}
+
+#[test]
+fn a_blob_that_cannot_be_a_share_is_refused() {
+    let encoded = |size| in_blob(ContentHash::new([2; 32]), size).encode();
+    for (size, error) in [
+        (0, AggregationError::Share(0)),
+        (33, AggregationError::Share(33)),
+        (160_016, AggregationError::BlobSize(160_016)),
+    ] {
+        assert_eq!(AggregateShare::decode(&encoded(size)), Err(error));
+    }
+    let both = [encoded(16), vec![0x1a, 16], vec![1; 16]].concat();
+    assert_eq!(AggregateShare::decode(&both), Err(AggregationError::ShareForm));
 }

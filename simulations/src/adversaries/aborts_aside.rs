@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use fieldmark_ledger::batch::{self, Ending};
 use fieldmark_ledger::log;
 use fieldmark_node_core::io::{Command, CommandId, Input, Output};
+use fieldmark_node_core::reveal;
 use fieldmark_protocol::aggregation::{AggregateShare, BatchId, NONCE_BYTES, ShareCommitment};
 use fieldmark_protocol::machine::{Column, Read, Topic};
 use fieldmark_protocol::wire::{announcement, rpc_response};
@@ -113,9 +114,10 @@ impl AbortsAside {
         let key = [batch.key(), vec![NOISY]].concat();
         let noisy = disk.get(Column::Aggregation, &key).ok()??;
         let (share, nonce) = noisy.split_last_chunk::<NONCE_BYTES>()?;
+        let task = scene.task(batch.task.as_bytes())?;
         let share = AggregateShare {
             batch: *batch,
-            share: share.to_vec(),
+            share: reveal::published_form(&task, share),
             nonce: *nonce,
         };
         let last = log::last(disk, &own).ok()?;

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_node_core::io::{Input, Output};
-use fieldmark_protocol::aggregation::{Aggregate, AggregateShare, Transcript};
+use fieldmark_protocol::aggregation::{Aggregate, AggregateShare, Share, Transcript};
 use fieldmark_protocol::wire::{announcement, rpc_request, rpc_response};
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, SecretKey, wire};
 use prost::Message;
@@ -61,7 +61,10 @@ impl LiesInItsLog {
             let mut share = AggregateShare::decode(payload)
                 .ok()
                 .filter(|_| kind == Kind::AggregateShare)?;
-            *share.share.first_mut()? ^= 1;
+            match &mut share.share {
+                Share::Inline(bytes) => *bytes.first_mut()? ^= 1,
+                Share::Blob(blob) => blob.size += 16,
+            }
             Some(share.encode())
         })
     }

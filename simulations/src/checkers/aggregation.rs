@@ -143,7 +143,11 @@ pub(super) fn adds_up(evidence: &Evidence, task: &Task, view: &BatchView) -> Res
             Err(violation) => violations.push(violation),
         }
     }
-    let released = reveal::group_sums(task, view);
+    let released = released(evidence, task, view)?;
+    if released.is_none() && task.has_share_blobs() {
+        // No node has all blobs. The campaign's checker fails if the result needs them.
+        return Ok(violations);
+    }
     if violations.is_empty() && released.as_ref() != Some(&expected) {
         violations.push(format!(
             "{released:?} was released, {expected:?} was measured and drawn"
@@ -164,6 +168,23 @@ pub(super) fn adds_up(evidence: &Evidence, task: &Task, view: &BatchView) -> Res
         violations.push("the Aggregate record is not the sum of its shares".to_owned());
     }
     Ok(violations)
+}
+
+/// The released sums by replicate group; from the first node that has all shares, if they are in blobs.
+fn released(
+    evidence: &Evidence,
+    task: &Task,
+    view: &BatchView,
+) -> Result<Option<Vec<Vec<i128>>>, StoreError> {
+    if !task.has_share_blobs() {
+        return Ok(reveal::group_sums(task, view));
+    }
+    for witness in evidence.all(|_| true) {
+        if let Some(sum) = reveal::round_sum(&witness.store, task, view)? {
+            return Ok(Some(vec![sum]));
+        }
+    }
+    Ok(None)
 }
 
 /// The sum of what was really measured, by replicate group, each of which must have enough reports.
@@ -292,7 +313,8 @@ fn noise<'e>(
         .store
         .get(Column::Aggregation, &key(view.batch, NOISY))?
         .unwrap_or_default();
-    if !persisted.starts_with(share) {
+    let is_published = |bytes: &[u8]| reveal::published_form(task, bytes) == *share;
+    if !persisted.get(..share.size()).is_some_and(is_published) {
         return Ok(Err(format!("{name} published a share that it did not persist")));
     }
     let draws = evidence
@@ -300,7 +322,7 @@ fn noise<'e>(
         .noise
         .get(&aggregator.host)
         .map_or(&[][..], Vec::as_slice);
-    Ok(match draws.iter().find(|draw| draw.share == *share) {
+    Ok(match draws.iter().find(|draw| is_published(&draw.share)) {
         None => Err(format!("{name} published a share it never drew")),
         Some(draw) if draw.sigma_squared != task.privacy.sigma_squared => Err(format!(
             "{name} sampled noise with a different scale from the task's"

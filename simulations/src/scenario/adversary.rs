@@ -49,10 +49,12 @@ pub enum Deed {
     Sybils,
     /// An aggregator aborts towards contributors, and commits and publishes with the others.
     AbortsAside,
+    /// An aggregator signs its share in the second round of a head campaign, and withholds the blob.
+    WithholdsShare,
 }
 
 impl Deed {
-    /// Every deed.
+    /// Every deed that is possible in a challenge; `[draw]` chooses from these.
     pub const ALL: [Self; 16] = [
         Self::DropsAccepted,
         Self::Replays,
@@ -92,6 +94,7 @@ impl Deed {
             Self::TwoReports => "two-reports",
             Self::Sybils => "sybils",
             Self::AbortsAside => "aborts-aside",
+            Self::WithholdsShare => "withholds-share",
         }
     }
 
@@ -116,7 +119,7 @@ impl Deed {
                 Who::Helper
             }
             Self::InvalidProof | Self::OutOfRange | Self::TwoReports | Self::Sybils => Who::Company,
-            Self::AbortsAside => Who::Aggregator,
+            Self::AbortsAside | Self::WithholdsShare => Who::Aggregator,
         }
     }
 }

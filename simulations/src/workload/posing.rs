@@ -1,6 +1,6 @@
 //! What the operator poses once its node knows all that it names: a challenge, or a campaign.
 
-use fieldmark_node_core::campaigns::{self, Request, Wishes};
+use fieldmark_node_core::campaigns::{self, HeadWishes, Request, Wishes};
 use fieldmark_node_core::challenges::{ChallengeSpec, Draft, SliceSpec, SpecError};
 use fieldmark_node_core::io::Command;
 use fieldmark_node_core::spec_file::Spec as _;
@@ -14,7 +14,7 @@ use crate::host::Host;
 use crate::lessons;
 use crate::participant::Role;
 use crate::ports::Ports;
-use crate::scenario::EligibilityPlan;
+use crate::scenario::{CampaignPlan, EligibilityPlan};
 
 impl Workload {
     /// The challenge or campaign, once the operator's node knows all it names.
@@ -40,8 +40,8 @@ impl Workload {
                 return Ok(None);
             }
         };
-        if let Some(rounds) = self.campaign.as_ref().map(|plan| plan.rounds) {
-            return Ok(self.campaign(user.clock(now), rounds, task));
+        if let Some(campaign) = self.campaign.clone() {
+            return Ok(self.campaign(user.clock(now), &campaign, task));
         }
         // Scenarios count milliseconds, where challenges count seconds.
         task.closes_at_ms = task.opens_at_ms + self.plan.window_ms;
@@ -102,15 +102,30 @@ impl Workload {
     }
 
     /// A campaign over the first model, with the committee and the statistics of a challenge.
-    fn campaign(&mut self, now: u64, rounds: u64, compared: Task) -> Option<Command> {
-        let plan = &self.plan;
+    fn campaign(&mut self, now: u64, campaign: &CampaignPlan, compared: Task) -> Option<Command> {
+        let (plan, rounds) = (&self.plan, campaign.rounds);
+        let head = campaign.head.then(|| HeadWishes {
+            sums_share: if rounds == 1 { 1.0 } else { 0.6 },
+            scale: 20.0,
+            prior: 0.0,
+            // Round 1 has a bound of its own, as in real campaigns.
+            bounds: (0..rounds)
+                .map(|round| if round == 0 { 0.5 } else { 0.12 })
+                .collect(),
+            first_round_ms: plan.window_ms,
+        });
+        let length = if campaign.head {
+            lessons::HEAD_LENGTH
+        } else {
+            lessons::LENGTH
+        };
         let mut statistics = compared.statistics;
         statistics.releases.truncate(1);
         let wishes = Wishes {
             name: compared.name,
             about: "A simulated model, trained on simulated records.".to_owned(),
             parameters: vec!["head.weight".to_owned(), "head.bias".to_owned()],
-            length: narrow(u64::from(lessons::LENGTH)),
+            length: length.into(),
             loss: Loss::CrossEntropy,
             clip: 1.0,
             learning_rate: 0.5,
@@ -128,6 +143,7 @@ impl Workload {
             patience_ms: plan.patience_ms,
             version: "2.0.0".to_owned(),
             rehearsed: None,
+            head,
         };
         match campaigns::compose(wishes) {
             Ok(campaign) => Some(Command::Campaign(Request::Create(Box::new(campaign)))),

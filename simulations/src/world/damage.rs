@@ -16,6 +16,7 @@ use fieldmark_protocol::{PublicKey, wire};
 use prost::Message as _;
 
 use super::World;
+use crate::disk::SHARE_BLOB;
 use crate::host::EPOCH_MS;
 use crate::journal::Journal;
 use crate::scenario::Scenario;
@@ -28,10 +29,9 @@ const SOME: usize = 4;
 
 type Key = (Column, Vec<u8>);
 
-/// The disks of a small committee and its contributors at a moment, with what each node is started with.
-fn disks(stop: u64) -> Vec<(NodeOptions, MemoryStore)> {
-    let text = include_str!("../../scenarios/committee.toml");
-    let scenario = Scenario::parse(text, Path::new("committee.toml")).unwrap();
+/// The disks of a scenario's nodes at a moment, with what each node is started with.
+fn disks(text: &str, stop: u64) -> Vec<(NodeOptions, MemoryStore)> {
+    let scenario = Scenario::parse(text, Path::new("scenario.toml")).unwrap();
     let mut world = World::new(&scenario, 3, Journal::new(None).unwrap());
     world.plan_beginning();
     while let Some((at, what)) = world.queue.pop() {
@@ -152,7 +152,7 @@ fn left(store: &MemoryStore) -> BTreeMap<Vec<u8>, f64> {
 fn a_node_goes_on_without_any_one_value_and_says_so() {
     let mut told = BTreeSet::new();
     for stop in STOPS {
-        for (options, store) in disks(stop) {
+        for (options, store) in disks(include_str!("../../scenarios/committee.toml"), stop) {
             // Batches that are aborted meanwhile give back what was charged for them.
             let mut whole = Driver::new(NodeCore::new(options.clone()), store.clone());
             whole.step(inputs(&store)).unwrap();
@@ -209,4 +209,32 @@ fn a_node_goes_on_without_any_one_value_and_says_so() {
             "nothing unreadable in '{column}' was told, only {told:?}"
         );
     }
+}
+
+#[test]
+fn every_role_of_a_head_campaign_sets_a_corrupt_share_aside_and_goes_on() {
+    let text = "name = \"head\"\nacquainted = true\nnodes = 6\nresearchers = 1\naggregators = 2\ncompanies = 3\n\
+                [challenge]\nslices = 1\nrecords = 12\nmin_batch = 2\nwindow_ms = 5000\ncalibration = false\n\
+                budget_epsilon = 60.0\n[campaign]\nrounds = 2\nhead = true";
+    let mut damaged = 0;
+    for (options, mut store) in disks(text, 30_000) {
+        let blobs = store.scan_all(Column::Downloads, &[SHARE_BLOB]).unwrap();
+        let Some((key, value)) = blobs.first() else {
+            continue;
+        };
+        let mut batch = Batch::new();
+        batch.put(Column::Downloads, key.clone(), vec![0; value.len()]);
+        store.commit(&batch).unwrap();
+        let mut driver = Driver::new(NodeCore::new(options), store.clone());
+        driver.step(inputs(&store)).unwrap();
+        let after = driver.into_store();
+        assert_eq!(
+            after.scan_all(Column::Downloads, &[SHARE_BLOB]).unwrap(),
+            blobs[1..]
+        );
+        let notes = mend::unreadable(&after).unwrap();
+        assert_eq!((notes.len(), notes[0].column.as_str()), (1, "downloads"));
+        damaged += 1;
+    }
+    assert!(damaged >= 5, "{damaged} nodes have blobs");
 }

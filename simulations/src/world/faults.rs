@@ -11,7 +11,7 @@ use crate::network::{Link, LinkId};
 use crate::participant::{HostId, Participant};
 use crate::scenario::{Fault, Scenario, When};
 
-/// After which a crash that is due is forced.
+/// After which a crash that is due is forced; a head campaign gets as long for each of its steps.
 const PATIENCE_MS: u64 = 15_000;
 
 /// A crash to come.
@@ -169,8 +169,10 @@ impl World {
             planned.armed = true;
         }
         self.host(victim).control.arm(commits, fault);
+        let head = self.scenario.campaign.as_ref().filter(|plan| plan.head);
+        let patience_ms = PATIENCE_MS * head.map_or(1, |plan| plan.rounds + 1);
         self.queue
-            .plan(self.now + PATIENCE_MS, Happening::Force { number });
+            .plan(self.now + patience_ms, Happening::Force { number });
     }
 
     /// A crash that did not come by itself.

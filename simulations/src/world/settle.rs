@@ -4,12 +4,14 @@ use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::effect::ledger_digest;
 use fieldmark_ledger::frontier::RecordIndex;
 use fieldmark_ledger::{campaigns, log};
-use fieldmark_node_core::campaigns::{Stage, course};
+use fieldmark_node_core::campaigns::{Stage, progress};
 use fieldmark_node_core::contributor::{State, contributions};
-use fieldmark_protocol::PublicKey;
+use fieldmark_node_core::shares;
 use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{Ended, SETTLE_MS, World};
+use crate::checkers::campaigns::needs_shares;
 use crate::checkers::{Evidence, Witness};
 use crate::host::Host;
 use crate::participant::{HostId, Role};
@@ -19,6 +21,25 @@ const STUCK_MS: u64 = 20_000;
 
 fn is_over(state: &State) -> bool {
     matches!(state, State::Counted | State::Refunded | State::Failed)
+}
+
+/// The state of a campaign on a host, unless it is over there.
+fn unfinished(host: &Host, campaign: &RecordId) -> Result<Option<&'static str>, StoreError> {
+    let Some(view) = campaigns::campaign(host.disk(), campaign)? else {
+        return Ok(None);
+    };
+    let course = progress(host.disk(), &view)?;
+    if course.stage != Stage::Finished {
+        return Ok((course.stage != Stage::Stopped).then_some(course.stage.name()));
+    }
+    if needs_shares(host.disk(), host.participant.role, campaign)? {
+        for round in &course.released {
+            if !shares::missing(host.disk(), &round.task)?.is_empty() {
+                return Ok(Some("waiting for the blob of a share"));
+            }
+        }
+    }
+    Ok(None)
 }
 
 impl World {
@@ -54,17 +75,16 @@ impl World {
         for host in honest() {
             let name = &host.participant.name;
             if posed.task.is_none()
-                && let Some(campaign) = campaigns::campaign(host.disk(), &posed.challenge)?
+                && let Some(state) = unfinished(host, &posed.challenge)?
             {
-                let stage = course(host.disk(), &campaign)?.stage;
-                if !matches!(stage, Stage::Finished | Stage::Stopped) {
-                    return no(&format!("at {name} the campaign is {}", stage.name()));
-                }
+                return no(&format!("at {name} the campaign is {state}"));
             }
             let mut stuck = Vec::new();
             for task in posed.tasks(host.disk())? {
                 let view = batch::batch(host.disk(), task.batch())?;
-                let summed = !view.aggregates.is_empty() || self.adversaries.contains_key(&self.leader());
+                let summed = !view.aggregates.is_empty()
+                    || task.task.has_share_blobs()
+                    || self.adversaries.contains_key(&self.leader());
                 // In mid-reveal nothing more is to come once the committee's time is up.
                 let is_late = host.clock(self.now) > task.task.due_at_ms() + STUCK_MS;
                 let is_stuck = view.phase == Phase::Shares && is_late;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_protocol::aggregation::{AggregateShare, ShareCommitment, commitment};
+use fieldmark_protocol::aggregation::{AggregateShare, Share, ShareCommitment, commitment};
 use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, PublicKey, Record};
@@ -58,7 +58,7 @@ fn forged(world: &World, thief: &mut Signer, value: u8) -> [Record; 2] {
     let (batch, transcript) = (world.batch(), world.transcript(5).digest());
     let share = AggregateShare {
         batch,
-        share: vec![value; 32],
+        share: Share::Inline(vec![value; 32]),
         nonce: [value; 32],
     };
     let commitment = commitment(batch, &share.share, &share.nonce);

@@ -10,7 +10,7 @@ use prost::Message;
 
 use crate::seat;
 
-/// Entries read at a time where bodies may be among them.
+/// Most entries read at a time where bodies may be among them.
 const PAGE: usize = 16;
 /// Bytes of a verdict: id and number.
 const VERDICT_BYTES: usize = 16 + 4;
@@ -71,23 +71,28 @@ pub(super) fn following(
     entries.iter().map(|(key, value)| read(key, value)).collect()
 }
 
-/// Calls `each` for every entry, a few at a time.
-pub(super) fn each(store: &dyn Read, batch: BatchId, mut each: impl FnMut(&Taken)) -> Result<(), StoreError> {
-    let mut after = None;
+/// Calls `each` for every entry, reading at most a `chunk` of them at a time.
+pub(super) fn each(
+    store: &dyn Read,
+    batch: BatchId,
+    chunk: usize,
+    mut each: impl FnMut(&Taken),
+) -> Result<(), StoreError> {
+    let (mut after, size) = (None, chunk.min(PAGE));
     loop {
-        let page = following(store, batch, after.as_ref(), PAGE)?;
+        let page = following(store, batch, after.as_ref(), size)?;
         page.iter().for_each(&mut each);
         match page.last() {
-            Some(last) if page.len() == PAGE => after = Some(last.contributor),
+            Some(last) if page.len() == size => after = Some(last.contributor),
             _ => return Ok(()),
         }
     }
 }
 
 /// Number of reports that were rejected so far.
-pub(super) fn rejected(store: &dyn Read, batch: BatchId) -> Result<u64, StoreError> {
+pub(super) fn rejected(store: &dyn Read, batch: BatchId, chunk: usize) -> Result<u64, StoreError> {
     let mut found = 0;
-    each(store, batch, |taken| {
+    each(store, batch, chunk, |taken| {
         found += u64::from(matches!(taken.body, Body::Decided(_, Err(_))));
     })?;
     Ok(found)
@@ -98,7 +103,7 @@ pub(super) fn count(store: &dyn Read, batch: BatchId) -> Result<u64, StoreError>
     let Some(bytes) = seat::get(store, batch, seat::UPLOADS, &[])? else {
         // A folder of a version that did not count.
         let mut found = 0;
-        each(store, batch, |_| found += 1)?;
+        each(store, batch, PAGE, |_| found += 1)?;
         return Ok(found);
     };
     let damaged = |_| {

@@ -439,7 +439,7 @@ impl Led {
     /// Every report is decided.
     fn conclude(&mut self, ctx: &mut Context<'_>, batch: BatchId) -> Result<(), StoreError> {
         let mut concluded = Concluded::default();
-        inbox::each(&ctx.view, batch, |taken| match taken.body {
+        inbox::each(&ctx.view, batch, self.sizes.chunk(), |taken| match taken.body {
             Body::Decided(id, Ok(())) => concluded.accepted.push(id),
             Body::Decided(id, Err(reason)) => {
                 concluded.rejected.insert(id, reason);

@@ -4,7 +4,9 @@ use fieldmark_fl::vdaf::AggregateShare as Elements;
 use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
-use fieldmark_protocol::aggregation::{AggregateShare, BatchId, ShareCommitment, Transcript, commitment};
+use fieldmark_protocol::aggregation::{
+    AggregateShare, BatchId, Share, ShareCommitment, Transcript, commitment,
+};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Store;
 use fieldmark_protocol::task::{Aggregator, Task};
@@ -125,7 +127,7 @@ pub(crate) fn conclude(
     let values = std::iter::once(sum).chain(std::iter::repeat(nothing.as_slice()));
     let shares = values.map(|values| AggregateShare {
         batch,
-        share: Elements::of(values).encode(),
+        share: Share::Inline(Elements::of(values).encode()),
         nonce: [9; 32],
     });
     let shares: Vec<AggregateShare> = shares.take(committee.len()).collect();

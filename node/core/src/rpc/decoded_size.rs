@@ -4,7 +4,7 @@
 use fieldmark_proto::walk::{self, FieldSize, Malformed};
 use fieldmark_protocol::wire;
 
-/// Most bytes that a message may take in memory: four times the longest one. Honest ones stay below twice their length.
+/// Most bytes that a message may take in memory: over three times the longest one. Honest ones stay below twice their length.
 pub(super) const DECODED_BYTES_MAX: usize = 16 << 20;
 
 /// The messages that have lists in them, and those on the way there.

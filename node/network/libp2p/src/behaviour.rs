@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use fieldmark_protocol::report::UPLOAD_BYTES_MAX;
 use libp2p::gossipsub::{self, MessageAuthenticity, ValidationMode, WhitelistSubscriptionFilter};
 use libp2p::kad::store::{MemoryStore, MemoryStoreConfig};
 use libp2p::kad::{self, Mode, StoreInserts};
@@ -61,6 +62,13 @@ const KAD_REFRESH_INTERVAL: Duration = Duration::from_secs(12 * 3600);
 /// Time in which a request for a part of a blob is answered.
 const BLOBS_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Time in which a large upload is sent and answered: enough for the largest report at 0.4 Mbit/s.
+const UPLOADS_TIMEOUT: Duration = Duration::from_secs(120);
+/// Large uploads open at once on one connection, in both directions together.
+const UPLOADS_MAX: usize = 2;
+/// Most bytes of the response to a large upload, which is a receipt or a refusal.
+pub(crate) const UPLOAD_RESPONSE_BYTES_MAX: usize = 4096;
+
 /// Time after which a place ends that was not renewed. Both ends compare it with their clocks, one of which may be wrong by
 /// hours; a place of somebody who is gone ends with the connection.
 const PLACE_TIME: Duration = Duration::from_secs(24 * 3600);
@@ -68,7 +76,8 @@ const PLACE_TIME: Duration = Duration::from_secs(24 * 3600);
 /// aggregator.
 const CIRCUITS_MAX: usize = 512;
 const CIRCUITS_PER_PEER_MAX: usize = 256;
-/// What a circuit carries at most. An aggregator has four requests of 4 MiB under way at a time.
+/// What a circuit carries at most. An aggregator has four requests of 4 MiB under way at a time. The limit is reached after
+/// 13 of the largest reports; the contributor then opens another circuit and repeats the upload.
 const CIRCUIT_BYTES_MAX: u64 = 64 << 20;
 const CIRCUIT_TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// Circuits that one peer may open at once, and the pause after which it may open one more.
@@ -97,6 +106,7 @@ pub(crate) struct Parts {
     pub(crate) kad: kad::Behaviour<MemoryStore>,
     pub(crate) mdns: Toggle<mdns::tokio::Behaviour>,
     pub(crate) rpc: request_response::Behaviour<RpcCodec>,
+    pub(crate) uploads: request_response::Behaviour<RpcCodec>,
     pub(crate) blobs: request_response::Behaviour<RpcCodec>,
     pub(crate) gossip: Gossip,
 }
@@ -156,6 +166,7 @@ fn parts(
         kad: kad(config, local)?,
         mdns: mdns(config, local),
         rpc: rpc(config)?,
+        uploads: uploads(config)?,
         blobs: blobs(config)?,
         gossip: gossip(&config.network)?,
     })
@@ -235,6 +246,22 @@ fn rpc(config: &NetConfig) -> Result<request_response::Behaviour<RpcCodec>, NetE
     let codec = RpcCodec {
         request_bytes_max: config.limits.rpc_bytes_max,
         response_bytes_max: config.limits.rpc_bytes_max,
+    };
+    Ok(request_response::Behaviour::with_codec(
+        codec,
+        [(protocol, ProtocolSupport::Full)],
+        settings,
+    ))
+}
+
+fn uploads(config: &NetConfig) -> Result<request_response::Behaviour<RpcCodec>, NetError> {
+    let settings = request_response::Config::default()
+        .with_request_timeout(UPLOADS_TIMEOUT)
+        .with_max_concurrent_streams(UPLOADS_MAX);
+    let protocol = stream_protocol(&config.network, "uploads")?;
+    let codec = RpcCodec {
+        request_bytes_max: UPLOAD_BYTES_MAX,
+        response_bytes_max: UPLOAD_RESPONSE_BYTES_MAX,
     };
     Ok(request_response::Behaviour::with_codec(
         codec,

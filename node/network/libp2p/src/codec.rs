@@ -1,4 +1,4 @@
-//! The byte layout of requests and responses on `/fieldmark/<network>/v1/rpc` and `/fieldmark/<network>/v1/blobs`.
+//! The byte layout of requests and responses on `/fieldmark/<network>/v1/rpc`, `…/uploads` and `…/blobs`.
 //!
 //! A request is a 4-byte big-endian length and that many bytes. A response is one byte (0 answered,
 //! 1 declined), then the same frame; a declined one has length 0. A length over the bound, a frame cut

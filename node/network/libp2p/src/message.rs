@@ -38,6 +38,16 @@ pub enum Command {
         /// At most `rpc_bytes_max` bytes.
         data: Vec<u8>,
     },
+    /// Like [`Command::Request`], for a large report. The peer gets an [`Event::Request`] and has 120 s instead of
+    /// `request_timeout` to receive and answer it, with at most 4 KiB. A connection carries two at a time.
+    Upload {
+        /// The leader.
+        peer: NodeKey,
+        /// The caller's number for the request, returned with the response.
+        request: u64,
+        /// At most [`UPLOAD_BYTES_MAX`](fieldmark_protocol::report::UPLOAD_BYTES_MAX) bytes.
+        data: Vec<u8>,
+    },
     /// Ask a connected peer for a part of a blob. At most 8 such requests to one peer are under way, others wait for
     /// their turn; 256 wait at most. The time for an answer is 30 s.
     AskBlobs {

@@ -55,6 +55,7 @@ impl PendingGossip {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Message,
+    Upload,
     Blob,
 }
 
@@ -101,7 +102,7 @@ impl PendingInbound {
 /// Requests to peers that wait for their responses, with the caller's numbers.
 #[derive(Debug, Default)]
 pub(crate) struct PendingOutbound {
-    numbers: BTreeMap<OutboundRequestId, u64>,
+    numbers: BTreeMap<(Kind, OutboundRequestId), u64>,
 }
 
 impl PendingOutbound {
@@ -109,12 +110,12 @@ impl PendingOutbound {
         self.numbers.len() >= OUTBOUND_MAX
     }
 
-    pub(crate) fn insert(&mut self, id: OutboundRequestId, request: u64) {
-        self.numbers.insert(id, request);
+    pub(crate) fn insert(&mut self, kind: Kind, id: OutboundRequestId, request: u64) {
+        self.numbers.insert((kind, id), request);
     }
 
-    pub(crate) fn take(&mut self, id: &OutboundRequestId) -> Option<u64> {
-        self.numbers.remove(id)
+    pub(crate) fn take(&mut self, kind: Kind, id: OutboundRequestId) -> Option<u64> {
+        self.numbers.remove(&(kind, id))
     }
 }
 

@@ -5,7 +5,9 @@ use fieldmark_fl::privacy::{Delta, Epsilon, Relation, Rho};
 use fieldmark_fl::seal;
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::address::Roles;
-use fieldmark_protocol::aggregation::{AbortReason, AggregateShare, ShareCommitment, Transcript, commitment};
+use fieldmark_protocol::aggregation::{
+    AbortReason, AggregateShare, Share, ShareCommitment, Transcript, commitment,
+};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Column, Store, Topic};
 use fieldmark_protocol::report::{Metadata, Report};
@@ -137,7 +139,7 @@ impl Field {
     fn share(&self, seat: usize) -> AggregateShare {
         AggregateShare {
             batch: self.batch,
-            share: vec![u8::try_from(seat).unwrap(); 32],
+            share: Share::Inline(vec![u8::try_from(seat).unwrap(); 32]),
             nonce: [7; 32],
         }
     }
@@ -239,6 +241,7 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
         source: SOURCE.into(),
         version: String::new(),
         epsilon_max: None,
+        campaign: None,
         state: State::Uploaded { received_at_ms: 1 },
         schedule: super::super::Schedule::default(),
         detail: String::new(),

@@ -8,6 +8,7 @@ use crate::codec::Reply;
 use crate::dialler::ADDRESSES_MAX;
 use crate::identity::{NodeKey, peer_id_of};
 use crate::message::{Command, Event, PublishFailure, Verdict};
+use crate::pending::Kind;
 use crate::reach::peer_of;
 use crate::scoring::APPLICATION_SCORE_RANGE;
 use crate::topic::{self, GossipId, Topic};
@@ -21,14 +22,8 @@ impl Shell {
                 }
             }
             Command::Verdict { message, verdict } => self.judge(message, verdict),
-            Command::Request { peer, request, data } => {
-                if let Err(failure) = self.request(&peer, request, data) {
-                    self.emit(Event::Response {
-                        request,
-                        result: Err(failure),
-                    });
-                }
-            }
+            Command::Request { peer, request, data } => self.request(Kind::Message, &peer, request, data),
+            Command::Upload { peer, request, data } => self.request(Kind::Upload, &peer, request, data),
             Command::AskBlobs { peer, data, answer } => self.ask_blobs(&peer, data, answer),
             Command::Respond { inbound, data } => self.respond(inbound, Reply::Answered(data)),
             Command::Refuse { inbound } => self.respond(inbound, Reply::Declined),

@@ -22,6 +22,7 @@ impl Shell {
                 self.gossip_message(propagation_source, &message_id, message);
             }
             PartsEvent::Rpc(event) => self.request_event(Kind::Message, event),
+            PartsEvent::Uploads(event) => self.request_event(Kind::Upload, event),
             PartsEvent::Blobs(event) => self.request_event(Kind::Blob, event),
             PartsEvent::Identify(identify::Event::Received { peer_id, info, .. }) => {
                 self.identified(peer_id, info);

@@ -1,13 +1,15 @@
-//! Requests and responses, of messages and of parts of blobs.
+//! Requests and responses, of messages, large uploads and parts of blobs.
 
 use std::time::Instant;
 
+use fieldmark_protocol::report::UPLOAD_BYTES_MAX;
 use libp2p::PeerId;
 use libp2p::request_response::{
     Behaviour, Event as Rpc, InboundRequestId, Message, OutboundFailure, OutboundRequestId, ResponseChannel,
 };
 
 use super::Shell;
+use crate::behaviour::UPLOAD_RESPONSE_BYTES_MAX;
 use crate::blobs::{AnswerSender, Ask, Asked, BLOB_ANSWER_BYTES_MAX, BLOB_REQUEST_BYTES_MAX};
 use crate::codec::{Reply, RpcCodec};
 use crate::identity::{NodeKey, node_key_of, peer_id_of};
@@ -66,7 +68,7 @@ impl Shell {
     fn asked(&mut self, kind: Kind, asked: Asked) {
         self.uses(&asked.peer);
         match kind {
-            Kind::Message => self.hand_over(kind, asked),
+            Kind::Message | Kind::Upload => self.hand_over(kind, asked),
             Kind::Blob => {
                 if let Err(asked) = self.answers.add(asked) {
                     self.reply(kind, asked.channel, Reply::Declined);
@@ -95,7 +97,7 @@ impl Shell {
         let data = asked.data;
         match self.inbound.insert(kind, asked.id, asked.channel) {
             Ok(inbound) => self.emit(match kind {
-                Kind::Message => Event::Request { peer, inbound, data },
+                Kind::Message | Kind::Upload => Event::Request { peer, inbound, data },
                 Kind::Blob => Event::BlobsAsked { peer, inbound, data },
             }),
             Err(channel) => self.reply(kind, channel, Reply::Declined),
@@ -109,6 +111,7 @@ impl Shell {
         };
         let bytes_max = match kind {
             Kind::Message => self.limits.rpc_bytes_max,
+            Kind::Upload => UPLOAD_RESPONSE_BYTES_MAX,
             Kind::Blob => BLOB_ANSWER_BYTES_MAX,
         };
         let reply = match reply {
@@ -131,6 +134,7 @@ impl Shell {
         let parts = self.swarm.behaviour_mut();
         match kind {
             Kind::Message => &mut parts.rpc,
+            Kind::Upload => &mut parts.uploads,
             Kind::Blob => &mut parts.blobs,
         }
     }
@@ -147,8 +151,8 @@ impl Shell {
     /// The end of a request of this node.
     fn finish(&mut self, kind: Kind, id: &OutboundRequestId, result: Result<Vec<u8>, RequestFailure>) {
         match kind {
-            Kind::Message => {
-                if let Some(request) = self.outbound.take(id) {
+            Kind::Message | Kind::Upload => {
+                if let Some(request) = self.outbound.take(kind, *id) {
                     self.emit(Event::Response { request, result });
                 }
             }
@@ -161,20 +165,34 @@ impl Shell {
         }
     }
 
-    pub(super) fn request(
+    /// Sends a message or an upload. Exactly one [`Event::Response`] follows.
+    pub(super) fn request(&mut self, kind: Kind, peer: &NodeKey, request: u64, data: Vec<u8>) {
+        match self.send_request(kind, peer, data) {
+            Ok(id) => self.outbound.insert(kind, id, request),
+            Err(failure) => self.emit(Event::Response {
+                request,
+                result: Err(failure),
+            }),
+        }
+    }
+
+    fn send_request(
         &mut self,
+        kind: Kind,
         peer: &NodeKey,
-        request: u64,
         data: Vec<u8>,
-    ) -> Result<(), RequestFailure> {
-        let peer = self.check_request(peer, &data, self.limits.rpc_bytes_max)?;
+    ) -> Result<OutboundRequestId, RequestFailure> {
+        let bytes_max = if kind == Kind::Upload {
+            UPLOAD_BYTES_MAX
+        } else {
+            self.limits.rpc_bytes_max
+        };
+        let peer = self.check_request(peer, &data, bytes_max)?;
         if self.outbound.is_full() {
             return Err(RequestFailure::TooManyOpen);
         }
         self.uses(&peer);
-        let id = self.swarm.behaviour_mut().rpc.send_request(&peer, data);
-        self.outbound.insert(id, request);
-        Ok(())
+        Ok(self.behaviour_of(kind).send_request(&peer, data))
     }
 
     pub(super) fn ask_blobs(&mut self, peer: &NodeKey, data: Vec<u8>, answer: AnswerSender) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fieldmark_libp2p::{Command, Event, PublishFailure, RequestFailure, Topic};
+use fieldmark_protocol::report::UPLOAD_BYTES_MAX;
 
 use crate::node::{Node, QUIC, TCP, config, stranger};
 
@@ -50,6 +51,38 @@ async fn a_request_gets_its_response_over_either_transport() {
         server.order(Command::Refuse { inbound }).await;
         assert_eq!(client.response_to(6).await, Err(RequestFailure::Refused));
     }
+}
+
+#[tokio::test]
+async fn the_largest_report_is_uploaded_while_a_request_is_open() {
+    let mut leader = Node::start(13, QUIC, vec![]).await;
+    let mut company = Node::start(14, QUIC, vec![leader.addr.clone()]).await;
+    let peer = leader.key();
+    company.connected_to(peer).await;
+    let upload = |request, bytes| Command::Upload {
+        peer,
+        request,
+        data: vec![9; bytes],
+    };
+    let received = |event: Event| match event {
+        Event::Request { inbound, data, .. } => Some((inbound, data.len())),
+        _ => None,
+    };
+    // Each protocol numbers its requests from 1, so these two have the same id in libp2p.
+    let (request, data) = (1, vec![1]);
+    company.order(Command::Request { peer, request, data }).await;
+    let (first, _) = leader.wait(received).await;
+    company.order(upload(2, UPLOAD_BYTES_MAX)).await;
+    let (second, bytes) = leader.wait(received).await;
+    assert_eq!(bytes, UPLOAD_BYTES_MAX);
+    for (inbound, request) in [(second, 2_u8), (first, 1)] {
+        let data = vec![request];
+        leader.order(Command::Respond { inbound, data }).await;
+        assert_eq!(company.response_to(request.into()).await, Ok(vec![request]));
+    }
+    company.order(upload(3, UPLOAD_BYTES_MAX + 1)).await;
+    let failure = company.response_to(3).await.unwrap_err();
+    assert!(matches!(failure, RequestFailure::TooLarge { .. }), "{failure:?}");
 }
 
 #[tokio::test]
