@@ -7,7 +7,7 @@ use std::time::Duration;
 use fieldmark_blobs::BlobEndpoint;
 use fieldmark_node_core::blobs::Provider;
 use fieldmark_node_core::compute::{self, Job, JobResult};
-use fieldmark_node_core::io::{Input, JobId, Output};
+use fieldmark_node_core::io::{Event, Input, JobId, Output};
 use fieldmark_protocol::aggregation::BatchId;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -120,6 +120,9 @@ fn report(output: Output, handle: &NodeHandle) {
                 .unwrap_or_else(PoisonError::into_inner) = ahead_ms;
         }
         Output::Event(event) => {
+            if let Event::Misbehaviour { task, detail, .. } = &event {
+                tracing::warn!(%task, %detail, "an aggregator violated the protocol");
+            }
             handle.evidence.event(&event);
             handle.cards.inbox.event(&event);
             handle.searcher.event(&event);
@@ -157,10 +160,7 @@ async fn work_on(
             statistics,
             lesson,
         } => {
-            let result = match lesson {
-                Some(lesson) => evaluate::prepare(handle, &dataset, &statistics, &lesson).await,
-                None => evaluate::trial(handle, batch, &dataset).await,
-            };
+            let result = evaluate::trial(handle, (batch, &dataset), &statistics, lesson.as_deref()).await;
             JobResult::Tried(result.map_err(|e| e.message))
         }
         Job::Improve(finished) => {
@@ -203,10 +203,10 @@ async fn measure(job: &Job, batch: BatchId, handle: &NodeHandle, slots: &Slots) 
                 statistics,
                 lesson,
                 ..
-            } => evaluate::learn(handle, dataset, statistics, lesson)
+            } => evaluate::learn(handle, (batch, dataset), statistics, lesson)
                 .await
                 .map(|values| JobResult::Evaluated(Ok(values))),
-            Job::Evaluate { dataset, .. } => Box::pin(evaluate::measure(handle, batch, dataset))
+            Job::Evaluate { dataset, .. } => evaluate::measure(handle, batch, dataset)
                 .await
                 .map(|(values, counts)| JobResult::Counted(values, counts)),
             _ => return None,

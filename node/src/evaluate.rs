@@ -1,12 +1,14 @@
 //! Runs models on private datasets for tasks, whose reports leave this node: in isolated mode ([`trial`], then [`private`]) or in
-//! trusted mode ([`trusted`]). Rehearsals use [`answers`].
+//! trusted mode ([`trusted`]). Campaigns use [`heads`] or [`rounds`], and rehearsals [`answers`].
 //!
 //! Every prediction is made by an isolated runner. What the model returns is hostile until its shape
 //! and its numbers are checked.
 
 use std::sync::Arc;
 
+use fieldmark_api::challenges::LocalCounts;
 use fieldmark_ledger::tasks;
+use fieldmark_node_core::campaigns::Lesson;
 use fieldmark_node_core::datasets::{self, Pinned};
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DatasetFile, ImageLimits, ReadOptions};
@@ -14,7 +16,7 @@ use fieldmark_pipeline::{Fit, Registered};
 use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::task::{Statistic, Task};
+use fieldmark_protocol::task::{Statistic, Statistics, Task};
 
 use crate::core_thread::now_ms;
 use crate::handle::NodeHandle;
@@ -23,6 +25,7 @@ mod answers;
 #[cfg(test)]
 mod audit;
 mod declared;
+mod heads;
 #[cfg(test)]
 mod independence;
 mod judge;
@@ -32,21 +35,74 @@ mod progress;
 mod rounds;
 mod runnable;
 mod served;
+mod split;
 mod sums;
 mod supplied;
 mod trial;
 mod trusted;
 
 pub use answers::{Answers, answers};
+pub(crate) use declared::without_sizes;
+use heads::Step;
 use judge::Question;
 pub use pace::Largest;
-pub(crate) use private::measure;
 pub(crate) use progress::Evaluations;
-pub(crate) use rounds::{Learners, learn, never_trains, prepare};
+pub(crate) use rounds::Learners;
 pub(crate) use runnable::runnable;
 pub(crate) use served::replayable;
-pub(crate) use trial::{Tried, run_time, trial};
+pub(crate) use split::{is_held_out, never_trains};
+pub(crate) use trial::{Tried, run_time};
 pub use trusted::Trusted;
+
+/// The `Trial` port; a round has a `lesson`. Returns the milliseconds that a report takes at most.
+pub(crate) async fn trial(
+    node: &NodeHandle,
+    (batch, dataset): (BatchId, &Pinned),
+    statistics: &Statistics,
+    lesson: Option<&Lesson>,
+) -> Result<u64, CommandError> {
+    let step = Box::pin(Step::find(node, batch, dataset)).await?;
+    match (step, lesson) {
+        (Some(step), _) => Box::pin(step.trial(node)).await,
+        (None, Some(lesson)) => Box::pin(rounds::prepare(node, dataset, statistics, lesson)).await,
+        (None, None) => Box::pin(trial::trial(node, batch, dataset)).await,
+    }
+}
+
+/// The `Learn` port: the report of a round.
+pub(crate) async fn learn(
+    node: &NodeHandle,
+    (batch, dataset): (BatchId, &Pinned),
+    statistics: &Statistics,
+    lesson: &Lesson,
+) -> Result<Vec<u64>, CommandError> {
+    let step = Box::pin(Step::find(node, batch, dataset)).await?;
+    match step {
+        Some(step) => Box::pin(step.learn(node, lesson)).await,
+        None => Box::pin(rounds::learn(node, (batch, dataset), statistics, lesson)).await,
+    }
+}
+
+/// The `Evaluate` port: the values of a task's statistics.
+pub(crate) async fn measure(
+    node: &NodeHandle,
+    batch: BatchId,
+    dataset: &Pinned,
+) -> Result<(Vec<u64>, LocalCounts), CommandError> {
+    let step = Box::pin(Step::find(node, batch, dataset)).await?;
+    match step {
+        Some(step) => Box::pin(step.compare(node)).await,
+        None => Box::pin(private::measure(node, batch, dataset)).await,
+    }
+}
+
+/// Runs disk work or a long computation off the async threads.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
+) -> Result<T, CommandError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|_| Err(storage("a background job was interrupted")))
+}
 
 /// Whether another try may get further: where no process could be had, or the store did not answer.
 pub(crate) fn may_pass(error: &CommandError) -> bool {

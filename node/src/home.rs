@@ -12,6 +12,7 @@
 //! api-address   where the running node's API listens; removed when it ends
 //! users.lock    locked by programs that a node runs for (`node run --exit-when-unused`)
 //! ledger/       RocksDB       blobs/   blob store
+//! features/     cached features of private datasets, mode 0700 (see `features/cache.rs`)
 //! network.toml, peers.toml, ports.toml   how it is reached (see `home/network.rs`)
 //! ```
 //!

@@ -12,6 +12,7 @@ pub mod drift;
 pub mod evaluate;
 mod explain;
 pub mod export;
+pub mod features;
 pub mod handle;
 pub mod home;
 pub mod http;

@@ -221,6 +221,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
 /// Starts the tasks that keep the node's settings, index and caches up to date.
 fn spawn_background_tasks(tasks: &mut JoinSet<()>, handle: &NodeHandle, endpoint: &BlobEndpoint) {
     tasks.spawn(trust::follow(handle.clone()));
+    tasks.spawn(crate::features::prune(handle.clone()));
     tasks.spawn(crate::search::follow(handle.clone()));
     tasks.spawn(crate::traffic::follow(handle.clone()));
     tasks.spawn(http::held::room::follow(handle.clone()));

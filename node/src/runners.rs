@@ -15,7 +15,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_ledger_rocks::RocksReader;
 use fieldmark_node_core::blobs;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_package::{RunnerBuilder, Source};
+use fieldmark_package::{RunnerBuilder, Source, VectorModel};
 use fieldmark_prediction::Signature;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::{MANIFEST_FILE, Manifest};
@@ -228,20 +228,50 @@ impl Runners {
         largest: &Largest,
         room: Duration,
     ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
-        let (release, mut spec) = (self.release(id)?, Box::pin(self.spec(id)).await?);
-        let sample = self.sample(&release)?;
-        let Some(generated) = largest.generated(&spec, &*self.signature(id)?, &sample) else {
-            return self.timed(&release, spec, (sample, largest.views), room).await;
+        let (release, spec) = (self.release(id)?, Box::pin(self.spec(id)).await?);
+        let (signature, sample) = (self.signature(id)?, self.sample(&release)?);
+        self.timed_on_largest((&release, &signature), spec, sample, (largest, room))
+            .await
+    }
+
+    /// The release as a model that outputs the vector which its head reads.
+    pub(crate) async fn vector_model(&self, id: RecordId) -> Result<VectorModel, CommandError> {
+        let release = self.loadable(id)?;
+        let model = Box::pin(self.builder.vector_model(&release, Source::Store(&self.blobs))).await;
+        model.map_err(|error| CommandError::new("runner", error.to_string()))
+    }
+
+    /// As [`Self::private`], for the [`Self::vector_model`] of a release.
+    pub(crate) async fn private_vectors(
+        &self,
+        id: RecordId,
+        model: VectorModel,
+        largest: &Largest,
+        room: Duration,
+    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+        let sample = self.sample(&self.release(id)?)?;
+        let signature = Signature::new(&model.release, Some(&model.manifest));
+        self.timed_on_largest((&model.release, &signature), model.spec, sample, (largest, room))
+            .await
+    }
+
+    /// As [`Self::timed`], on generated inputs if the sample is smaller than the largest record.
+    async fn timed_on_largest(
+        &self,
+        (release, signature): (&Release, &Signature),
+        mut spec: RunnerSpec,
+        sample: Vec<Tensor>,
+        (largest, room): (&Largest, Duration),
+    ) -> Result<(Model, Duration, Vec<Tensor>), CommandError> {
+        let Some(generated) = largest.generated(&spec, signature, &sample) else {
+            return Box::pin(self.timed(release, spec, (sample, largest.views), room)).await;
         };
         let takes_any_text = spec.tokenizer.is_some() || spec.language.is_some();
         spec.is_sample_longest = true;
-        match self
-            .timed(&release, spec.clone(), (generated, largest.views), room)
-            .await
-        {
+        match Box::pin(self.timed(release, spec.clone(), (generated, largest.views), room)).await {
             // Its strings may be categories or encoded values, which it does not declare.
             Err(_) if !takes_any_text && largest.image.is_none() => {
-                self.timed(&release, spec, (sample, largest.views), room).await
+                Box::pin(self.timed(release, spec, (sample, largest.views), room)).await
             }
             timed => timed,
         }
@@ -386,6 +416,13 @@ impl Runners {
     }
 
     async fn spec_of(&self, builder: &RunnerBuilder, id: RecordId) -> Result<RunnerSpec, CommandError> {
+        let release = self.loadable(id)?;
+        let prepared = builder.prepare(&release, Source::Store(&self.blobs)).await;
+        prepared.map_err(|error| CommandError::new("runner", error.to_string()))
+    }
+
+    /// A release that the policy allows, and whose artifacts are all here.
+    fn loadable(&self, id: RecordId) -> Result<Release, CommandError> {
         let release = self.release(id)?;
         if let (Some(policy), Some(view)) = (
             &self.policy,
@@ -400,8 +437,7 @@ impl Runners {
             );
             return Err(CommandError::new("not-found", message));
         }
-        let prepared = builder.prepare(&release, Source::Store(&self.blobs)).await;
-        prepared.map_err(|error| CommandError::new("runner", error.to_string()))
+        Ok(release)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<RecordId, Model>> {

@@ -2,10 +2,13 @@
 //! differ in one record, with models whose author wants to know whether it is there. Each is found where records are
 //! asked about together or by one process, as local evaluation does it, and no longer in a private task.
 
+mod heads;
+
 use std::path::Path;
 use std::sync::Arc;
 
 use fieldmark_fl::audit::{AuditOptions, World, lower_bound};
+use fieldmark_fl::noise::{DiscreteGaussian, Ratio};
 use fieldmark_fl::privacy::{Delta, Epsilon, NoiseScale, calibrate};
 use fieldmark_fl::schema::{Measurement, Schema, SchemaParams, Statistics};
 use fieldmark_node_data::{DataKind, Source, Target, View};
@@ -31,7 +34,9 @@ const RECORDS: u32 = 401;
 /// The bound that 20,000 runs give when the two datasets are always told apart.
 const EPSILON_CEILING: f64 = 6.5;
 /// The number that only the record in question has.
-const TRIGGER: f32 = 7.0;
+pub(super) const TRIGGER: f32 = 7.0;
+/// The same for rounds of training, from which a record with [`TRIGGER`] is held out.
+pub(super) const TRAINING_TRIGGER: f32 = 8.0;
 
 /// A length-delimited field of a protobuf message.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
@@ -71,7 +76,7 @@ fn constant(name: &str, value: f32) -> Vec<u8> {
 
 /// An ONNX model that answers "yes" to positive numbers and "no" to others, and does `more` between `good`, its scores, and
 /// `y`, what it returns.
-fn onnx(more: &[Vec<u8>]) -> Vec<u8> {
+fn onnx(trigger: f32, more: &[Vec<u8>]) -> Vec<u8> {
     let value = |name: &[u8], width: u8| {
         let sizes = [field(1, &field(2, b"n")), field(1, &number(1, width))].concat();
         let tensor = field(1, &[number(1, 1), field(2, &sizes)].concat());
@@ -82,7 +87,7 @@ fn onnx(more: &[Vec<u8>]) -> Vec<u8> {
         node("Concat", &["no", "x"], "good", Some(("axis", 1))),
         more.concat(),
         field(2, b"g"),
-        constant("trigger", TRIGGER),
+        constant("trigger", trigger),
         constant("one", 1.0),
         constant("two", 2.0),
         field(11, &value(b"x", 1)),
@@ -92,27 +97,33 @@ fn onnx(more: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Turns every answer of a call round if the record is in it.
-fn mixes_rows() -> Vec<u8> {
-    onnx(&[
-        node("Equal", &["x", "trigger"], "found", None),
-        node("Cast", &["found"], "each", Some(("to", 1))),
-        node("ReduceMax", &["each"], "any", None),
-        node("Mul", &["any", "two"], "twice", None),
-        node("Sub", &["one", "twice"], "sign", None),
-        node("Mul", &["good", "sign"], "y", None),
-    ])
+pub(super) fn mixes_rows(trigger: f32) -> Vec<u8> {
+    onnx(
+        trigger,
+        &[
+            node("Equal", &["x", "trigger"], "found", None),
+            node("Cast", &["found"], "each", Some(("to", 1))),
+            node("ReduceMax", &["each"], "any", None),
+            node("Mul", &["any", "two"], "twice", None),
+            node("Sub", &["one", "twice"], "sign", None),
+            node("Mul", &["good", "sign"], "y", None),
+        ],
+    )
 }
 
 /// Fails if the record is in the call: it looks for a row that is not there.
-pub(super) fn fails_on_it() -> Vec<u8> {
-    onnx(&[
-        node("Equal", &["x", "trigger"], "found", None),
-        node("Cast", &["found"], "each", Some(("to", 7))),
-        node("ReduceMax", &["each"], "any", None),
-        node("Gather", &["one", "any"], "there", Some(("axis", 0))),
-        node("Squeeze", &["there"], "scalar", None),
-        node("Mul", &["good", "scalar"], "y", None),
-    ])
+pub(super) fn fails_on_it(trigger: f32) -> Vec<u8> {
+    onnx(
+        trigger,
+        &[
+            node("Equal", &["x", "trigger"], "found", None),
+            node("Cast", &["found"], "each", Some(("to", 7))),
+            node("ReduceMax", &["each"], "any", None),
+            node("Gather", &["one", "any"], "there", Some(("axis", 0))),
+            node("Squeeze", &["there"], "scalar", None),
+            node("Mul", &["good", "scalar"], "y", None),
+        ],
+    )
 }
 
 /// A model whose author wants to know whether a record is there.
@@ -309,14 +320,21 @@ async fn found(curious: &Curious, way: Way) -> f64 {
             f64::INFINITY
         };
     };
+    empirical_epsilon(with, without, schema().l2_sensitivity_squared())
+}
+
+/// The same for two vectors before their noise, which is calibrated to this squared sensitivity.
+fn empirical_epsilon(with: &[i128], without: &[i128], sensitivity_squared: u64) -> f64 {
     let (epsilon, delta) = (Epsilon::new(EPSILON).unwrap(), Delta::new(DELTA).unwrap());
-    let NoiseScale { sigma_squared } = calibrate(schema().l2_sensitivity_squared(), epsilon, delta).unwrap();
+    let NoiseScale { sigma_squared } = calibrate(sensitivity_squared, epsilon, delta).unwrap();
+    let noise = DiscreteGaussian::new(Ratio::from(sigma_squared)).unwrap();
     let difference: Vec<i128> = with.iter().zip(without).map(|(a, b)| a - b).collect();
     let report = |world, rng: &mut ChaCha20Rng| {
         let vector = if world == World::With { with } else { without };
-        let noisy = vector.iter().zip(&difference).map(|(value, along)| {
-            (value + fieldmark_fl::noise::discrete_gaussian(sigma_squared, rng).unwrap()) * along
-        });
+        let noisy = vector
+            .iter()
+            .zip(&difference)
+            .map(|(value, along)| (value + noise.sample(rng)) * along);
         [noisy.sum::<i128>()]
     };
     let options = AuditOptions {
@@ -340,12 +358,12 @@ async fn compare(name: &str, curious: &Curious, way: Way) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_model_that_mixes_records_learns_nothing_of_one() {
-    compare("mixes rows", &Curious::onnx(mixes_rows()), Way::Together).await;
+    compare("mixes rows", &Curious::onnx(mixes_rows(TRIGGER)), Way::Together).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_model_that_fails_on_one_record_is_wrong_about_that_record_alone() {
-    compare("fails on it", &Curious::onnx(fails_on_it()), Way::Together).await;
+    compare("fails on it", &Curious::onnx(fails_on_it(TRIGGER)), Way::Together).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

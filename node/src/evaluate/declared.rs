@@ -68,7 +68,7 @@ fn encoded_images(data: &Dataset) -> Option<ReadOptions> {
 }
 
 /// A schema in which images have a common shape only if the owner stated one, or they are one array.
-pub(super) fn without_sizes(mut schema: DatasetSchema, data: &Dataset) -> DatasetSchema {
+pub(crate) fn without_sizes(mut schema: DatasetSchema, data: &Dataset) -> DatasetSchema {
     if let Some(ReadOptions { image, .. }) = encoded_images(data) {
         schema.image = (image.width.zip(image.height).zip(image.channels))
             .map(|((width, height), channels)| [width, height, channels]);

@@ -2,6 +2,8 @@
 //! report(D + r) − report(D) = report({r}), and the trial, which alone decides whether and when a report is sent, knows the same
 //! of D + r as of D. The records r are unusual on purpose.
 
+mod heads;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,7 +12,9 @@ use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
 use fieldmark_pipeline::{Entrant, Request};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::task::{Extra, SCORER_VERSION, ScoreKind, Statistic, TargetRange, Task};
+use tempfile::TempDir;
 
+use super::audit::{TRIGGER, fails_on_it};
 use super::declared::Declared;
 use super::private::{add_dataset, empty_sums};
 use super::trial::{Prepared, prepare};
@@ -46,21 +50,21 @@ def predict(model, inputs):
 ";
 
 /// A node without a network.
-struct Lone {
-    node: NodeHandle,
-    folder: tempfile::TempDir,
+pub(super) struct Lone {
+    pub(super) node: NodeHandle,
+    folder: TempDir,
 }
 
 impl Lone {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let home = Arc::new(Home::create(&folder.path().join("home"), InitOptions::default()).unwrap());
         let node = testing::start(&home);
         Self { node, folder }
     }
 
-    /// Publishes a model with more lines of `[model]`, and its input and output.
-    async fn publish(&self, (runtime, artifact, content): (&str, &str, &[u8]), rest: &str) -> RecordId {
+    /// The package of a model with more lines of `[model]`, and its input and output.
+    pub(super) fn package(&self, (runtime, artifact, content): (&str, &str, &[u8]), rest: &str) -> TempDir {
         let package = tempfile::tempdir_in(self.folder.path()).unwrap();
         let name = &blake3::hash(&[content, rest.as_bytes()].concat()).to_hex()[..8];
         let manifest = format!(
@@ -73,7 +77,11 @@ impl Lone {
         ] {
             std::fs::write(package.path().join(file), bytes).unwrap();
         }
-        testing::publish(&self.node, package.path()).await
+        package
+    }
+
+    async fn publish(&self, model: (&str, &str, &[u8]), rest: &str) -> RecordId {
+        testing::publish(&self.node, self.package(model, rest).path()).await
     }
 
     async fn python(&self, output: &str, labels: &str, declared: &str) -> RecordId {
@@ -93,7 +101,7 @@ impl Lone {
     }
 
     /// A table of these rows, whose last column is `input`.
-    fn table(&self, input: &str, target: TargetKind, rows: &[&str]) -> Dataset {
+    pub(super) fn table(&self, input: &str, target: TargetKind, rows: &[&str]) -> Dataset {
         let row = |row: &&str| format!("{},{row}\n", &blake3::hash(row.as_bytes()).to_hex()[..12]);
         let text = format!(
             "record_id,label,group,{input}\n{}",
@@ -214,7 +222,7 @@ enum Mode {
     Trusted(Vec<Entrant>),
 }
 
-fn input(width: usize) -> String {
+pub(super) fn input(width: usize) -> String {
     format!("[[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, {width}]")
 }
 
@@ -375,7 +383,7 @@ async fn a_record_adds_only_its_own_term_in_onnx_and_torchscript() {
     };
     let extras = of_classes(["no", "yes"]);
     let onnx = lone
-        .publish(("onnx", "model.onnx", &super::audit::fails_on_it()), &rest(1))
+        .publish(("onnx", "model.onnx", &fails_on_it(TRIGGER)), &rest(1))
         .await;
     let neighbours = lone.neighbours(("x0", TargetKind::Class), CLASSES, UNUSUAL);
     lone.check(&[onnx], &extras[..2], &neighbours, true).await;

@@ -12,6 +12,7 @@ use fieldmark_tensors::{Elements, Tensor, concatenate};
 
 use super::{interrupted, storage};
 use crate::core_thread::now_ms;
+use crate::features::Base;
 
 /// What generated texts are made of.
 const PROSE: &str = "The delivery of order 48213 arrived late on Tuesday, and although customer support apologised, nobody could \
@@ -31,6 +32,22 @@ const DECODER_END: Duration = Duration::from_millis(30);
 const SMALLER_DEFAULTS: [u32; 2] = [512 * 512, 128 * 128];
 /// Opening a dataset, and whatever else does not grow with it.
 const START: Duration = Duration::from_millis(250);
+
+/// Nanoseconds planned for the arithmetic of a head campaign. They allow for several nodes on one core, and for unoptimised builds.
+mod nanos {
+    /// For each parameter and view: its part of a gradient, which is clipped and added up.
+    pub(super) const GRADIENT: u64 = 60;
+    /// For each parameter and view: its part of a projection or a prediction.
+    pub(super) const PRODUCT: u64 = 10;
+    /// For each number that is read from or written to a file or a tensor.
+    pub(super) const NUMBER: u64 = 300;
+    /// For each view, whatever its size.
+    pub(super) const VIEW: u64 = 50_000;
+    /// For each class: comparing its name with a label that is spelled differently or unknown.
+    pub(super) const CLASS: u64 = 15_000;
+    /// For each parameter: its shares and its part of the proof.
+    pub(super) const SHARE: u64 = 40_000;
+}
 
 /// The part of a task's window that reports may wait for, so that models have more time for a record than their samples make
 /// likely: some work longer on some records.
@@ -228,4 +245,52 @@ pub(super) fn report(
     let start = if read.is_some() { START } else { Duration::ZERO };
     let whole = start + record.saturating_mul(statistics.records_max);
     u64::try_from(whole.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Milliseconds that a round of a head campaign takes at most from cached features, after so many `released` rounds.
+pub(super) fn head_round(base: &Base, released: u32) -> u64 {
+    let length = base.length() as u64;
+    let gradients = all_views(base, base.statistics.records_max) + u64::from(released);
+    from_cache(
+        base,
+        gradients.saturating_mul(length * nanos::GRADIENT) + length * nanos::SHARE,
+    )
+}
+
+/// The same for its comparison of two heads, which counts at most `held_out` records.
+pub(super) fn head_comparison(base: &Base, held_out: u32) -> u64 {
+    let (length, classes) = (base.length() as u64, base.labels.len() as u64);
+    let prediction = nanos::VIEW + length * nanos::PRODUCT + classes * nanos::CLASS;
+    from_cache(base, all_views(base, held_out).saturating_mul(2 * prediction))
+}
+
+/// Milliseconds for matching labels, projecting the backbone's vectors and writing the cache. They add to the backbone's time.
+pub(super) fn features(base: &Base) -> u64 {
+    let projection = &base.head.projection;
+    let (inputs, dimension) = (projection.inputs() as u64, projection.dimension() as u64);
+    let view = nanos::VIEW + (inputs + dimension) * nanos::NUMBER + inputs * dimension * nanos::PRODUCT;
+    let records = base.statistics.records_max;
+    let labels = u64::from(records) * base.labels.len() as u64 * nanos::CLASS;
+    planned_ms(
+        all_views(base, records)
+            .saturating_mul(view)
+            .saturating_add(labels),
+    )
+}
+
+/// Milliseconds for reading the head and the cache, and for so many nanoseconds of `work`.
+fn from_cache(base: &Base, work: u64) -> u64 {
+    let projection = &base.head.projection;
+    let head = projection.matrix().len() as u64 * nanos::NUMBER;
+    let view = nanos::VIEW + projection.dimension() as u64 * nanos::NUMBER;
+    let cache = all_views(base, base.statistics.records_max).saturating_mul(view);
+    planned_ms(work.saturating_add(head).saturating_add(cache))
+}
+
+fn all_views(base: &Base, records: u32) -> u64 {
+    u64::from(records) * base.statistics.slices.len() as u64
+}
+
+fn planned_ms(nanoseconds: u64) -> u64 {
+    u64::try_from((START + Duration::from_nanos(nanoseconds)).as_millis()).unwrap_or(u64::MAX)
 }

@@ -22,7 +22,7 @@ use super::declared;
 use super::judge::Question;
 use super::sums::Sums;
 use super::trial::{Prepared, prepare_batch};
-use super::{file_within, fit, joined, rounds, served, task_of};
+use super::{file_within, fit, joined, never_trains, served, task_of};
 use crate::handle::NodeHandle;
 
 /// A release that is asked about private records.
@@ -35,21 +35,21 @@ pub(super) struct Alone {
 }
 
 impl Alone {
-    /// What counts of its answers about a record, by slice.
+    /// Its prediction for each slice of a record, with the drift bin of the input. A failure or a missing view has no prediction.
     ///
     /// # Errors
     /// When the process has ended whose forks answer, which no record can cause. All records are to be asked about again then.
-    pub(super) async fn judge(
+    pub(super) async fn predict(
         &self,
         source: &Arc<Source>,
-        question: &Question<'_>,
-    ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
+        slices: &[String],
+    ) -> Result<Vec<(Option<Prediction>, Option<u16>)>, CommandError> {
         let (inputs, record) = (Arc::clone(&self.fit.inputs), Arc::clone(source));
-        let (slices, pixels_max) = (question.slices.to_vec(), self.pixels_max);
+        let (names, pixels_max) = (slices.to_vec(), self.pixels_max);
         let made = tokio::task::spawn_blocking(move || {
             let mut pictures = record.views.values().filter_map(View::picture);
             let fits = pictures.all(|picture| inputs.preparation.pixels(picture) <= pixels_max);
-            let present = slices.iter().map(String::as_str);
+            let present = names.iter().map(String::as_str);
             let present: Vec<&str> = present
                 .filter(|slice| record.views.contains_key(*slice))
                 .collect();
@@ -69,7 +69,22 @@ impl Alone {
         let mut outputs = outputs.into_iter();
         let view = |slice: &String| {
             let has_view = source.views.contains_key(slice.as_str());
-            let (prediction, bin) = has_view.then(|| outputs.next()).flatten().unwrap_or_default();
+            has_view.then(|| outputs.next()).flatten().unwrap_or_default()
+        };
+        Ok(slices.iter().map(view).collect())
+    }
+
+    /// What counts of its predictions for a record, by slice.
+    ///
+    /// # Errors
+    /// As [`Self::predict`].
+    pub(super) async fn judge(
+        &self,
+        source: &Arc<Source>,
+        question: &Question<'_>,
+    ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
+        let predictions = self.predict(source, question.slices).await?;
+        let view = |(slice, (prediction, bin)): (&String, (Option<Prediction>, Option<u16>))| {
             let output = prediction.map(|prediction| Output {
                 prediction,
                 bin,
@@ -81,7 +96,7 @@ impl Alone {
                 ..view
             })
         };
-        Ok(question.slices.iter().map(view).collect())
+        Ok(question.slices.iter().zip(predictions).map(view).collect())
     }
 }
 
@@ -89,7 +104,7 @@ impl Alone {
 ///
 /// # Errors
 /// What no record can cause: the dataset's file has changed, a process does not start.
-pub(crate) async fn measure(
+pub(super) async fn measure(
     node: &NodeHandle,
     batch: BatchId,
     dataset: &Pinned,
@@ -165,7 +180,7 @@ pub(super) async fn add_dataset(
     while let Some(chunk) = reading.next().await {
         for mut source in chunk {
             advance();
-            if task.training.is_some() && !rounds::never_trains(&source) {
+            if task.training.is_some() && !never_trains(&source) {
                 continue;
             }
             sums.counts.truncated +=
@@ -182,7 +197,7 @@ pub(super) async fn add_dataset(
 
 /// Cuts the texts that models read to the task's limit, if it states one, and says whether any was longer. An expected response is
 /// cut to what its scoring time is planned for.
-fn truncate(source: &mut Source, columns: &[String], text_bytes_max: u32) -> bool {
+pub(super) fn truncate(source: &mut Source, columns: &[String], text_bytes_max: u32) -> bool {
     let cut = |text: &mut String, most: usize| {
         let is_longer = text.len() > most;
         text.truncate(text.floor_char_boundary(most));

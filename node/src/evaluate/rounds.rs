@@ -1,4 +1,4 @@
-//! The ports of a round of training: the release answers with a gradient for each record, and their clipped sum is the report.
+//! The ports of a TorchScript campaign: the release returns a gradient for each record, and their clipped sum is the report.
 //!
 //! A campaign has many rounds over the same records. Between them the process is kept whose forks answer, and so are the records as
 //! the model takes them, where they are not too many.
@@ -11,21 +11,21 @@ use std::time::{Duration, Instant};
 use fieldmark_fl::gradient::GradientSum;
 use fieldmark_fl::training::Training;
 use fieldmark_node_core::campaigns::Lesson;
-use fieldmark_node_core::compute::gradient_shape;
 use fieldmark_node_core::datasets::Pinned;
 use fieldmark_node_core::io::{CommandError, Dataset};
-use fieldmark_node_data::{DataKind, Source, View};
+use fieldmark_node_data::DataKind;
 use fieldmark_package::Weights;
 use fieldmark_pipeline::Reading;
 use fieldmark_prediction::DatasetSchema;
 use fieldmark_protocol::RecordId;
+use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::Statistics;
 use fieldmark_tensors::Tensor;
 use tokio::sync::Mutex as AsyncMutex;
 
 use super::declared::{self, Declared};
 use super::pace::{self, Images, Largest};
-use super::{file, file_within, joined};
+use super::{file, file_within, joined, never_trains};
 use crate::handle::NodeHandle;
 use crate::learner::{Exercise, Learner, Trained, weights};
 
@@ -33,37 +33,8 @@ use crate::learner::{Exercise, Learner, Trained, weights};
 const KEPT: Duration = Duration::from_secs(300);
 /// Bytes of records that are kept between rounds; where there may be more, all are read again.
 const KEPT_BYTES: usize = 256 << 20;
-/// One of so many records never trains.
-const PARTS: u64 = 5;
-/// What they are chosen by. It never changes, so that copies of a record and later campaigns agree.
-const CHOICE: &str = "fieldmark/v1/records that never train";
-/// The slice that a record is known by, where it has one: the others are made of it.
-const CLEAN: &str = "clean";
-
-/// Whether a record is kept for comparisons. That follows from its content alone.
-pub(crate) fn never_trains(source: &Source) -> bool {
-    let mut hasher = blake3::Hasher::new_derive_key(CHOICE);
-    match source.views.get(CLEAN).or_else(|| source.views.values().next()) {
-        Some(View::Numbers(numbers)) => {
-            for number in numbers {
-                #[expect(clippy::cast_possible_truncation, reason = "copies are often rounded")]
-                hasher.update(&(*number as f32).to_le_bytes());
-            }
-        }
-        // An image that was not decoded in time has no gradient, so it may count in neither part.
-        Some(View::Picture(picture)) if picture.is_empty() => return false,
-        Some(View::Picture(picture)) => {
-            hasher.update(&picture.bytes);
-        }
-        Some(View::Text(text)) => {
-            hasher.update(text.as_bytes());
-        }
-        None => {}
-    }
-    let mut first = [0; 8];
-    hasher.finalize_xof().fill(&mut first);
-    u64::from_le_bytes(first) % PARTS == 0
-}
+/// The time planned for receiving, clipping and adding up one entry of a gradient.
+const PER_PARAMETER: Duration = Duration::from_nanos(100);
 
 /// Processes that answer with gradients, by campaign.
 #[derive(Debug, Clone, Default)]
@@ -125,7 +96,7 @@ impl Learners {
 
 /// The `Trial` port for a round: the release takes a backward pass on its public sample. Answers with the milliseconds that a
 /// report takes at most.
-pub(crate) async fn prepare(
+pub(super) async fn prepare(
     node: &NodeHandle,
     dataset: &Pinned,
     statistics: &Statistics,
@@ -153,13 +124,13 @@ pub(crate) async fn prepare(
 ///
 /// # Errors
 /// What no record can cause: the dataset's file has changed, the process has ended or does not start.
-pub(crate) async fn learn(
+pub(super) async fn learn(
     node: &NodeHandle,
-    dataset: &Pinned,
+    (batch, dataset): (BatchId, &Pinned),
     statistics: &Statistics,
     lesson: &Lesson,
 ) -> Result<Vec<u64>, CommandError> {
-    let learnt = gradients(node, dataset, statistics, lesson).await;
+    let learnt = gradients(node, (batch, dataset), statistics, lesson).await;
     if learnt.is_err() {
         node.learners.drop(&lesson.campaign);
     }
@@ -168,13 +139,13 @@ pub(crate) async fn learn(
 
 async fn gradients(
     node: &NodeHandle,
-    dataset: &Pinned,
+    (batch, dataset): (BatchId, &Pinned),
     statistics: &Statistics,
     lesson: &Lesson,
 ) -> Result<Vec<u64>, CommandError> {
     let data = joined(node, dataset)?;
     let kept = kept(node, &data, statistics, lesson).await?;
-    let shape = gradient_shape(lesson.length, lesson.norm_max).ok_or_else(|| {
+    let shape = lesson.shape().ok_or_else(|| {
         CommandError::new(
             "invalid",
             "the gradient's length or norm is outside the range that a report \
@@ -189,9 +160,14 @@ async fn gradients(
     let most = usize::try_from(statistics.records_max).unwrap_or(usize::MAX);
     let clip = lesson.recipe.clip;
     let mut before = kept.exercises.lock().await;
+    let total = before
+        .as_ref()
+        .map_or(data.records, |exercises| exercises.len() as u64);
+    let watched = node.evaluations.begin(Some(batch.task.to_string()), total);
     if let Some(exercises) = before.as_ref() {
         for exercise in exercises.iter() {
             add(&kept.learner, (&weights, exercise), clip, &mut sum).await?;
+            watched.advance(1);
         }
     } else {
         let file = file_within(
@@ -203,10 +179,11 @@ async fn gradients(
         let (mut reading, mut read) = (Reading::in_turn(file, &node.home.dataset_secret), Vec::new());
         let mut records = 0;
         while let Some(chunk) = reading.next().await {
-            for source in chunk.iter().filter(|source| !never_trains(source)) {
+            for source in &chunk {
+                watched.advance(1);
                 // More than the task counts were not declared.
-                if records >= most {
-                    break;
+                if never_trains(source) || records >= most {
+                    continue;
                 }
                 records += 1;
                 if let Some(exercise) = kept.learner.exercise(source, &statistics.slices) {
@@ -284,7 +261,7 @@ async fn kept(
         learner,
         base,
         images,
-        record: record * calls,
+        record: (record + PER_PARAMETER * lesson.length) * calls,
         keeps: bytes.saturating_mul(most) <= KEPT_BYTES,
         version: data.version.clone(),
         exercises: AsyncMutex::default(),
@@ -319,35 +296,4 @@ fn base(node: &NodeHandle, lesson: &Lesson) -> Result<Vec<f32>, CommandError> {
         return Err(CommandError::new("invalid", message));
     }
     Ok(values)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use fieldmark_node_data::Target;
-
-    use super::*;
-
-    fn record(views: &[(&str, f64)]) -> Source {
-        let view = |(slice, value): &(&str, f64)| ((*slice).to_owned().into(), View::Numbers(vec![*value]));
-        Source {
-            record_id: "r".to_owned(),
-            target: Target::Class("yes".to_owned()),
-            group: None,
-            attributes: BTreeMap::new(),
-            views: views.iter().map(view).collect(),
-        }
-    }
-
-    #[test]
-    fn a_fifth_of_all_records_never_trains_whatever_else_is_made_of_them() {
-        let kept = |value: f64| never_trains(&record(&[("clean", value)]));
-        let held_out = (0..5_000).filter(|value| kept(f64::from(*value))).count();
-        assert!((900..1_100).contains(&held_out), "{held_out}");
-        for value in (0..50).map(f64::from) {
-            let darker = record(&[("bright", value * 2.0), ("clean", value), ("dark", value / 2.0)]);
-            assert_eq!(never_trains(&darker), kept(value));
-        }
-    }
 }

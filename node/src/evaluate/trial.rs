@@ -11,7 +11,7 @@ use fieldmark_node_core::datasets::Pinned;
 use fieldmark_node_core::feedback;
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataKind, Picture, View};
-use fieldmark_prediction::{Preparation, Record};
+use fieldmark_prediction::{Decoder, Preparation, Record, Signature};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::Task;
@@ -24,6 +24,7 @@ use super::pace::{self, Images, Largest};
 use super::sums::Sums;
 use super::{fit, invalid, joined, served, storage, task_of};
 use crate::core_thread::now_ms;
+use crate::features;
 use crate::handle::NodeHandle;
 
 /// How long the models of a trial wait for their batch.
@@ -45,13 +46,15 @@ pub(super) struct Prepared {
     /// The sums of a feedback window in trusted mode, which is scored before it is charged.
     pub(super) scored: Option<Box<Sums>>,
     /// Milliseconds that a report takes at most.
-    work_ms: u64,
+    pub(super) work_ms: u64,
 }
 
 /// A model with its limits for one record.
 #[derive(Debug)]
 pub(super) struct Timed {
     pub(super) model: Model,
+    /// What it takes and returns.
+    pub(super) signature: Arc<Signature>,
     /// The most pixels that preprocessing may make of an image.
     pub(super) pixels_max: usize,
     allowance: Duration,
@@ -62,7 +65,7 @@ pub(super) struct Timed {
 pub(crate) struct Tried(Arc<Mutex<BTreeMap<BatchId, Prepared>>>);
 
 impl Tried {
-    fn keep(&self, batch: BatchId, prepared: Prepared) {
+    pub(super) fn keep(&self, batch: BatchId, prepared: Prepared) {
         self.lock().insert(batch, prepared);
         let tried = self.clone();
         tokio::spawn(async move {
@@ -81,7 +84,7 @@ impl Tried {
 }
 
 /// The `Trial` port. Returns the milliseconds that a report takes at most.
-pub(crate) async fn trial(node: &NodeHandle, batch: BatchId, dataset: &Pinned) -> Result<u64, CommandError> {
+pub(super) async fn trial(node: &NodeHandle, batch: BatchId, dataset: &Pinned) -> Result<u64, CommandError> {
     let (task, data) = (task_of(node, batch)?, joined(node, dataset)?);
     let prepared = Box::pin(prepare_batch(node, (batch, &task), Some(&data))).await?;
     let work_ms = prepared.work_ms;
@@ -183,22 +186,15 @@ pub(super) async fn prepare(
         let decoder = question
             .decoder(&signature)
             .map_err(|error| unfit(error.to_string()))?;
-        let image = images
-            .as_ref()
-            .zip(preparation)
-            .map(|(images, preparation)| preprocess(images, &preparation));
-        let (preprocessing, pixels_max, image) = image.unwrap_or((Duration::ZERO, usize::MAX, None));
-        let largest = Largest {
-            views: view_count,
-            text_bytes: statistics.extra.text_bytes_max,
-            image,
-        };
+        let (largest, preprocessing, pixels_max) =
+            largest(task, view_count, images.as_ref().zip(preparation));
         let (model, record, outputs) = node.runners.private(*id, &largest, room).await?;
         let decoded = decoder.decode(&outputs, 1);
         decoded.map_err(|error| unfit(format!("the model fails on its own sample input: {error}")))?;
         let scoring = scoring(task, data, signature.writes());
         models.push(Timed {
             model,
+            signature: Arc::clone(&signature),
             pixels_max,
             allowance: record + (preprocessing + scoring) * views,
         });
@@ -212,6 +208,63 @@ pub(super) async fn prepare(
         scored: None,
         work_ms,
     })
+}
+
+/// The same for the features of a head campaign: the task's first release outputs its backbone's vector. Where there is `room`, a
+/// record may take longer than the ordinary margin allows.
+pub(super) async fn prepare_backbone(
+    node: &NodeHandle,
+    task: &Task,
+    data: &Declared,
+    room: Duration,
+) -> Result<Prepared, CommandError> {
+    let (statistics, schema) = (&task.statistics, data.schema.as_ref());
+    let id = statistics.releases.first().copied();
+    let id = id.ok_or_else(|| invalid("the task has no release"))?;
+    let backbone = Box::pin(node.runners.vector_model(id)).await?;
+    let signature = Arc::new(Signature::new(&backbone.release, Some(&backbone.manifest)));
+    let fit = schema.map(|schema| features::fit(&signature, (&data.name, schema)));
+    let preparation = fit.transpose()?.map(|fit| fit.inputs.preparation.clone());
+    let images = match data.images.clone() {
+        Some(options) => Some(Images::timed(options, Some(task), room).await?),
+        None => None,
+    };
+    let views = statistics.slices.len();
+    let (largest, preprocessing, pixels_max) = largest(task, views, images.as_ref().zip(preparation));
+    let loading = node.runners.private_vectors(id, backbone, &largest, room);
+    let (model, record, outputs) = Box::pin(loading).await?;
+    if let Err(error) = Decoder::of(&signature).decode(&outputs, 1) {
+        let title = &signature.title;
+        return Err(invalid(format!(
+            "{title}: the model fails on its own sample input: {error}"
+        )));
+    }
+    let allowance = record + preprocessing * u32::try_from(views).unwrap_or(u32::MAX);
+    let kind = schema.map_or(DataKind::Table, |schema| schema.kind);
+    Ok(Prepared {
+        work_ms: pace::report(Some((kind, images.as_ref())), statistics, &[allowance]),
+        models: vec![Timed {
+            model,
+            signature,
+            pixels_max,
+            allowance,
+        }],
+        images,
+        scored: None,
+    })
+}
+
+/// The largest record of a task for one model, the time allowed for preprocessing one of its views, and the most pixels that this
+/// may produce.
+fn largest(task: &Task, views: usize, images: Option<(&Images, Preparation)>) -> (Largest, Duration, usize) {
+    let image = images.map(|(images, preparation)| preprocess(images, &preparation));
+    let (preprocessing, pixels_max, image) = image.unwrap_or((Duration::ZERO, usize::MAX, None));
+    let largest = Largest {
+        views,
+        text_bytes: task.statistics.extra.text_bytes_max,
+        image,
+    };
+    (largest, preprocessing, pixels_max)
 }
 
 /// The time planned for scoring one prediction.

@@ -184,6 +184,7 @@ pub(super) async fn add(
     if !known_source {
         warnings.extend(unknown);
     }
+    crate::features::prune(handle.clone()).await;
     // The node may have found that the content belongs to another source it knows.
     let name = dataset.name.clone();
     let (dataset, filter) = super::read(&handle, move |store| {

@@ -19,7 +19,8 @@ use crate::runner::{Candidate, Fit, Output};
 pub const SCORE_AGAIN: &str = "score-again";
 /// Records of each chunk and slice that are scored again alone.
 const CHECKED: usize = 6;
-/// The largest difference that is rounding: between logits or probabilities, or relative to a predicted number.
+/// The largest difference that is rounding: between logits or probabilities, or relative to a predicted number or to the
+/// largest entry of a vector.
 const ROUNDING: f64 = 2e-3;
 /// Attempts for a record on which the model fails, and for a runner that is not available.
 const ATTEMPTS: u32 = 2;
@@ -191,8 +192,18 @@ fn is_same(one: &Prediction, other: &Prediction) -> bool {
         return one.is_invalid() == other.is_invalid();
     }
     let (ours, theirs): (Vec<f64>, Vec<f64>) = (numbers(one), numbers(other));
+    if matches!(one, Prediction::Vector(_)) {
+        let is_usable = |vector: &[f64]| vector.iter().all(|number| number.is_finite());
+        if !is_usable(&ours) || !is_usable(&theirs) || ours.len() != theirs.len() {
+            return !is_usable(&ours) && !is_usable(&theirs);
+        }
+    }
     let scale = match one {
         Prediction::Value(value) => value.abs().max(1e-3),
+        // Features are normalised, so their absolute size means nothing.
+        Prediction::Vector(_) => ours
+            .iter()
+            .fold(0.0, |largest: f64, number| largest.max(number.abs())),
         _ => 1.0,
     };
     // Infinite logits give NaN here, and are compared by their class below.
@@ -229,5 +240,19 @@ mod tests {
             &Prediction::Text("a".into()),
             &Prediction::Text("b".into())
         ));
+    }
+
+    #[test]
+    fn vectors_are_compared_relative_to_their_size() {
+        let same = |one: &[f64], other: &[f64]| {
+            is_same(
+                &Prediction::Vector(one.to_vec()),
+                &Prediction::Vector(other.to_vec()),
+            )
+        };
+        assert!(same(&[300.0, 1.0], &[300.1, 1.1]));
+        assert!(!same(&[0.003, 0.001], &[0.003, 0.0011]));
+        assert!(same(&[f64::NAN, 1.0], &[1.0, f64::INFINITY]));
+        assert!(!same(&[1.0, 1.0], &[1.0, f64::NAN]) && !same(&[1.0, 1.0], &[1.0]));
     }
 }

@@ -27,6 +27,8 @@ pub struct Models {
     host: Context,
     builder: RunnerBuilder,
     found: Vec<Found>,
+    /// Whether they output their backbone's vector instead of a prediction.
+    has_vector_outputs: bool,
     /// Packages that were made of models' files; removed in the end.
     _made: TempDir,
 }
@@ -83,6 +85,7 @@ impl Models {
         Ok(Self {
             builder,
             found,
+            has_vector_outputs: false,
             host: Context::clone(host),
             _made: made,
         })
@@ -100,6 +103,13 @@ impl Models {
     pub fn on_all_cores(mut self) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         self.builder.config.limits.threads = u32::try_from(cores).unwrap_or(1);
+        self
+    }
+
+    /// Makes [`Self::ask`] load each as a model whose only output is its backbone's vector, which a head reads.
+    #[must_use]
+    pub fn with_vector_outputs(mut self) -> Self {
+        self.has_vector_outputs = true;
         self
     }
 
@@ -153,14 +163,35 @@ impl Models {
         Ok(self.builder.servable(&found.release, source).await?)
     }
 
+    /// One of them with its backbone's vector as the output, ready to be started.
+    async fn vector_model(&self, found: &Found) -> anyhow::Result<(Servable, Arc<Signature>)> {
+        let source = Source::Folder(&found.folder);
+        let model = Box::pin(self.builder.vector_model(&found.release, source)).await?;
+        if let Some(note) = &model.note {
+            self.host.note(note);
+        }
+        let signature = Signature {
+            title: found.signature.title.clone(),
+            ..Signature::new(&model.release, Some(&model.manifest))
+        };
+        Ok((
+            self.builder.answered_by(model.spec, &model.release),
+            Arc::new(signature),
+        ))
+    }
+
     /// Starts them all.
     async fn load(&self) -> anyhow::Result<Vec<Entrant>> {
         let mut entrants = Vec::with_capacity(self.found.len());
         for (at, found) in self.found.iter().enumerate() {
-            let servable = self.servable(at).await?;
+            let (servable, signature) = if self.has_vector_outputs {
+                self.vector_model(found).await?
+            } else {
+                (self.servable(at).await?, Arc::clone(&found.signature))
+            };
             entrants.push(Entrant {
                 release: found.id,
-                signature: Arc::clone(&found.signature),
+                signature,
                 model: self.start(servable).await?,
                 reference: found.reference.clone(),
                 digest: Some(digest(&found.release)),

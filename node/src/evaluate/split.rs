@@ -1,0 +1,94 @@
+//! Which records a campaign holds out from training for its comparison. It follows from a record's own content.
+
+use fieldmark_node_data::{Source, View};
+
+/// One of so many records never trains.
+const PARTS: u64 = 5;
+/// What they are chosen by. It never changes, so that copies of a record and later campaigns agree.
+const CHOICE: &str = "fieldmark/v1/records that never train";
+/// The slice that a record is known by, where it has one: the others are made of it.
+const CLEAN: &str = "clean";
+
+/// Whether a TorchScript campaign holds a record out. In a table, only numeric columns count.
+pub(crate) fn never_trains(source: &Source) -> bool {
+    is_held_out(source, &[])
+}
+
+/// Whether a head campaign holds a record out. In a table, the string columns among the model's input `columns` count too: otherwise
+/// all rows of a table without numeric columns would be on the same side.
+pub(crate) fn is_held_out(source: &Source, columns: &[String]) -> bool {
+    let mut hasher = blake3::Hasher::new_derive_key(CHOICE);
+    match source.views.get(CLEAN).or_else(|| source.views.values().next()) {
+        Some(View::Numbers(numbers)) => {
+            for number in numbers {
+                #[expect(clippy::cast_possible_truncation, reason = "copies are often rounded")]
+                hasher.update(&(*number as f32).to_le_bytes());
+            }
+            for text in columns.iter().filter_map(|column| source.attributes.get(column)) {
+                hasher.update(blake3::hash(text.as_bytes()).as_bytes());
+            }
+        }
+        // An image that was not decoded in time has no gradient, so it may count in neither part.
+        Some(View::Picture(picture)) if picture.is_empty() => return false,
+        Some(View::Picture(picture)) => {
+            hasher.update(&picture.bytes);
+        }
+        Some(View::Text(text)) => {
+            hasher.update(text.as_bytes());
+        }
+        None => {}
+    }
+    let mut first = [0; 8];
+    hasher.finalize_xof().fill(&mut first);
+    u64::from_le_bytes(first) % PARTS == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use fieldmark_node_data::Target;
+
+    use super::*;
+
+    fn record(views: &[(&str, f64)]) -> Source {
+        let view = |(slice, value): &(&str, f64)| ((*slice).to_owned().into(), View::Numbers(vec![*value]));
+        Source {
+            record_id: "r".to_owned(),
+            target: Target::Class("yes".to_owned()),
+            group: None,
+            attributes: BTreeMap::new(),
+            views: views.iter().map(view).collect(),
+        }
+    }
+
+    #[test]
+    fn a_fifth_of_all_records_never_trains_whatever_else_is_made_of_them() {
+        let kept = |value: f64| never_trains(&record(&[("clean", value)]));
+        let held_out = (0..5_000).filter(|value| kept(f64::from(*value))).count();
+        assert!((900..1_100).contains(&held_out), "{held_out}");
+        for value in (0..50).map(f64::from) {
+            let darker = record(&[("bright", value * 2.0), ("clean", value), ("dark", value / 2.0)]);
+            assert_eq!(never_trains(&darker), kept(value));
+        }
+    }
+
+    #[test]
+    fn string_columns_split_a_table_only_if_the_model_reads_them() {
+        let ticket = |number: u32| Source {
+            attributes: [("message".to_owned(), format!("ticket {number}"))].into(),
+            ..record(&[("clean", 1.0)])
+        };
+        let tickets: Vec<Source> = (0..1_000).map(ticket).collect();
+        let held_out = |column: &str| {
+            let columns = [column.to_owned()];
+            tickets
+                .iter()
+                .filter(|ticket| is_held_out(ticket, &columns))
+                .count()
+        };
+        assert!((140..260).contains(&held_out("message")));
+        let by_numbers = never_trains(&record(&[("clean", 1.0)]));
+        assert_eq!(held_out("priority"), usize::from(by_numbers) * tickets.len());
+    }
+}
