@@ -188,6 +188,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(site::files))
         .routes(routes!(site::file))
         .routes(routes!(campaigns::list, campaigns::create))
+        .routes(routes!(campaigns::preview))
         .routes(routes!(campaigns::show))
         .routes(routes!(campaigns::join))
         .routes(routes!(campaigns::leave))

@@ -9,9 +9,14 @@ use crate::challenge::SCENARIO_BYTES_MAX;
 use crate::decode::{self, DecodeError};
 use crate::id::IdError;
 use crate::record::PAYLOAD_BYTES_MAX;
-use crate::task::{Privacy, Round, Statistics, Step, Task, TaskError, Training};
+use crate::task::{HEAD_VERSION, Privacy, Round, Statistics, Step, Task, TaskError, Training};
 use crate::text::{self, TextError};
 use crate::{RecordId, wire};
+
+mod head;
+mod notice;
+
+pub use head::{HeadPlan, RoundPlan};
 
 /// Most parameters that are trained, by name.
 pub const PARAMETERS_MAX: usize = 64;
@@ -41,6 +46,9 @@ pub enum CampaignError {
     /// A part of the message is missing or not known.
     #[error("the campaign has no {0}")]
     Missing(&'static str),
+    /// The payload of a campaign of version 8 or later is not its notice, or that of an earlier one is.
+    #[error("the campaign is not in the encoding of its protocol version")]
+    Notice,
     /// A number outside its bounds.
     #[error("{what} is {found}, must be {min} to {max}")]
     Range {
@@ -100,6 +108,8 @@ pub struct Campaign {
     /// Whether a report to the comparison counts no more records than can be kept from training. Otherwise it counts as many as
     /// in a round, and one that lies has up to five times its part. Nodes that do not know this field derive the same rounds.
     pub counts_held_out: bool,
+    /// The rounds of a campaign that trains its base release's head; `None` if it trains parameters inside the model.
+    pub head: Option<HeadPlan>,
 }
 
 impl Campaign {
@@ -124,16 +134,27 @@ impl Campaign {
     /// The task of a round, by where it stands, when it opens and how many reports end it.
     #[must_use]
     pub fn task(&self, position: &TaskPosition) -> Task {
-        let length = self.round.closes_at_ms;
+        let head = self.head.as_ref();
+        let length = match head {
+            Some(head) if position.number > 0 => head.round_ms,
+            _ => self.round.closes_at_ms,
+        };
+        let plan = head.and_then(|head| head.round(position.number));
         let training = self.round.round().map(|round| Training {
             campaign: position.campaign,
             step: Step::Round(Round {
                 number: position.number,
                 previous: position.previous,
+                norm_max: plan.map_or(round.norm_max, |plan| plan.norm_max),
                 ..round.clone()
             }),
         });
+        let privacy = self.round.privacy;
         Task {
+            privacy: Privacy {
+                sigma_squared: plan.map_or(privacy.sigma_squared, |plan| plan.sigma_squared),
+                ..privacy
+            },
             window: position.window,
             reports_expected: position.reports_expected,
             opens_at_ms: position.opens_at_ms,
@@ -161,6 +182,9 @@ impl Campaign {
             }),
             ..round
         };
+        if let Some(head) = &self.head {
+            task.closes_at_ms = position.opens_at_ms.saturating_add(head.round_ms);
+        }
         if self.counts_held_out {
             task.statistics.records_max = task.counted(task.statistics.records_max);
         }
@@ -172,7 +196,27 @@ impl Campaign {
     /// # Errors
     /// [`CampaignError`] naming the field.
     pub fn decode(payload: &[u8]) -> Result<Self, CampaignError> {
-        let wire: wire::Campaign = decode::bounded("a campaign", payload, PAYLOAD_BYTES_MAX)?;
+        let mut outer: wire::Campaign = decode::bounded("a campaign", payload, PAYLOAD_BYTES_MAX)?;
+        let nested = std::mem::take(&mut outer.nested);
+        if nested.is_empty() {
+            let campaign = Self::from_wire(outer)?;
+            return (!campaign.is_nested())
+                .then_some(campaign)
+                .ok_or(CampaignError::Notice);
+        }
+        let inner: wire::Campaign = decode::bounded("a campaign", &nested, PAYLOAD_BYTES_MAX)?;
+        let is_innermost = inner.nested.is_empty();
+        let campaign = Self::from_wire(inner)?;
+        let is_notice = is_innermost && campaign.is_nested() && outer == notice::of(&campaign).to_wire();
+        is_notice.then_some(campaign).ok_or(CampaignError::Notice)
+    }
+
+    /// Whether its payload is a notice for earlier releases, with the campaign inside.
+    const fn is_nested(&self) -> bool {
+        self.round.version >= HEAD_VERSION
+    }
+
+    fn from_wire(wire: wire::Campaign) -> Result<Self, CampaignError> {
         let loss = match wire.loss() {
             wire::Loss::CrossEntropy => Loss::CrossEntropy,
             wire::Loss::SquaredError => Loss::SquaredError,
@@ -196,6 +240,7 @@ impl Campaign {
                 _ => return Err(CampaignError::Missing("pair of rehearsed scores")),
             },
             counts_held_out: wire.counts_held_out,
+            head: wire.head.as_ref().map(HeadPlan::from_wire),
         };
         campaign.check()?;
         Ok(campaign)
@@ -208,15 +253,6 @@ impl Campaign {
     pub fn check(&self) -> Result<(), CampaignError> {
         text::free("the campaign's description", &self.about, SCENARIO_BYTES_MAX)?;
         text::version("the version of the trained model", &self.version)?;
-        let range = |what, (min, max): (u64, u64), found: u64| {
-            let error = CampaignError::Range {
-                what,
-                min,
-                max,
-                found,
-            };
-            (min..=max).contains(&found).then_some(()).ok_or(error)
-        };
         let parameters = self.parameters.len() as u64;
         range("the number of parameters", (1, PARAMETERS_MAX as u64), parameters)?;
         for name in &self.parameters {
@@ -239,6 +275,9 @@ impl Campaign {
         }
         let releases = self.round.statistics.releases.len() as u64;
         range("the number of base releases", (1, 1), releases)?;
+        if let Some(head) = &self.head {
+            head.check(&self.round)?;
+        }
         let first = TaskPosition::default();
         if self.round
             != self.task(&TaskPosition {
@@ -258,6 +297,18 @@ impl Campaign {
     /// The payload bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
+        let plain = self.to_wire().encode_to_vec();
+        if !self.is_nested() {
+            return plain;
+        }
+        wire::Campaign {
+            nested: plain,
+            ..notice::of(self).to_wire()
+        }
+        .encode_to_vec()
+    }
+
+    fn to_wire(&self) -> wire::Campaign {
         let loss = match self.loss {
             Loss::CrossEntropy => wire::Loss::CrossEntropy,
             Loss::SquaredError => wire::Loss::SquaredError,
@@ -275,9 +326,20 @@ impl Campaign {
             version: self.version.clone(),
             rehearsed_micro: self.rehearsed_micro.into_iter().flatten().collect(),
             counts_held_out: self.counts_held_out,
+            head: self.head.as_ref().map(HeadPlan::to_wire),
+            nested: Vec::new(),
         }
-        .encode_to_vec()
     }
+}
+
+fn range(what: &'static str, (min, max): (u64, u64), found: u64) -> Result<(), CampaignError> {
+    let error = CampaignError::Range {
+        what,
+        min,
+        max,
+        found,
+    };
+    (min..=max).contains(&found).then_some(()).ok_or(error)
 }
 
 /// Where a task stands in its campaign.

@@ -26,14 +26,14 @@ pub use statistics::{
     BINS_MAX, CLASSES_MAX, Extra, GROUPS_MAX, PIXELS_DEFAULT, PIXELS_RANGE, Statistics, TARGET_MICRO_MAX,
     TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE, TargetRange,
 };
-pub use training::{ROUNDS_MAX, Round, Step, TRAINING_VERSION, Training};
+pub use training::{GRID_STEPS, HEAD_VERSION, ROUNDS_MAX, Round, Step, TRAINING_VERSION, Training};
 
 /// Version of the reports, proofs and seals that this package describes.
 pub const PROTOCOL_VERSION: u32 = 1;
 /// Newest version of tasks. Those of version 2 are of models that programs of version 1 would measure differently; see
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
-/// [`TRAINING_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
-pub const TASK_VERSION_MAX: u32 = 7;
+/// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
+pub const TASK_VERSION_MAX: u32 = 8;
 /// Version of tasks that name a restricted release. Earlier nodes know neither such a release nor its publisher's terms.
 pub const RESTRICTED_VERSION: u32 = 7;
 /// Version from which a task scores every prediction as local evaluation does: free text by normalised exact match, and a tie
@@ -73,6 +73,8 @@ pub const PATIENCE_MS_RANGE: (u64, u64) = (10_000, 7 * 24 * 3600 * 1000);
 pub const CONTRIBUTOR_ROLE: &str = "contributor";
 /// Contributors stop this long before the deadline, for clocks that differ.
 pub const SKEW_MS: u64 = 2_000;
+/// Largest squared noise scale or sensitivity.
+pub(crate) const SQUARE_MAX: u64 = 1 << 60;
 
 /// A task that nobody should take part in.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -363,8 +365,8 @@ impl Task {
             DELTA_PICO.1,
             p.delta_pico,
         )?;
-        range("the squared noise scale", 1, 1 << 60, p.sigma_squared)?;
-        range("the squared sensitivity", 1, 1 << 60, p.l2_squared)?;
+        range("the squared noise scale", 1, SQUARE_MAX, p.sigma_squared)?;
+        range("the squared sensitivity", 1, SQUARE_MAX, p.l2_squared)?;
         range(
             "the minimum batch",
             u64::from(BATCH_MIN),

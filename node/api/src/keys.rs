@@ -7,7 +7,10 @@ pub enum Kind {
     Text,
     Texts,
     Number,
+    /// Two numbers.
     Numbers,
+    /// A list of numbers of any length.
+    Series,
     /// A non-negative integer.
     Whole,
     Switch,
@@ -85,6 +88,7 @@ kinds! {
     Vec<String>: Texts,
     f64: Number,
     [f64; 2]: Numbers,
+    Vec<f64>: Series,
     u32: Whole,
     u64: Whole,
     bool: Switch,

@@ -25,6 +25,7 @@ use crate::held;
 use crate::io::Event;
 
 mod compose;
+mod cost;
 mod course;
 mod draft;
 mod enrolment;
@@ -34,19 +35,21 @@ mod lead;
 mod summary;
 #[cfg(test)]
 mod tests;
+mod verdict;
 
-pub use compose::{ComposeError, Wishes, compose, norm_max};
+pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};
+pub use cost::{Cost, epsilon};
+pub(crate) use course::awaits_outcome;
 pub use course::{
-    Cost, Course, Finished, Lesson, Released, Stage, course, epsilon, finished, is_step, lesson, released,
+    Course, Finished, Lesson, Released, Stage, course, finished, is_step, lesson, outcome, progress,
     under_way,
 };
-pub use draft::{Trained, draft};
+pub use draft::{Trained, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
-pub(crate) use enrolment::{epsilon_max, pays};
+pub(crate) use enrolment::{epsilon_max, pays, refusal, unable};
 pub use summary::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant, origin, summary};
+pub use verdict::{verdict, worse_than_parent};
 
-/// Wait before a step is looked at again of which something is missing here.
-const RETRY_MS: u64 = 500;
 /// Wait before the author's node tries again what it could not publish.
 const PUBLISH_RETRY_MS: u64 = 60_000;
 
@@ -57,6 +60,8 @@ pub enum Request {
     Create(Box<Campaign>),
     /// Take part in a campaign with a dataset, in every step from now on.
     Join(Enrolment),
+    /// Run every check of [`Self::Join`], without joining.
+    Check(Enrolment),
     /// Take part in a campaign no longer.
     Leave { campaign: RecordId },
     /// End a campaign of this identity.
@@ -159,9 +164,7 @@ impl Campaigns {
         let due: Vec<BatchId> = ready(&self.due, ctx.now);
         for batch in due {
             self.due.remove(&batch);
-            if let Some(at) = take_part(ctx, contributor, blobs, batch)? {
-                self.due.insert(batch, at);
-            }
+            take_part(ctx, contributor, blobs, batch)?;
         }
         Ok(())
     }
@@ -205,6 +208,7 @@ impl Campaigns {
         match request {
             Request::Create(campaign) => lead::create(ctx, &campaign),
             Request::Join(wish) => self.join(ctx, &wish),
+            Request::Check(wish) => enrolment::check(ctx, &wish),
             // A report that is under way goes on.
             Request::Leave { campaign } => enrolment::leave(ctx, &campaign),
             Request::Stop { campaign, reason } => lead::stop(ctx, &campaign, &reason),
@@ -229,37 +233,35 @@ fn ready<K: Copy>(all: &BTreeMap<K, u64>, now: u64) -> Vec<K> {
     due.map(|(key, _)| *key).collect()
 }
 
-/// Joins the batch of a step. Answers with the time to try again where something of the rounds before is missing here.
+/// Joins the batch of a step. The contributor waits for whatever is missing here of the rounds before.
 fn take_part(
     ctx: &mut Context<'_>,
     contributor: &mut Contributor,
     blobs: &mut Blobs,
     batch: BatchId,
-) -> Result<Option<u64>, StoreError> {
+) -> Result<(), StoreError> {
     let Some(step) = tasks::task(&ctx.view, &batch.task)? else {
-        return Ok(None);
+        return Ok(());
     };
     let Some(training) = &step.task.training else {
-        return Ok(None);
+        return Ok(());
     };
     let Some(enrolment) = enrolment(&ctx.view, &training.campaign)? else {
-        return Ok(None);
+        return Ok(());
     };
-    if ctx.now.saturating_add(SKEW_MS) >= step.task.closes_at_ms {
-        return Ok(None);
+    // Anyone can sign a task that names the campaign, and must not make this node leave with it.
+    if ctx.now.saturating_add(SKEW_MS) >= step.task.closes_at_ms || !is_step(&ctx.view, &step)? {
+        return Ok(());
     }
-    if step.task.round().is_some() && lesson(&ctx.view, &step.task)?.is_none() {
-        return Ok(Some(ctx.now.saturating_add(RETRY_MS)));
-    }
-    let allowed = (enrolment.dataset.as_str(), Some(enrolment.epsilon_max));
-    let refused = match pays(ctx, &step, allowed)? {
+    let (dataset, mode) = (enrolment.dataset.as_str(), enrolment.mode);
+    let refused = match pays(ctx, &step, (dataset, Some(enrolment.epsilon_max), mode))? {
         // None of that passes, and the others need not wait for this node.
         Err(why) => {
             let _left = enrolment::leave(ctx, &enrolment.campaign)?;
             Some(why)
         }
         Ok(()) => {
-            let joined = contributor.join(ctx, blobs, step.id, &enrolment.dataset)?;
+            let joined = contributor.join_in(ctx, blobs, (step.id, dataset), (mode, None))?;
             joined.err().map(|error| error.message)
         }
     };
@@ -270,5 +272,5 @@ fn take_part(
             detail,
         });
     }
-    Ok(None)
+    Ok(())
 }

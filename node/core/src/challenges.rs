@@ -44,6 +44,7 @@ pub use next::{Next, NextError, next};
 pub use plan::PlanOptions;
 pub use plan::statistics;
 pub use scoring::collect_failures;
+pub(crate) use scoring::text_limit;
 pub use window::to_join;
 
 /// A challenge that is planned and not signed.

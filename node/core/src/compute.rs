@@ -30,6 +30,8 @@ pub enum Form {
         length: u32,
         /// Largest norm of a report, in steps of the grid.
         norm_max: u32,
+        /// Steps of the grid in one clip norm.
+        steps: u32,
     },
 }
 
@@ -53,8 +55,12 @@ impl Shape {
                 let schema = Schema::new(schema).map_err(|e| e.to_string())?;
                 Vdaf::new(&schema, self.aggregators)
             }
-            Form::Gradient { length, norm_max } => {
-                let shape = gradient_shape(*length, *norm_max).ok_or(
+            Form::Gradient {
+                length,
+                norm_max,
+                steps,
+            } => {
+                let shape = gradient_shape(*length, *norm_max, *steps).ok_or(
                     "the gradient's length or norm is outside the range that a \
                         report supports",
                 )?;
@@ -67,8 +73,8 @@ impl Shape {
 
 /// Gradients of a length in reports with a bound, if there can be such.
 #[must_use]
-pub fn gradient_shape(length: u32, norm_max: u32) -> Option<gradient::Shape> {
-    gradient::Shape::new(u16::try_from(length).ok()?, norm_max)
+pub fn gradient_shape(length: u32, norm_max: u32, steps: u32) -> Option<gradient::Shape> {
+    gradient::Shape::new(length, norm_max, steps)
 }
 
 /// What a port measured, as a report takes it.

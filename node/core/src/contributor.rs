@@ -112,6 +112,9 @@ pub struct Contribution {
     /// in notes of old.
     #[serde(default)]
     pub epsilon_max: Option<f64>,
+    /// The campaign that the task is a step of; absent in contributions of earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub campaign: Option<RecordId>,
     /// How far it has come.
     #[serde(flatten)]
     pub state: State,
@@ -257,6 +260,7 @@ pub(crate) fn give_up(writes: &mut Batch, batch: BatchId, damaged: &[u8]) {
         source: String::new(),
         version: String::new(),
         epsilon_max: None,
+        campaign: None,
         state: State::Lost,
         schedule: Schedule::default(),
         detail:
@@ -357,8 +361,8 @@ impl Contributor {
         self.join_in(ctx, blobs, (task, dataset), (Mode::Isolated, None))
     }
 
-    /// The same in either mode. In trusted mode, a challenge's records are already `scored`, and the trial scores those of a
-    /// feedback window.
+    /// The same in either mode. In trusted mode, a challenge's records are already `scored`, the trial scores those of a
+    /// feedback window, and the steps of a campaign read cached features.
     pub(crate) fn join_in(
         &mut self,
         ctx: &mut Context<'_>,
@@ -370,6 +374,12 @@ impl Contributor {
             let message = format!("task {} not found on this node", task.short());
             return Ok(Err(CommandError::new("not-found", message)));
         };
+        if scored.is_some()
+            && view.task.training.is_some()
+            && let Err(error) = supports(&view.task, Mode::Trusted)
+        {
+            return Ok(Err(error));
+        }
         let batch = view.batch();
         if let Some(before) = kept(&ctx.view, batch)?.filter(|b| b.state != State::Failed) {
             if before.state != State::Lost && before.dataset == dataset {
@@ -396,6 +406,7 @@ impl Contributor {
             source: data.source,
             version: data.version,
             epsilon_max: campaigns::epsilon_max(&ctx.view, &view.task)?,
+            campaign: view.task.training.as_ref().map(|training| training.campaign),
             state: State::Joined,
             schedule: Schedule::default(),
             detail: String::new(),

@@ -38,17 +38,21 @@ pub enum ParamsError {
     },
     /// A round of training whose gradients fit no report.
     #[error(
-        "a round trains {length} parameters with a report norm of at most {norm_max} steps; the supported ranges are 1 to \
-         {} parameters and {} to {} steps",
-        gradient::LENGTH_MAX,
+        "a round trains {length} parameters with a report norm of at most {norm_max} steps of 1/{steps}; its protocol version \
+         supports 1 to {length_max} parameters, a norm of {steps} to {} steps, and grids of 1/{} to 1/{} that are powers of two",
+        gradient::NORM_MAX,
         gradient::STEPS,
-        gradient::NORM_MAX
+        gradient::steps_for(gradient::LENGTH_MAX)
     )]
     Gradient {
         /// Numbers of a gradient.
         length: u32,
         /// Largest norm of a report.
         norm_max: u32,
+        /// Steps of the grid in one clip norm.
+        steps: u32,
+        /// Most parameters in a round of this version.
+        length_max: u32,
     },
     /// The noise is too small for the promise.
     #[error("the task declares epsilon {promised}, but its noise gives {computed:.6}")]
@@ -107,6 +111,7 @@ pub fn shape(task: &Task) -> Shape {
         Some(round) => Form::Gradient {
             length: round.length,
             norm_max: round.norm_max,
+            steps: round.steps,
         },
         None => Form::Statistics(schema_params(task)),
     };
@@ -179,8 +184,19 @@ pub fn sensitivity_squared(task: &Task, schema: &Schema) -> u64 {
 /// Squared sensitivities of a task: the one that it must state, and that of what a record can change.
 fn sensitivities(task: &Task) -> Result<(u64, u64), ParamsError> {
     if let Some(round) = task.round() {
-        let (length, norm_max) = (round.length, round.norm_max);
-        let shape = gradient_shape(length, norm_max).ok_or(ParamsError::Gradient { length, norm_max })?;
+        let (length, norm_max, steps) = (round.length, round.norm_max, round.steps);
+        let length_max = if task.has_share_blobs() {
+            gradient::LENGTH_MAX
+        } else {
+            gradient::INLINE_LENGTH_MAX
+        };
+        let shape = gradient_shape(length, norm_max, steps).filter(|_| length <= length_max);
+        let shape = shape.ok_or(ParamsError::Gradient {
+            length,
+            norm_max,
+            steps,
+            length_max,
+        })?;
         return Ok([shape.l2_sensitivity_squared(); 2].into());
     }
     let schema = Schema::new(&schema_params(task))?;
@@ -202,6 +218,9 @@ fn sensitivities(task: &Task) -> Result<(u64, u64), ParamsError> {
 /// version than [`task::EXCHANGE_VERSION`] costs more than it promises, because its noise was made for less than one prediction
 /// can change.
 ///
+/// From [`task::HEAD_VERSION`] on, rounds may differ in noise, so a round is checked alone. [`crate::campaigns::Cost::of`] checks
+/// their sum, and a contributor runs it before every step.
+///
 /// # Errors
 /// [`ParamsError`] naming what differs.
 pub fn check(task: &Task) -> Result<Rho, ParamsError> {
@@ -212,7 +231,8 @@ pub fn check(task: &Task) -> Result<Rho, ParamsError> {
     }
     Epsilon::new(task.privacy.epsilon())?;
     let delta = Delta::new(task.privacy.delta())?;
-    let rounds = task.round().map_or(1, |round| u64::from(round.rounds));
+    let equal_rounds = task.round().filter(|_| task.version < task::HEAD_VERSION);
+    let rounds = equal_rounds.map_or(1, |round| u64::from(round.rounds));
     let computed = privacy::epsilon_at(stated.saturating_mul(rounds), task.privacy.sigma_squared, delta);
     if computed > task.privacy.epsilon() {
         return Err(ParamsError::Noise {

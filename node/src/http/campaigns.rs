@@ -4,8 +4,8 @@ use std::fs::File;
 
 use axum::extract::State;
 use fieldmark_api::campaigns::{
-    CampaignDetail, CampaignSpec, Campaigns, JoinCampaign, LeftCampaign, OwnPart, StepCharge, StopCampaign,
-    StoppedCampaign, VerifiedCampaign,
+    CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, JoinCampaign, LeftCampaign, OwnPart,
+    StepCharge, StopCampaign, StoppedCampaign, VerifiedCampaign,
 };
 use fieldmark_api::challenges::Mistake;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
@@ -13,9 +13,10 @@ use fieldmark_ledger::catalogue;
 use fieldmark_node_core::campaigns::{self, Charged, Enrolment, Request, Trained};
 use fieldmark_node_core::datasets;
 use fieldmark_node_core::io::Command;
-use fieldmark_package::{Weights, WeightsError, parameters};
+use fieldmark_package::{Weights, WeightsError, head, parameters};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;
 
 use super::challenges::now_ms;
@@ -34,9 +35,10 @@ pub(super) fn find(store: &dyn Read, reference: &str) -> Result<CampaignView, Fa
 /// Lists the campaigns known to this node.
 #[utoipa::path(get, path = "/campaigns", responses((status = OK, body = Campaigns), Failure))]
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Campaigns>, Failure> {
-    super::read(&handle, |store| {
+    let trust = handle.trust()?;
+    super::read(&handle, move |store| {
         let all = ledger::campaigns(store)?;
-        let all = all.iter().map(|view| campaigns::summary(store, view));
+        let all = all.iter().map(|view| campaigns::summary(store, view, &trust));
         Ok(Json(Campaigns {
             campaigns: all.collect::<Result<_, _>>()?,
         }))
@@ -52,17 +54,19 @@ pub(super) async fn show(
     State(handle): State<NodeHandle>,
     Path(reference): Path<String>,
 ) -> Result<Json<CampaignDetail>, Failure> {
+    let (node, trust) = (handle.clone(), handle.trust()?);
     super::read(&handle, move |store| {
         let view = find(store, &reference)?;
         Ok(Json(CampaignDetail {
-            summary: campaigns::summary(store, &view)?,
-            own: own(store, &view)?,
+            summary: campaigns::summary(store, &view, &trust)?,
+            own: own(&node, store, &view)?,
+            payload: hex::encode(view.campaign.encode()),
         }))
     })
     .await
 }
 
-fn own(store: &dyn Read, view: &CampaignView) -> Result<Option<OwnPart>, Failure> {
+fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Option<OwnPart>, Failure> {
     let Some(enrolment) = campaigns::enrolment(store, &view.id)? else {
         return Ok(None);
     };
@@ -75,6 +79,7 @@ fn own(store: &dyn Read, view: &CampaignView) -> Result<Option<OwnPart>, Failure
         rho: charge.rho.value(),
         refunded: charge.is_refunded,
     };
+    let report = steps.last().map(|step| super::joining::own(node, step));
     Ok(Some(OwnPart {
         dataset: enrolment.dataset,
         epsilon_max: enrolment.epsilon_max,
@@ -84,12 +89,19 @@ fn own(store: &dyn Read, view: &CampaignView) -> Result<Option<OwnPart>, Failure
             campaigns::epsilon(&view.campaign, spent)
         },
         charges: charges.iter().map(row).collect(),
+        mode: enrolment.mode,
+        report: report.transpose()?.flatten(),
     }))
 }
 
-/// The parameters of a part of a release, from its file on this machine.
+/// The parameters of a part of a release, from its file on this machine. The empty part is its head.
 fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, Mistake> {
-    let Some(path) = node.runners.file_of(release, &release.entry) else {
+    let file = if part.is_empty() {
+        HEAD_FILE
+    } else {
+        release.entry.as_str()
+    };
+    let Some(path) = node.runners.file_of(release, file) else {
         let name = format!("{}@{}", release.name, release.version);
         let message = format!("{name} is not on this machine; fetch it with `fieldmark pull {name}`");
         return Err(Mistake {
@@ -97,6 +109,12 @@ fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, 
             ..Mistake::new("model", message)
         });
     };
+    if part.is_empty() {
+        let linear = head::read(&path)
+            .map_err(|error| Mistake::new("model", error.to_string()))?
+            .linear;
+        return Ok(Trained::head(linear.dimension(), linear.outputs()));
+    }
     let read = || {
         let mut file = File::open(path)?;
         let parameters = parameters(&mut file, part)?;
@@ -107,6 +125,23 @@ fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, 
         })
     };
     read().map_err(|error| Mistake::new("train", error.to_string()))
+}
+
+/// Checks a campaign specification as far as possible without its model. Signs nothing.
+#[utoipa::path(post, path = "/campaign-previews", responses((status = OK, body = CampaignPreview), Failure))]
+pub(super) async fn preview(
+    State(handle): State<NodeHandle>,
+    Json(spec): Json<CampaignSpec>,
+) -> Result<Json<CampaignPreview>, Failure> {
+    let author = handle.home.identity.public();
+    super::read(&handle, move |store| {
+        let campaign = campaigns::preview(&spec, store, &author, now_ms())?;
+        campaign
+            .check()
+            .map_err(|error| Failure::invalid(error.to_string()))?;
+        Ok(Json(CampaignPreview { name: spec.name }))
+    })
+    .await
 }
 
 /// Creates and signs a campaign.
@@ -144,8 +179,13 @@ pub(super) async fn join(
         campaign,
         dataset: join.dataset,
         epsilon_max: join.epsilon_max,
+        mode: join.mode,
     };
-    handle.command(Command::Campaign(Request::Join(wish))).await?;
+    let request = match join.dry_run {
+        true => Request::Check(wish),
+        false => Request::Join(wish),
+    };
+    handle.command(Command::Campaign(request)).await?;
     show(State(handle), Path(campaign.to_string())).await
 }
 
@@ -195,7 +235,7 @@ pub(super) async fn verify(
 ) -> Result<Json<VerifiedCampaign>, Failure> {
     let (view, course) = super::read(&handle, move |store| {
         let view = find(store, &reference)?;
-        let course = campaigns::course(store, &view)?;
+        let course = campaigns::progress(store, &view)?;
         Ok((view, course))
     })
     .await?;
@@ -209,6 +249,7 @@ pub(super) async fn verify(
         )));
     };
     let (last, rounds) = (last.task.id, course.released.len());
+    handle.command(Command::FetchShares { campaign: view.id }).await?;
     let (of, policy) = (view.clone(), handle.home.policy_gate());
     let (finished, base, release) = super::read(&handle, move |store| {
         let missing = || Failure::not_found("a record of the campaign has not reached this node yet");
@@ -223,26 +264,18 @@ pub(super) async fn verify(
         release: finished.lesson.base,
     };
     handle.command(pull).await?;
-    let node = handle.clone();
-    let computed = super::blocking(move || Ok(improve::hash(&node, &finished)?)).await?;
-    let published = release.entry_artifact().map(|artifact| artifact.blake3);
-    let published = published.ok_or_else(super::models::unexpected)?;
-    if published != computed {
-        return Err(Failure::refused(format!(
-            "{}@{} does not match the result of campaign '{name}': its {} hashes to {published}, but recomputing it from \
-             the base release and the ledger gives {computed}",
-            release.name, release.version, release.entry
-        )));
-    }
+    let file = improve::trained_file(&base, &finished.lesson).to_owned();
+    let (node, checked) = (handle.clone(), release.clone());
+    super::blocking(move || Ok(improve::check(&node, &finished, &checked)?)).await?;
+    // The check has shown that the recomputed file has this hash.
+    let trained = release.artifacts.iter().find(|artifact| artifact.path == file);
+    let hash = trained.ok_or_else(super::models::unexpected)?.blake3;
     let same = |path: &str, hash: &ContentHash| {
         base.artifacts
             .iter()
             .any(|artifact| artifact.path == path && artifact.blake3 == *hash)
     };
-    let others = release
-        .artifacts
-        .iter()
-        .filter(|artifact| artifact.path != release.entry);
+    let others = release.artifacts.iter().filter(|artifact| artifact.path != file);
     let changed = others.filter(|artifact| !same(&artifact.path, &artifact.blake3));
     Ok(Json(VerifiedCampaign {
         campaign: view.id,
@@ -250,8 +283,8 @@ pub(super) async fn verify(
         rounds,
         release: result,
         changed: changed.map(|artifact| artifact.path.clone()).collect(),
-        file: release.entry,
-        published,
-        computed,
+        file,
+        published: hash,
+        computed: hash,
     }))
 }

@@ -1,7 +1,7 @@
 //! Tests of `campaign`: its rounds follow from the record.
 
 use super::*;
-use crate::task::TRAINING_VERSION;
+use crate::task::{GRID_STEPS, TRAINING_VERSION};
 
 fn sample() -> Campaign {
     let privacy = Privacy {
@@ -16,6 +16,7 @@ fn sample() -> Campaign {
         previous: None,
         length: 650,
         norm_max: 30_000,
+        steps: GRID_STEPS,
     };
     let mut first = Task::example().with_name("digits-on-tills").with_statistics(
         &[RecordId::new([7; 32])],
@@ -43,6 +44,7 @@ fn sample() -> Campaign {
         version: "1.1.0".into(),
         rehearsed_micro: Some([500_000, 750_000]),
         counts_held_out: false,
+        head: None,
     }
 }
 
@@ -60,6 +62,12 @@ fn golden_bytes_of_a_campaign() {
     let golden = include_str!("golden_campaign.hex").trim();
     assert_eq!(hex::encode(sample().encode()), golden);
     assert_eq!(hex::encode(held_out().encode()), format!("{golden}6001"));
+    for payload in [golden.to_owned(), format!("{golden}6001")] {
+        let campaign = Campaign::decode(&hex::decode(&payload).unwrap()).unwrap();
+        assert_eq!(hex::encode(campaign.encode()), payload);
+        assert_eq!(campaign.round.round().unwrap().steps, 1_024);
+        assert!(campaign.head.is_none() && !campaign.round.has_share_blobs());
+    }
 }
 
 #[test]
@@ -130,6 +138,7 @@ fn a_task_says_which_round_it_is_or_is_refused() {
     assert!(refused(&|r| r.number = 30).contains("the round number"));
     assert!(refused(&|r| r.number = 1).contains("previous round"));
     assert!(refused(&|r| r.rounds = 0).contains("number of rounds"));
+    assert!(refused(&|r| r.steps = 2_048).contains("the grid of a round below version 8"));
 }
 
 #[test]
@@ -140,5 +149,153 @@ fn a_participation_survives_its_payload() {
             leaves,
         };
         assert_eq!(Participation::decode(&word.encode()).unwrap(), word);
+    }
+}
+
+/// A head campaign of three rounds, whose first takes an hour.
+fn with_head() -> Campaign {
+    let mut campaign = held_out();
+    campaign.round.version = HEAD_VERSION;
+    campaign.round.closes_at_ms = 3_600_000;
+    if let Some(Training {
+        step: Step::Round(round),
+        ..
+    }) = &mut campaign.round.training
+    {
+        (round.rounds, round.length, round.steps) = (3, 7_469, 4_096);
+    }
+    let plan = |(sigma_squared, norm_max)| RoundPlan {
+        sigma_squared,
+        norm_max,
+    };
+    campaign.head = Some(HeadPlan {
+        rounds: [(90_000, 30_000), (400_000, 9_000), (500_000, 8_000)]
+            .map(plan)
+            .into(),
+        scale_micro: 20_000_000,
+        prior_micro: 0,
+        round_ms: 30_000,
+    });
+    campaign
+}
+
+#[test]
+fn each_round_of_a_head_campaign_has_its_own_noise_bound_and_window() {
+    let campaign = Campaign::decode(&with_head().encode()).unwrap();
+    assert_eq!(campaign, with_head());
+    let position = |number| TaskPosition {
+        number,
+        previous: (number > 0).then(|| RecordId::new([6; 32])),
+        opens_at_ms: 1_000,
+        ..TaskPosition::default()
+    };
+    let terms = [0, 1, 2].map(|number| {
+        let task = Task::decode(&campaign.task(&position(number)).encode()).unwrap();
+        let round = task.round().unwrap();
+        assert!(task.has_share_blobs() && round.steps == 4_096);
+        (task.privacy.sigma_squared, round.norm_max, task.closes_at_ms)
+    });
+    let expected = [
+        (90_000, 30_000, 3_601_000),
+        (400_000, 9_000, 31_000),
+        (500_000, 8_000, 31_000),
+    ];
+    assert_eq!(terms, expected);
+    let compared = campaign.compared(&position(0), RecordId::new([8; 32]));
+    assert_eq!((compared.closes_at_ms, compared.version), (31_000, HEAD_VERSION));
+    assert!(!compared.has_share_blobs());
+}
+
+#[test]
+fn a_head_plan_must_match_the_first_round() {
+    let refused = |change: &dyn Fn(&mut HeadPlan)| {
+        let mut campaign = with_head();
+        change(campaign.head.as_mut().unwrap());
+        Campaign::decode(&campaign.encode()).unwrap_err().to_string()
+    };
+    assert!(refused(&|head| head.rounds.truncate(2)).contains("planned rounds is 2, must be 3"));
+    assert!(refused(&|head| head.rounds[0].sigma_squared += 1).contains("first round"));
+    assert!(refused(&|head| head.rounds[0].norm_max += 1).contains("first round"));
+    assert!(refused(&|head| head.rounds[2].sigma_squared = 0).contains("noise scale"));
+    assert!(refused(&|head| head.scale_micro = 0).contains("the scale"));
+    assert!(refused(&|head| head.round_ms = 0).contains("a round's length"));
+    let early = Campaign {
+        head: with_head().head,
+        ..sample()
+    };
+    let error = Campaign::decode(&early.encode()).unwrap_err().to_string();
+    assert!(error.contains("version of a head campaign is 4"), "{error}");
+}
+
+#[test]
+fn earlier_releases_read_a_version_8_campaign_as_a_notice_to_update() {
+    let mut regression = with_head();
+    regression.loss = Loss::SquaredError;
+    regression.round.statistics.extra.score = crate::task::ScoreKind::Closeness;
+    regression.round.statistics.extra.target_range = Some(crate::task::TargetRange {
+        low_micro: 0,
+        high_micro: 1,
+    });
+    let large = Campaign {
+        head: None,
+        ..with_head()
+    };
+    for campaign in [with_head(), regression, large] {
+        assert_eq!(Campaign::decode(&campaign.encode()).unwrap(), campaign);
+        // They skip the field that they do not know.
+        let mut outer = wire::Campaign::decode(campaign.encode().as_slice()).unwrap();
+        outer.nested.clear();
+        let notice = Campaign::decode(&outer.encode_to_vec()).unwrap();
+        assert_eq!((notice.name(), notice.base()), (campaign.name(), campaign.base()));
+        assert_eq!(
+            notice.about,
+            "This campaign needs a newer version of Fieldmark. Update Fieldmark to see its settings and progress, or to \
+             join it. The values shown here are placeholders."
+        );
+        let round = &notice.round;
+        assert_eq!(round.version, TRAINING_VERSION);
+        assert_eq!(round.committee, campaign.round.committee);
+        assert_eq!(
+            round.statistics.slices,
+            ["update-fieldmark-to-join-this-campaign"]
+        );
+        assert_eq!(round.statistics.records_max, 240);
+        assert_eq!(
+            (round.privacy.epsilon_micro, round.privacy.delta_pico),
+            (10_000, 1)
+        );
+    }
+}
+
+#[test]
+fn only_the_notice_of_a_campaign_may_carry_it() {
+    let outer = wire::Campaign::decode(with_head().encode().as_slice()).unwrap();
+    let around = |campaign: &Campaign, nested| wire::Campaign {
+        nested,
+        ..notice::of(campaign).to_wire()
+    };
+    let twice = wire::Campaign {
+        nested: sample().encode(),
+        ..with_head().to_wire()
+    };
+    let refused = [
+        // Earlier releases would see a campaign that they can join.
+        wire::Campaign {
+            nested: outer.nested.clone(),
+            ..sample().to_wire()
+        },
+        wire::Campaign {
+            about: "Something else".into(),
+            ..outer
+        },
+        with_head().to_wire(),
+        around(&sample(), sample().encode()),
+        around(&with_head(), twice.encode_to_vec()),
+    ];
+    for message in refused {
+        assert_eq!(
+            Campaign::decode(&message.encode_to_vec()),
+            Err(CampaignError::Notice)
+        );
     }
 }

@@ -7,6 +7,10 @@ use crate::{RecordId, wire};
 
 /// Version of tasks that belong to a campaign.
 pub const TRAINING_VERSION: u32 = 4;
+/// Version of tasks whose models have a head, and of rounds with a finer grid, shares in blobs, and their own noise and bound.
+pub const HEAD_VERSION: u32 = 8;
+/// Steps of the grid in one clip norm, in rounds below [`HEAD_VERSION`].
+pub const GRID_STEPS: u32 = 1_024;
 /// Most rounds of a campaign.
 pub const ROUNDS_MAX: u32 = 1_000;
 
@@ -39,9 +43,17 @@ pub struct Round {
     pub length: u32,
     /// Largest norm of a report, in steps of the grid.
     pub norm_max: u32,
+    /// Steps of the grid in one clip norm; [`GRID_STEPS`] below [`HEAD_VERSION`].
+    pub steps: u32,
 }
 
 impl Task {
+    /// Whether the aggregators publish their shares as blobs, and only hash and length in the ledger.
+    #[must_use]
+    pub fn has_share_blobs(&self) -> bool {
+        self.version >= HEAD_VERSION && self.round().is_some()
+    }
+
     /// Most records that a report counts of a dataset with so many: all, or in the comparison of a campaign those that never
     /// train.
     #[must_use]
@@ -78,6 +90,15 @@ impl Training {
         range("the number of rounds", 1, ROUNDS_MAX.into(), round.rounds.into())?;
         let last = u64::from(round.rounds) - 1;
         range("the round number", 0, last, round.number.into())?;
+        if task.version < HEAD_VERSION {
+            let grid = GRID_STEPS.into();
+            range(
+                "the grid of a round below version 8",
+                grid,
+                grid,
+                round.steps.into(),
+            )?;
+        }
         if round.previous.is_some() != (round.number > 0) {
             return Err(TaskError::Missing(
                 "valid previous round: every round except the first must reference one",
@@ -100,6 +121,7 @@ impl Training {
                 },
                 length: wire.length,
                 norm_max: wire.norm_max,
+                steps: if wire.steps == 0 { GRID_STEPS } else { wire.steps },
             }),
         };
         Ok(Self {
@@ -122,6 +144,7 @@ impl Training {
                 previous: round.previous.map(RecordId::to_vec).unwrap_or_default(),
                 length: round.length,
                 norm_max: round.norm_max,
+                steps: if round.steps == GRID_STEPS { 0 } else { round.steps },
             },
         }
     }

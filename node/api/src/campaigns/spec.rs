@@ -12,8 +12,9 @@ section! {
         pub about: String,
         /// The release to train: `name`, `name@version`, `author/name` or a record ID.
         pub model: String => r#""digits-cnn""#,
-        /// Part of the model to train, such as `head` or a parameter name.
-        pub train: String => r#""head""#,
+        /// Part of a TorchScript model to train, by its PyTorch name. Default: the head that `campaign plan` added to the release.
+        #[serde(default)]
+        pub train: String,
         /// Version of the trained release.
         pub version: String => r#""1.1.0""#,
         /// Slices used for training.
@@ -39,6 +40,19 @@ section! {
         /// Learning rate. Default: 0.5.
         #[serde(default = "half")]
         pub learning_rate: f64,
+        /// Head campaigns: the fraction of the privacy cost ρ that the first round, the sums of features, gets. Default: 0.6.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub sums_share: Option<f64>,
+        /// Head campaigns: the factor that turns the sums of the first round into weights. Default: 20 for classes, 1 for
+        /// regression.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub scale: Option<f64>,
+        /// Head campaigns: the weight of the base release's head in the result of the first round. Default: 0.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub prior: Option<f64>,
+        /// Head campaigns: for each round, the maximum norm of a report, as a fraction of `records` clip norms. Default: 0.12.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub bounds: Option<Vec<f64>>,
         /// Expected number of companies. The first round waits for them.
         pub companies: u32 => "5",
         /// Maximum number of source records per company.
@@ -52,15 +66,29 @@ section! {
         /// Maximum time for which a round accepts reports, in seconds. Default: ten minutes.
         #[serde(default = "ten_minutes")]
         pub round_seconds: u64,
+        /// Head campaigns: the same for the first round, in which isolated mode computes the features. Default: one hour, or
+        /// `round_seconds` if that is longer.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub first_round_seconds: Option<u64>,
         /// Time allowed for the committee after a round closes, in seconds. Default: ten minutes.
         #[serde(default)]
         pub patience_seconds: u64,
-        /// Eligible participants, as identities or published names. Default: anyone.
+        /// Head campaigns: texts are truncated to this many bytes in isolated mode. Default: as for challenges.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub text_bytes_max: Option<u32>,
+        /// Head campaigns: images are scaled down to this many pixels in isolated mode. Default: 1920 × 1080.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub pixels_max: Option<u32>,
+        /// Eligible participants, as identities or published names.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub eligible: Option<Vec<String>>,
         /// Alternative to `eligible`: the identities whose endorsement a contributor needs.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub endorsed_by: Option<Vec<String>>,
+        /// Whether anyone may participate. A campaign that trains a head or more than 1,900 parameters needs this, `eligible` or
+        /// `endorsed_by`; others are open without any of them.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub open: bool,
         /// Scores on the author's own data before and after a rehearsal, from 0 to 1.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub rehearsed: Option<[f64; 2]>,

@@ -150,6 +150,16 @@ fn origin(contribution: &Contribution, task: Option<&Task>) -> Cause {
     cause.or_else(|| task.and_then(consent_of)).unwrap_or_default()
 }
 
+/// Whether a task is the first round of a head campaign.
+fn releases_sums(store: &dyn Read, task: &Task) -> Result<bool, StoreError> {
+    let is_first = task.round().is_some_and(|round| round.number == 0);
+    let Some(training) = task.training.as_ref().filter(|_| is_first) else {
+        return Ok(false);
+    };
+    let view = readable(campaigns::campaign(store, &training.campaign))?;
+    Ok(view.is_some_and(|view| view.campaign.head.is_some()))
+}
+
 /// A report that is about to leave for the first time.
 pub(super) fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, StoreError> {
     let (mut view, mut contribution) = (None, None);
@@ -158,6 +168,7 @@ pub(super) fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Resul
     }
     let task = view.as_ref().map(|view| &view.task);
     let (action, content) = match task {
+        Some(task) if releases_sums(store, task)? => (Action::Gradient, "sums of features"),
         Some(task) if task.round().is_some() => (Action::Gradient, "gradient"),
         Some(task) if task.recurrence.is_some() => (Action::Feedback, "report"),
         _ => (Action::Report, "report"),

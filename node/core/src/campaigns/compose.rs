@@ -1,16 +1,17 @@
 //! From what an author decides to the campaign that is signed: bounds, noise and the first round follow.
 
-use fieldmark_fl::gradient;
-use fieldmark_fl::privacy::PrivacyError;
+use fieldmark_fl::gradient::{self, INLINE_LENGTH_MAX, LENGTH_MAX, NORM_MAX};
+use fieldmark_fl::head;
+use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Rho};
 use fieldmark_fl::schema::{Schema, SchemaError};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
+use fieldmark_protocol::campaign::{Campaign, HeadPlan, Loss, RoundPlan, TaskPosition};
 use fieldmark_protocol::task::{
-    Aggregator, Eligibility, Round, Statistics, Step, TRAINING_VERSION, Task, Training,
+    Aggregator, Eligibility, HEAD_VERSION, Privacy, Round, Statistics, Step, TRAINING_VERSION, Task, Training,
 };
 
 use crate::compute::gradient_shape;
-use crate::params::{ParamsError, promise, statistics_params};
+use crate::params::{promise, statistics_params};
 
 /// The bound of a report's norm, as a part of what its records could add up to if all gradients had one direction. Honest
 /// sums are far below; the lower it is, the less one dishonest company can move the model.
@@ -60,6 +61,23 @@ pub struct Wishes {
     pub version: String,
     /// Scores on the author's own data before and after a rehearsal.
     pub rehearsed: Option<[f64; 2]>,
+    /// How the base release's head is trained; `None` to train parameters inside the model.
+    pub head: Option<HeadWishes>,
+}
+
+/// What the author of a head campaign decides in addition.
+#[derive(Debug, Clone, PartialEq)]
+pub struct HeadWishes {
+    /// The fraction of ρ that the first round gets.
+    pub sums_share: f64,
+    /// The factor that turns the sums of the first round into weights.
+    pub scale: f64,
+    /// The weight of the base release's head in the result of the first round.
+    pub prior: f64,
+    /// For each round, the bound of a report's norm, in clip norms per record. Rounds without an entry get the default.
+    pub bounds: Vec<f64>,
+    /// How long the first round takes reports at most.
+    pub first_round_ms: u64,
 }
 
 /// Wishes of which no campaign can be made.
@@ -67,8 +85,22 @@ pub struct Wishes {
 #[non_exhaustive]
 pub enum ComposeError {
     /// The trained parameters fit no report.
-    #[error(transparent)]
-    Gradient(#[from] ParamsError),
+    #[error("this part of the model has {length} parameters, but a campaign trains 1 to {LENGTH_MAX}")]
+    Length {
+        /// Number of trained parameters.
+        length: u32,
+    },
+    /// The bound of a report's norm is too large for the grid.
+    #[error(
+        "a report may have a norm of {norm:.0} clip norms, but with {length} parameters it holds at most {}",
+        NORM_MAX / gradient::steps_for(*.length)
+    )]
+    Bound {
+        /// The bound, in clip norms.
+        norm: f64,
+        /// Number of trained parameters.
+        length: u32,
+    },
     /// What the comparison measures does not fit together.
     #[error(transparent)]
     Schema(#[from] SchemaError),
@@ -82,26 +114,19 @@ pub enum ComposeError {
 /// # Errors
 /// [`ComposeError`] naming what does not fit.
 pub fn compose(wishes: Wishes) -> Result<Campaign, ComposeError> {
-    let (length, norm_max) = (wishes.length, norm_max(wishes.statistics.records_max));
-    let shape = gradient_shape(length, norm_max).ok_or(ParamsError::Gradient { length, norm_max })?;
-    let training = promise(
-        wishes.training,
-        shape.l2_sensitivity_squared(),
-        wishes.rounds.max(1),
-    )?;
+    let Terms {
+        version,
+        round,
+        training,
+        plans,
+    } = terms(&wishes)?;
     let result = RecordId::new([0xff; 32]);
     let mut compared = wishes.statistics.clone();
     compared.releases.push(result);
     let schema = Schema::new(&statistics_params(&compared))?;
     let comparison = promise(wishes.comparison, schema.l2_sensitivity_squared(), 1)?;
     let TaskPosition { campaign, .. } = TaskPosition::default();
-    let round = Round {
-        number: 0,
-        rounds: wishes.rounds,
-        previous: None,
-        length,
-        norm_max,
-    };
+    let first_round_ms = wishes.head.as_ref().map(|head| head.first_round_ms);
     Ok(Campaign {
         about: wishes.about,
         parameters: wishes.parameters,
@@ -110,7 +135,7 @@ pub fn compose(wishes: Wishes) -> Result<Campaign, ComposeError> {
         learning_rate_micro: whole(wishes.learning_rate * 1e6),
         records: wishes.records,
         round: Task {
-            version: TRAINING_VERSION,
+            version,
             name: wishes.name,
             committee: wishes.committee,
             statistics: wishes.statistics,
@@ -119,7 +144,7 @@ pub fn compose(wishes: Wishes) -> Result<Campaign, ComposeError> {
             min_batch: wishes.min_batch,
             reports_expected: wishes.contributors,
             opens_at_ms: 0,
-            closes_at_ms: wishes.round_ms,
+            closes_at_ms: first_round_ms.unwrap_or(wishes.round_ms),
             window: 0,
             patience_ms: wishes.patience_ms,
             recurrence: None,
@@ -136,14 +161,96 @@ pub fn compose(wishes: Wishes) -> Result<Campaign, ComposeError> {
             .rehearsed
             .map(|scores| scores.map(|score| u32::try_from(whole(score.clamp(0.0, 1.0) * 1e6)).unwrap_or(0))),
         counts_held_out: true,
+        head: wishes.head.map(|head| HeadPlan {
+            rounds: plans,
+            scale_micro: whole(head.scale * 1e6),
+            prior_micro: whole(head.prior * 1e6),
+            round_ms: wishes.round_ms,
+        }),
     })
 }
 
-/// Largest norm of a report that counts so many records, in steps of the grid.
+/// Version, grid, bounds and noise of a campaign.
+struct Terms {
+    version: u32,
+    /// The first round.
+    round: Round,
+    /// The promise of all rounds, with the noise of the first.
+    training: Privacy,
+    /// Noise and bound of every round.
+    plans: Vec<RoundPlan>,
+}
+
+fn terms(wishes: &Wishes) -> Result<Terms, ComposeError> {
+    let (length, records_max) = (wishes.length, wishes.statistics.records_max);
+    let is_inline = wishes.head.is_none() && length <= INLINE_LENGTH_MAX;
+    let steps = match wishes.head {
+        Some(_) => gradient::steps_for(length),
+        None => grid(length),
+    };
+    let shape = gradient_shape(length, steps, steps).ok_or(ComposeError::Length { length })?;
+    let (l2_squared, rounds) = (shape.l2_sensitivity_squared(), wishes.rounds.max(1));
+    let mut training = promise(wishes.training, l2_squared, rounds)?;
+    let (epsilon, delta) = (Epsilon::new(training.epsilon())?, Delta::new(training.delta())?);
+    let each = |sigma_squared: u64| -> Vec<u64> { (0..rounds).map(|_| sigma_squared).collect() };
+    let noise = match &wishes.head {
+        Some(head) => head::noise((epsilon, delta), l2_squared, rounds, head.sums_share)?,
+        None if is_inline => each(training.sigma_squared),
+        // The charges are rounded up one by one, and their sum must keep the promise.
+        None => {
+            let limit = privacy::rho_limit(epsilon, delta).units() / u64::from(rounds);
+            each(privacy::calibrate_rho(l2_squared, Rho::from_units(limit))?.sigma_squared)
+        }
+    };
+    let stated = wishes.head.iter().flat_map(|head| head.bounds.iter().copied());
+    let mut plans = Vec::new();
+    for (sigma_squared, bound) in noise.into_iter().zip(stated.chain(std::iter::repeat(NORM))) {
+        let norm = bound * f64::from(records_max);
+        if !holds(norm, steps) {
+            return Err(ComposeError::Bound { norm, length });
+        }
+        plans.push(RoundPlan {
+            sigma_squared,
+            norm_max: gradient::norm_max(bound, records_max, steps),
+        });
+    }
+    let first = plans.first().copied().ok_or(PrivacyError::NoNoise)?;
+    training.sigma_squared = first.sigma_squared;
+    Ok(Terms {
+        version: if is_inline { TRAINING_VERSION } else { HEAD_VERSION },
+        round: Round {
+            number: 0,
+            rounds: wishes.rounds,
+            previous: None,
+            length,
+            norm_max: first.norm_max,
+            steps,
+        },
+        training,
+        plans,
+    })
+}
+
+/// Whether a report on this grid holds a vector of `norm` clip norms.
+pub(super) fn holds(norm: f64, steps: u32) -> bool {
+    norm * f64::from(steps) <= f64::from(NORM_MAX)
+}
+
+/// Steps per clip norm in a campaign that trains `length` parameters inside a model. Small campaigns keep the grid of earlier
+/// releases, so that those can take part.
 #[must_use]
-pub fn norm_max(records_max: u32) -> u32 {
-    let steps = whole(NORM * f64::from(records_max) * f64::from(gradient::STEPS));
-    u32::try_from(steps).unwrap_or(u32::MAX).max(gradient::STEPS)
+pub fn grid(length: u32) -> u32 {
+    if length <= INLINE_LENGTH_MAX {
+        gradient::STEPS
+    } else {
+        gradient::steps_for(length)
+    }
+}
+
+/// The default bound of the norm of a report that counts so many records, in steps of the grid.
+#[must_use]
+pub fn norm_max(records_max: u32, steps: u32) -> u32 {
+    gradient::norm_max(NORM, records_max, steps)
 }
 
 #[expect(

@@ -2,24 +2,29 @@
 //!
 //! Enrolments are in `Column::Contributions` under `c` ‖ campaign.
 
+use std::collections::BTreeSet;
+
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::budget::ChargeState;
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
+use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::TaskView;
+use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::Participation;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, RecordId};
 use serde::{Deserialize, Serialize};
 
-use super::course::{self, Cost, Stage};
+use super::cost::{self, Cost};
+use super::course::{self, Stage};
 use crate::audit::{self, Action, Entry};
 use crate::author::{self, Signer};
 use crate::context::{CommandResult, Context, refuse};
-use crate::contributor::{affordable, charge_id, suited};
-use crate::io::{CommandError, Reply};
-use crate::{budgets, params};
+use crate::contributor::{Contribution, Schedule, State, affordable, charge_id, contributions, suited};
+use crate::io::{CommandError, Event, Reply};
+use crate::{budgets, own_log, params};
 
 const ENROLMENT: u8 = b'c';
 
@@ -31,6 +36,9 @@ pub struct Enrolment {
     pub dataset: String,
     /// Most ε that all steps together may cost a record, repeated ones included.
     pub epsilon_max: f64,
+    /// How the model is run on the records, in every step. Only head campaigns support trusted mode.
+    #[serde(default)]
+    pub mode: Mode,
 }
 
 fn key(campaign: &RecordId) -> Vec<u8> {
@@ -65,55 +73,95 @@ pub struct Charged {
 /// # Errors
 /// [`StoreError`] when the store fails, or the budget cannot be read.
 pub fn charges(store: &dyn Read, source: &str, steps: &[TaskView]) -> Result<Vec<Charged>, StoreError> {
+    charges_of(store, source, steps.iter().map(TaskView::batch))
+}
+
+fn charges_of(
+    store: &dyn Read,
+    source: &str,
+    batches: impl IntoIterator<Item = BatchId>,
+) -> Result<Vec<Charged>, StoreError> {
     let filter = budgets::filter(store, source)?;
-    let charged = |step: &TaskView| {
-        let charge = filter.as_ref()?.charge(&charge_id(step.batch()))?;
+    let charged = |batch: BatchId| {
+        let charge = filter.as_ref()?.charge(&charge_id(batch))?;
         Some(Charged {
-            task: step.id,
+            task: batch.task,
             rho: charge.rho,
             is_refunded: charge.state == ChargeState::Refunded,
         })
     };
-    Ok(steps.iter().filter_map(charged).collect())
+    Ok(batches.into_iter().filter_map(charged).collect())
 }
 
 /// The sum of the charges that were not refunded.
 #[must_use]
 pub fn spent(charges: &[Charged]) -> Rho {
     let kept = charges.iter().filter(|charge| !charge.is_refunded);
-    Rho::from_units(kept.fold(0, |sum, charge| sum.saturating_add(charge.rho.units())))
+    cost::sum(kept.map(|charge| charge.rho))
 }
 
-/// Takes part in a campaign from now on.
-pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
+/// Runs every check of [`join`], and writes nothing.
+pub(super) fn check(ctx: &Context<'_>, wish: &Enrolment) -> CommandResult {
+    Ok(joinable(ctx, wish)?.map(|_| Reply::Recorded(Vec::new())))
+}
+
+/// The campaign, if this node can join it as wished; `None` if it already has.
+fn joinable(
+    ctx: &Context<'_>,
+    wish: &Enrolment,
+) -> Result<Result<Option<CampaignView>, CommandError>, StoreError> {
+    let no = |code, message: String| Ok(Err(CommandError::new(code, message)));
     let Some(view) = ledger::campaign(&ctx.view, &wish.campaign)? else {
-        return refuse(
-            "not-found",
-            format!("campaign {} not found on this node", wish.campaign.short()),
-        );
+        let message = format!("campaign {} not found on this node", wish.campaign.short());
+        return no("not-found", message);
     };
     let name = view.campaign.name().to_owned();
     if let Some(before) = enrolment(&ctx.view, &wish.campaign)? {
         if before == *wish {
-            return Ok(Ok(Reply::Joined));
+            return Ok(Ok(None));
         }
         let message = format!(
-            "you already joined '{name}' with dataset '{}' and a limit of epsilon {}; to leave, run `fieldmark campaign \
-             leave {name}`",
-            before.dataset, before.epsilon_max
+            "you already joined '{name}' with dataset '{}' and a limit of epsilon {}, in {} mode; to leave, run `fieldmark \
+             campaign leave {name}`",
+            before.dataset,
+            before.epsilon_max,
+            before.mode.name()
         );
-        return refuse("conflict", message);
+        return no("conflict", message);
     }
-    let stage = course::course(&ctx.view, &view)?.stage;
-    if !matches!(stage, Stage::Gathering | Stage::Training) {
-        return refuse(
-            "refused",
-            format!("the campaign '{name}' is already {}", stage.name()),
+    let course = course::progress(&ctx.view, &view)?;
+    let has_rounds_left = match course.stage {
+        Stage::Gathering | Stage::Training => true,
+        // Until there is a result, the last round may be repeated for a blob that is withheld.
+        Stage::Comparing => course.result.is_none() && view.campaign.round.has_share_blobs(),
+        Stage::Finished | Stage::Stopped => false,
+    };
+    if !has_rounds_left {
+        let message = format!("the campaign '{name}' is already {}", course.stage.name());
+        return no("refused", message);
+    }
+    if wish.mode == Mode::Trusted && view.campaign.head.is_none() {
+        let message = format!(
+            "'{name}' trains parameters inside its model, which is supported in isolated mode only; remove --trust-models"
         );
+        return no("refused", message);
     }
     if let Err(error) = payable(ctx, &view, wish)? {
         return Ok(Err(error));
     }
+    match own_log::silence(ctx)? {
+        Some(why) => no("refused", why),
+        None => Ok(Ok(Some(view))),
+    }
+}
+
+/// Takes part in a campaign from now on.
+pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
+    let view = match joinable(ctx, wish)? {
+        Ok(Some(view)) => view,
+        Ok(None) => return Ok(Ok(Reply::Joined)),
+        Err(error) => return Ok(Err(error)),
+    };
     let word = Participation {
         campaign: wish.campaign,
         leaves: false,
@@ -126,7 +174,7 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
     let json = serde_json::to_vec(wish).unwrap_or_default();
     writes.put(Column::Contributions, key(&wish.campaign), json);
     ctx.persist(writes);
-    let round = &view.campaign.round;
+    let (name, round) = (view.campaign.name(), &view.campaign.round);
     let what = format!("agreed to report to every round of campaign '{name}', up to this epsilon in total");
     let entry = Entry::new(Action::ConsentGiven, what)
         .consent(audit::campaign_consent(&wish.campaign))
@@ -134,9 +182,32 @@ pub(super) fn join(ctx: &mut Context<'_>, wish: &Enrolment) -> CommandResult {
         .to(round.committee.iter().map(|seat| seat.identity))
         .dataset(&wish.dataset, "")
         .privacy(wish.epsilon_max, round.privacy.delta())
-        .mode(Mode::Isolated);
+        .mode(wish.mode);
     ctx.audit(entry);
     Ok(Ok(Reply::Joined))
+}
+
+/// What a campaign costs, unless its noise breaks its promise or it does not fit its base release.
+fn terms(store: &dyn Read, view: &CampaignView) -> Result<Result<Cost, String>, StoreError> {
+    let base = view.campaign.base().map(|base| catalogue::release(store, &base));
+    let base = base.transpose()?.flatten();
+    let cost = match base.and_then(|base| cost::mismatch(&view.campaign, &base)) {
+        Some(why) => Err(why),
+        None => Cost::of(&view.campaign).map_err(|error| error.to_string()),
+    };
+    Ok(cost.map_err(|why| format!("invalid campaign parameters: {why}")))
+}
+
+/// Why nobody may report to a task that claims to belong to a campaign, with or without an enrolment.
+pub(crate) fn refusal(store: &dyn Read, step: &TaskView) -> Result<Option<String>, StoreError> {
+    let Some(training) = &step.task.training else {
+        return Ok(None);
+    };
+    let view = ledger::campaign(store, &training.campaign)?;
+    Ok(match view.filter(|view| course::follows(view, step)) {
+        Some(view) => terms(store, &view)?.err(),
+        None => Some("the task claims to belong to a campaign, but does not match it".to_owned()),
+    })
 }
 
 /// Whether dataset, owner's limits and budget are enough for the whole campaign.
@@ -155,24 +226,22 @@ fn payable(
         created_at_ms: view.created_at_ms,
         author_equivocated: false,
     };
-    let data = match suited(ctx, &first, &wish.dataset, Mode::Isolated)? {
+    let data = match suited(ctx, &first, &wish.dataset, wish.mode)? {
         Ok(data) => data,
         Err(error) => return Ok(Err(error)),
     };
-    let cost = match Cost::of(&view.campaign) {
+    let cost = match terms(&ctx.view, view)? {
         Ok(cost) => cost,
-        Err(error) => {
-            return no("refused", format!("invalid campaign parameters: {error}"));
-        }
+        Err(why) => return no("refused", why),
     };
-    let needed = course::epsilon(&view.campaign, cost.total());
+    let needed = cost::epsilon(&view.campaign, cost.total());
     if needed > wish.epsilon_max {
         return no(
             "refused",
             format!(
                 "all {} rounds and the comparison cost epsilon {needed:.2} per record, but your limit is {}; to accept this \
                  cost, join with --epsilon-max {:.1}",
-                cost.rounds,
+                cost.rounds.len(),
                 wish.epsilon_max,
                 (needed * 10.0).ceil() / 10.0
             ),
@@ -208,6 +277,31 @@ pub(super) fn leave(ctx: &mut Context<'_>, campaign: &RecordId) -> CommandResult
     Ok(author::recorded(signed))
 }
 
+/// A step failed before its charge. If this node's step before did too, the cause is lasting, and the node leaves the campaign, so
+/// that later rounds do not wait for it until their deadlines.
+pub(crate) fn unable(ctx: &mut Context<'_>, failed: &Contribution, why: &str) -> Result<(), StoreError> {
+    let Some(campaign) = failed.campaign else {
+        return Ok(());
+    };
+    let is_earlier = |one: &Contribution| one.campaign == failed.campaign && one.window < failed.window;
+    let earlier = contributions(&ctx.view)?.into_iter().filter(is_earlier);
+    let before = earlier.max_by_key(|one| one.window);
+    let is_lasting =
+        before.is_some_and(|one| one.state == State::Failed && one.schedule == Schedule::default());
+    if is_lasting && enrolment(&ctx.view, &campaign)?.is_some() {
+        let _left = leave(ctx, &campaign)?;
+        ctx.event(Event::Contribution {
+            task: failed.task,
+            state: "refused".to_owned(),
+            detail: format!(
+                "this node left campaign {} because two steps in a row failed; fix the cause and join again: {why}",
+                campaign.short()
+            ),
+        });
+    }
+    Ok(())
+}
+
 /// Most ε that the owner allows the campaign of a task; nothing where the task belongs to none that this node takes part in.
 pub(crate) fn epsilon_max(store: &dyn Read, task: &Task) -> Result<Option<f64>, StoreError> {
     let Some(training) = &task.training else {
@@ -222,7 +316,7 @@ pub(crate) fn epsilon_max(store: &dyn Read, task: &Task) -> Result<Option<f64>, 
 pub(crate) fn pays(
     ctx: &Context<'_>,
     step: &TaskView,
-    (dataset, allowed): (&str, Option<f64>),
+    (dataset, allowed, mode): (&str, Option<f64>, Mode),
 ) -> Result<Result<(), String>, StoreError> {
     let now = epsilon_max(&ctx.view, &step.task)?;
     let (Some(most), Some(training)) = (
@@ -232,7 +326,7 @@ pub(crate) fn pays(
         return Ok(Ok(()));
     };
     let Some(view) = ledger::campaign(&ctx.view, &training.campaign)? else {
-        return Ok(Ok(()));
+        return Ok(Err("the campaign's record is no longer valid".to_owned()));
     };
     if view.stopped.is_some() {
         return Ok(Err("the campaign was stopped by its author".to_owned()));
@@ -241,30 +335,35 @@ pub(crate) fn pays(
     if course::is_compared(&ctx.view, &steps)? {
         return Ok(Err("the campaign is finished".to_owned()));
     }
-    let data = match suited(ctx, step, dataset, Mode::Isolated)? {
+    let data = match suited(ctx, step, dataset, mode)? {
         Ok(data) => data,
         Err(error) => return Ok(Err(error.message)),
     };
     if let Err(error) = affordable(ctx, step, &data)? {
         return Ok(Err(error.message));
     }
-    let cost = match Cost::of(&view.campaign) {
+    let cost = match terms(&ctx.view, &view)? {
         Ok(cost) => cost,
-        Err(error) => return Ok(Err(error.to_string())),
+        Err(why) => return Ok(Err(why)),
     };
-    let before: Vec<Charged> = match budgets::closed(charges(&ctx.view, &data.source, &steps))? {
-        Ok(charges) => charges
-            .into_iter()
-            .filter(|charge| charge.task != step.id)
-            .collect(),
+    // An author can take steps out of the ledger's view by revoking the key that signed them; their charges still count.
+    let own = contributions(&ctx.view)?;
+    let own = own.iter().filter(|one| one.campaign == Some(view.id));
+    let batches = steps
+        .iter()
+        .map(TaskView::batch)
+        .chain(own.map(Contribution::batch));
+    let others: BTreeSet<BatchId> = batches.filter(|batch| batch.task != step.id).collect();
+    let before = match budgets::closed(charges_of(&ctx.view, &data.source, others))? {
+        Ok(charges) => spent(&charges),
         Err(error) => return Ok(Err(error.message)),
     };
-    let next = step.task.round().map_or(Rho::ZERO, |_| cost.round);
-    let sum = [spent(&before), next, cost.comparison].map(Rho::units);
-    let needed = course::epsilon(
-        &view.campaign,
-        Rho::from_units(sum.into_iter().fold(0, u64::saturating_add)),
-    );
+    let next = match step.task.round().map(|_| params::check(&step.task)) {
+        Some(Ok(rho)) => rho,
+        Some(Err(error)) => return Ok(Err(error.to_string())),
+        None => Rho::ZERO,
+    };
+    let needed = cost::epsilon(&view.campaign, cost::sum([before, next, cost.comparison]));
     Ok(if needed > most {
         Err(format!(
             "this step would raise the campaign's cost to epsilon {needed:.2} per record, but your limit is {most}: a \

@@ -11,12 +11,14 @@ use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, RecordId};
 
-use super::{Cost, PUBLISH_RETRY_MS, Stage, course, finished};
+use super::cost::mismatch;
+use super::{Cost, PUBLISH_RETRY_MS, Stage, course, finished, progress};
 use crate::access::earned::challenges::untrainable;
 use crate::author::{self, Signer};
 use crate::compute::Job;
 use crate::context::{CommandResult, Context, Work, refuse};
 use crate::io::Event;
+use crate::{reveal, shares};
 
 /// Signs a campaign.
 pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResult {
@@ -39,12 +41,7 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
     if let Some(message) = untrainable(&base) {
         return refuse("refused", message);
     }
-    if !base.release.runtime.has_gradients() {
-        let message = format!(
-            "{} uses the runtime '{}'; gradients can only be computed for TorchScript models",
-            base.label(),
-            base.release.runtime
-        );
+    if let Some(message) = mismatch(campaign, &base) {
         return refuse("invalid", message);
     }
     let mine = catalogue::by_author(&ctx.view, &ctx.identity())?;
@@ -82,7 +79,7 @@ pub(super) fn stop(ctx: &mut Context<'_>, campaign: &RecordId, reason: &str) -> 
     if view.stopped.is_some() {
         return refuse("conflict", "the campaign is already stopped");
     }
-    if course(&ctx.view, &view)?.stage == Stage::Finished {
+    if progress(&ctx.view, &view)?.stage == Stage::Finished {
         return refuse("conflict", "the campaign is already finished");
     }
     let word = Withdrawal {
@@ -136,7 +133,13 @@ pub(super) fn lead(ctx: &mut Context<'_>, id: &RecordId) -> Result<Option<u64>, 
         };
     };
     let batch = ledger_batch::batch(&ctx.view, last.batch())?;
-    if course::is_over(last, &batch) {
+    let is_over = course::is_over(last, &batch);
+    if is_over && last.task.has_share_blobs() && reveal::round_sum(&ctx.view, &last.task, &batch)?.is_none() {
+        // A blob that arrives, or is found withheld once the round is due, is a reason to look again.
+        if shares::is_awaited(&ctx.view, last)? {
+            return Ok(Some(u64::MAX));
+        }
+    } else if is_over {
         return match last.task.round() {
             None => Ok(None),
             Some(round) if round.number.saturating_add(1) < round.rounds => {
@@ -147,13 +150,13 @@ pub(super) fn lead(ctx: &mut Context<'_>, id: &RecordId) -> Result<Option<u64>, 
                 };
                 open(ctx, &view, &position)
             }
-            Some(_) => conclude(ctx, &view, last.id, (&position, false)),
+            Some(_) => conclude(ctx, &view, (&steps, last.id), (&position, false)),
         };
     }
     repeat(ctx, &view, (&steps, last, batch.phase), position)
 }
 
-/// Holds a step again that was not released, once its time is over, with as many as there are.
+/// Holds a step again that was not released or lacks the blob of a share, once its time is over, with as many as there are.
 fn repeat(
     ctx: &mut Context<'_>,
     view: &CampaignView,
@@ -185,7 +188,7 @@ fn repeat(
         None => {
             let last_round = steps.iter().rev().find(|step| step.task.round().is_some());
             match last_round.map(|step| step.id) {
-                Some(last_round) => conclude(ctx, view, last_round, (&position, true)),
+                Some(last_round) => conclude(ctx, view, (steps, last_round), (&position, true)),
                 None => Ok(None),
             }
         }
@@ -207,10 +210,10 @@ fn open(
 fn conclude(
     ctx: &mut Context<'_>,
     view: &CampaignView,
-    last: RecordId,
+    (steps, last): (&[TaskView], RecordId),
     (position, again): (&TaskPosition, bool),
 ) -> Result<Option<u64>, StoreError> {
-    let Some(result) = course::result(&ctx.view, view, last)? else {
+    let Some(result) = course::result(&ctx.view, view, steps, last)? else {
         if !ctx.working_on(Work::Improve(view.id))
             && let Some(finished) = finished(&ctx.view, view, last)?
         {

@@ -1,21 +1,31 @@
 //! A company in a campaign of somebody else, whose steps it joins and leaves.
 
+use fieldmark_api::challenges::Mode;
 use fieldmark_ledger::campaigns as ledger;
 use fieldmark_protocol::campaign::{Loss, TaskPosition};
+use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_protocol::release::Artifact;
 use fieldmark_protocol::task::{Eligibility, Extra, Statistics, TRAINING_VERSION};
 use fieldmark_protocol::{Kind, SecretKey};
 
 use super::*;
 use crate::compute::{Job, JobResult};
 use crate::contributor::{self, State};
-use crate::io::{Command, Dataset, DatasetSketch, Input, JobId, Output, SourceBudget};
+use crate::io::{Command, Dataset, DatasetSketch, Input, JobId, Output, Reply, SourceBudget};
 use crate::lone_node::{Node, committee};
+
+mod chain;
+mod heads;
 
 const OPENS_AT_MS: u64 = 100_000;
 
 /// A campaign of one round.
 fn campaign(node: &Node) -> Campaign {
-    compose(Wishes {
+    compose(wishes(node.release)).unwrap()
+}
+
+fn wishes(base: RecordId) -> Wishes {
+    Wishes {
         name: "cats-on-tills".into(),
         about: String::new(),
         parameters: vec!["head.weight".into()],
@@ -28,7 +38,7 @@ fn campaign(node: &Node) -> Campaign {
         training: (2.0, 1e-6),
         comparison: (2.0, 1e-6),
         statistics: Statistics {
-            releases: vec![node.release],
+            releases: vec![base],
             slices: vec!["field".into()],
             records_max: 50,
             paired: false,
@@ -44,17 +54,60 @@ fn campaign(node: &Node) -> Campaign {
         patience_ms: 0,
         version: "1.1.0".into(),
         rehearsed: None,
-    })
-    .unwrap()
+        head: None,
+    }
 }
 
-/// A node with data, in the campaign of somebody else, with no more ε than that costs. Its round was opened twice.
-fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
+/// A head of two outputs and dimension 4.
+fn head_wishes(base: RecordId, rounds: u32) -> Wishes {
+    Wishes {
+        length: 10,
+        rounds,
+        head: Some(HeadWishes {
+            sums_share: 0.6,
+            scale: 20.0,
+            prior: 0.5,
+            bounds: vec![0.5, 0.1],
+            first_round_ms: 3_600_000,
+        }),
+        ..wishes(base)
+    }
+}
+
+/// The same release with a head file.
+pub(super) fn with_head(mut release: Release) -> Release {
+    let head = Artifact {
+        path: HEAD_FILE.into(),
+        ..release.artifacts[0].clone()
+    };
+    release.artifacts.insert(0, head);
+    release.measured_from = fieldmark_protocol::task::HEAD_VERSION;
+    release
+}
+
+/// Publishes a release with a head, and returns a campaign that trains it.
+fn head_campaign(node: &mut Node, rounds: u32) -> Campaign {
+    let release = with_head(Release::example().with_name("pets", "1.0.0"));
+    let base = recorded(node, Command::Publish(release));
+    compose(head_wishes(base, rounds)).unwrap()
+}
+
+fn recorded(node: &mut Node, command: Command) -> RecordId {
+    match node.command(command).unwrap() {
+        Reply::Recorded(ids) => ids[0],
+        _ => panic!("the command signs a record"),
+    }
+}
+
+fn author() -> SecretKey {
+    SecretKey::from_seed(&[77; 32])
+}
+
+/// A company with the dataset `july`. Its policy takes effect with its next start.
+fn with_data() -> Node {
     let mut node = Node::keeping(0, 1_000_000);
     node.options.policy.trust.aggregators = [committee()[0].identity].into();
     node.options.policy.epsilon_max = 10.0;
-    let (author, campaign) = (SecretKey::from_seed(&[77; 32]), campaign(&node));
-    let id = node.learn(&author, Kind::Campaign, campaign.encode());
     node.command(Command::AddDataset {
         dataset: Dataset {
             name: "july".into(),
@@ -71,10 +124,19 @@ fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
         },
     })
     .unwrap();
+    node
+}
+
+/// A node with data, in the campaign of somebody else, with no more ε than that costs. Its round was opened twice.
+fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
+    let mut node = with_data();
+    let (author, campaign) = (author(), campaign(&node));
+    let id = node.learn(&author, Kind::Campaign, campaign.encode());
     let wish = Enrolment {
         campaign: id,
         dataset: "july".into(),
         epsilon_max: epsilon(&campaign, Cost::of(&campaign).unwrap().total()) + 0.01,
+        mode: Mode::Isolated,
     };
     node.command(Command::Campaign(Request::Join(wish))).unwrap();
     let steps = (0..2).map(|window| {
@@ -196,9 +258,8 @@ fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone()
             ..TaskPosition::default()
         };
         let task = campaign.compared(&position, RecordId::new([8; 32]));
-        let author = SecretKey::from_seed(&[77; 32]);
         let records_max = task.statistics.records_max;
-        let task = node.learn(&author, Kind::Task, task.encode());
+        let task = node.learn(&author(), Kind::Task, task.encode());
         let dataset = "july".into();
         (records_max, node.command(Command::Join { task, dataset }))
     };

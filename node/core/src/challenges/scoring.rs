@@ -193,7 +193,7 @@ pub fn collect_failures(spec: &mut ChallengeSpec) {
 }
 
 /// The default limit on texts for a release whose time grows with them, because no tokenizer's limit truncates them.
-pub(super) fn text_limit(release: &Release) -> Option<u32> {
+pub(crate) fn text_limit(release: &Release) -> Option<u32> {
     let takes_text = release.inputs.iter().any(|input| input.datatype == "BYTES");
     match release.runtime {
         Runtime::Gguf => Some(GGUF_TEXT_BYTES),

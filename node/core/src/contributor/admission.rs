@@ -4,10 +4,10 @@ use fieldmark_api::challenges::Mode;
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Eligibility, Extra, Privacy, SKEW_MS, ScoreKind, Task};
+use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{available_ms, contributions, free_at};
 use crate::context::Context;
@@ -27,6 +27,14 @@ pub(super) fn admissible(
     dataset: &str,
     mode: Mode,
 ) -> Result<Verdict<Dataset>, StoreError> {
+    // Only the enrolment of a campaign takes its steps into trusted mode.
+    if let Some(training) = &view.task.training
+        && campaigns::enrolment(&ctx.view, &training.campaign)?
+            .is_none_or(|own| own.mode != mode || own.dataset != dataset)
+        && let Err(error) = supports(&view.task, mode)
+    {
+        return Ok(Err(error));
+    }
     let data = match suited(ctx, view, dataset, mode)? {
         Ok(data) => data,
         Err(error) => return Ok(Err(error)),
@@ -34,11 +42,8 @@ pub(super) fn admissible(
     if let Err(error) = unchanged(ctx, view)? {
         return Ok(Err(error));
     }
-    if !campaigns::is_step(&ctx.view, view)? {
-        return Ok(no(
-            "refused",
-            "the task claims to belong to a campaign, but does not match it",
-        ));
+    if let Some(why) = campaigns::refusal(&ctx.view, view)? {
+        return Ok(no("refused", why));
     }
     let clock = ctx.shared.clocks.remark("this machine");
     if ctx.now + SKEW_MS < view.task.opens_at_ms {
@@ -59,7 +64,8 @@ pub(super) fn admissible(
         ));
     }
     let free_at = free_at(&contributions(&ctx.view)?);
-    if mode == Mode::Isolated && free_at > ctx.now && available_ms(&view.task, free_at) == 0 {
+    let is_scheduled = mode == Mode::Isolated || view.task.training.is_some();
+    if is_scheduled && free_at > ctx.now && available_ms(&view.task, free_at) == 0 {
         let message = format!(
             "this node evaluates one isolated task at a time, and is busy for another {} s, until this window has closed; if \
              you trust the models of a challenge, join it with --trust-models; `fieldmark challenge leave` ends the other task",
@@ -98,6 +104,8 @@ pub(crate) fn suited(
     let fits = allowed(ctx, &view.task).and_then(|()| takes_unlabelled(&view.task));
     let fits = fits.and_then(|()| match is_window {
         true => supports_window(&view.task, mode),
+        // In either mode, the node computes the reports of a campaign itself.
+        false if view.task.training.is_some() => supports(&view.task, Mode::Isolated),
         false => supports(&view.task, mode),
     });
     if let Err(error) = fits.and_then(|()| fitting(&view.task, &data, mode)) {
@@ -147,7 +155,7 @@ fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
     no("refused", why)
 }
 
-/// Whether a task can be evaluated in this mode.
+/// Whether a task can be joined on its own in this mode.
 ///
 /// # Errors
 /// `refused`, naming the mode that can.
@@ -158,7 +166,8 @@ pub fn supports(task: &Task, mode: Mode) -> Result<(), CommandError> {
             "this is a feedback series; join it with `fieldmark feedback join`, which takes --trust-models"
         }
         Mode::Trusted if task.training.is_some() => {
-            "campaigns are evaluated in isolated mode only; remove --trust-models and --scores"
+            "this task is a step of a campaign; remove --trust-models and --scores, or join the campaign with `fieldmark \
+             campaign join`, which takes --trust-models if it trains a head"
         }
         Mode::Isolated if extra.supplied.is_some() => {
             "contributors compute this challenge's scores themselves; score each record as `fieldmark challenge show` describes, \
@@ -266,7 +275,7 @@ fn alone(release: &Release, author: PublicKey, vouched: bool) -> Verdict<()> {
         let message = format!(
             "{title} runs {}, which could memorise one record and leak it through its prediction for another, and this \
              cannot be checked; if you trust its author, run `fieldmark trust add --author {author}`, or join a \
-             challenge with --trust-models",
+             challenge or a head campaign with --trust-models",
             runtime.title()
         );
         return no("refused", message);
@@ -302,7 +311,6 @@ fn eligible(ctx: &Context<'_>, task: &Task) -> Result<Verdict<()>, StoreError> {
 /// Whether the task is not another version of one that this node joined before: an operator that changes
 /// a task after people joined it must give it another name.
 pub(crate) fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()>, StoreError> {
-    let campaign = |task: &Task| task.training.as_ref().map(|training| training.campaign);
     // For a series, what counts is the window that the owner agreed to last.
     let joined = match feedback::enrolment(&ctx.view, view)?.and_then(|enrolment| enrolment.task) {
         Some(agreed) => vec![agreed],
@@ -338,6 +346,10 @@ pub(crate) fn unchanged(ctx: &Context<'_>, view: &TaskView) -> Result<Verdict<()
     Ok(Ok(()))
 }
 
+fn campaign(task: &Task) -> Option<RecordId> {
+    task.training.as_ref().map(|training| training.campaign)
+}
+
 /// How two tasks of one name differ, but for their windows.
 fn difference(before: &Task, now: &Task) -> Option<String> {
     let promise = |privacy: &Privacy| (privacy.epsilon_micro, privacy.delta_pico);
@@ -349,6 +361,10 @@ fn difference(before: &Task, now: &Task) -> Option<String> {
     if follows && promise(&before.privacy) == promise(&now.privacy) {
         now.statistics.releases.clone_from(&before.statistics.releases);
         now.privacy = before.privacy;
+    }
+    // The noise of a round follows from its campaign, which may give each its own.
+    if before.round().is_some() && now.round().is_some() && campaign(before) == campaign(&now) {
+        now.privacy.sigma_squared = before.privacy.sigma_squared;
     }
     let (a, b, now) = (&before.privacy, &now.privacy, &now);
     if a != b && promise(a) == promise(b) {
@@ -402,7 +418,7 @@ fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
     }
     let (slices, extra) = (&task.statistics.slices, &task.statistics.extra);
     // Prompts read their own columns, and scores from a file need no labels.
-    if mode == Mode::Trusted && extra.needs_only_scores() {
+    if mode == Mode::Trusted && extra.needs_only_scores() && task.training.is_none() {
         return has_slices((slices, extra), data);
     }
     measurable((slices, extra), data)

@@ -43,12 +43,10 @@ impl Contributor {
         let (batch, task) = (contribution.batch(), &view.task);
         // The policy may have changed, or a release arrived, since the task was joined.
         if let Err(error) = crate::company_policy::task(ctx, task, contribution.mode)? {
-            self.fail(ctx, batch, error.message);
-            return Ok(());
+            return self.refuse(ctx, contribution, &error.message);
         }
         if let Some(error) = crate::access::earned::challenges::refusal(ctx, view)? {
-            self.fail(ctx, batch, error.message);
-            return Ok(());
+            return self.refuse(ctx, contribution, &error.message);
         }
         let mut complete = true;
         for release in &task.statistics.releases {
@@ -57,7 +55,8 @@ impl Contributor {
                 blobs.want(ctx, *release)?;
             }
         }
-        // One schedule for the node: no record of another task may delay this one, its trial included.
+        // One schedule for the node: no record of another task may delay this one, its trial included. The steps of a trusted
+        // campaign keep to it too: run beside an isolated task, their timing would reveal its load to the campaign's leader.
         let is_working = |work: &Work| matches!(work, Work::Trial(_) | Work::Evaluate(_));
         let is_taken = ctx.shared.jobs.values().any(is_working) || ctx.now < free_at(self.active.values());
         if !complete || is_taken {
@@ -68,8 +67,7 @@ impl Contributor {
             verdict => verdict,
         };
         if let Err(error) = permitted {
-            self.fail(ctx, batch, error.message);
-            return Ok(());
+            return self.refuse(ctx, contribution, &error.message);
         }
         let Some(lesson) = lesson(ctx, task)? else {
             return Ok(());
@@ -82,6 +80,17 @@ impl Contributor {
         };
         ctx.compute(job, Work::Trial(batch));
         Ok(())
+    }
+
+    /// Ends a contribution that cannot be made, before its charge.
+    fn refuse(
+        &mut self,
+        ctx: &mut Context<'_>,
+        contribution: &Contribution,
+        why: &str,
+    ) -> Result<(), StoreError> {
+        self.fail(ctx, contribution.batch(), why.to_owned());
+        campaigns::unable(ctx, contribution, why)
     }
 
     /// The models passed their samples: reserves the budget, in the same write as the time at which the report leaves.
@@ -110,10 +119,7 @@ impl Contributor {
                 self.save(ctx, reserved, writes);
                 self.advance(ctx, blobs, batch)
             }
-            Err(error) => {
-                self.fail(ctx, batch, error.message);
-                Ok(())
-            }
+            Err(error) => self.refuse(ctx, &contribution, &error.message),
         }
     }
 
@@ -278,7 +284,11 @@ fn charge(
         return Ok(Err(error));
     }
     // Several steps of a campaign may have been joined at once, and its owner may have left it.
-    let allowed = (contribution.dataset.as_str(), contribution.epsilon_max);
+    let allowed = (
+        contribution.dataset.as_str(),
+        contribution.epsilon_max,
+        contribution.mode,
+    );
     if let Err(detail) = campaigns::pays(ctx, view, allowed)? {
         return Ok(Err(CommandError::new("refused", detail)));
     }
@@ -291,10 +301,10 @@ fn charge(
 }
 
 /// What a round of training asks for, with the weights that it begins from; nothing inside where the task is none, nothing at
-/// all while a round before it is not all here.
+/// all while a round that the task needs is not all here.
 fn lesson(ctx: &Context<'_>, task: &Task) -> Result<Option<Option<Box<Lesson>>>, StoreError> {
     if task.round().is_none() {
-        return Ok(Some(None));
+        return Ok((!campaigns::awaits_outcome(&ctx.view, task)?).then_some(None));
     }
     let lesson = campaigns::lesson(&ctx.view, task)?;
     Ok(lesson.map(|lesson| Some(Box::new(lesson))))

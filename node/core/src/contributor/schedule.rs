@@ -1,7 +1,7 @@
 //! When a report leaves. The time is fixed with the charge, before the first record is read, and covers what the work can
 //! take whatever the records hold: neither whether nor when a report comes tells anything of them.
 
-use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::task::{HEAD_VERSION, SKEW_MS, Task};
 use serde::{Deserialize, Serialize};
 
 use super::Contribution;
@@ -30,6 +30,8 @@ impl Schedule {
         if leaves_at_ms > latest(task) {
             let other_mode = if task.training.is_none() {
                 "If you trust the models, join with --trust-models, which needs no padding and can use a GPU. Otherwise the"
+            } else if task.version >= HEAD_VERSION {
+                "If the campaign trains a head and you trust its model, leave it and join again with --trust-models. Otherwise the"
             } else {
                 "The"
             };

@@ -13,7 +13,7 @@ pub(super) fn fits(kind: Kind, value: &DeValue<'_>) -> bool {
         Kind::Text => value.is_str(),
         Kind::Texts => each(|one| one.is_str()),
         Kind::Number => is_number(value),
-        Kind::Numbers => each(is_number),
+        Kind::Numbers | Kind::Series => each(is_number),
         Kind::Whole => {
             let whole = value.as_integer();
             whole.is_some_and(|whole| !whole.as_str().starts_with('-'))
@@ -35,6 +35,7 @@ pub(super) fn misfit(key: &Key, value: &DeValue<'_>) -> String {
         Kind::Texts => ("a list of strings", text.map(|text| format!("[{text:?}]"))),
         Kind::Number => ("a number", number.map(|number| number.replace(',', "."))),
         Kind::Numbers => ("a list of two numbers", Some("[0.0, 1.0]".to_owned())),
+        Kind::Series => ("a list of numbers", None),
         Kind::Whole => {
             let whole = number.filter(|number| number.parse::<u64>().is_ok());
             ("a non-negative integer", whole.map(str::to_owned))

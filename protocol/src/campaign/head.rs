@@ -1,0 +1,88 @@
+//! The rounds of a campaign that trains a head on frozen features.
+
+use super::{CampaignError, MICRO, range};
+use crate::task::{HEAD_VERSION, SQUARE_MAX, Task, WINDOW_MS_MAX};
+use crate::wire;
+
+/// How a head is trained: the first round releases sums of features, and later rounds release clipped gradients.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeadPlan {
+    /// One entry per round.
+    pub rounds: Vec<RoundPlan>,
+    /// The factor that turns the sums of the first round into weights, in millionths.
+    pub scale_micro: u64,
+    /// The weight of the base release's head in the result of the first round, in millionths.
+    pub prior_micro: u64,
+    /// The window of every later round and of the comparison. The first round has its own, because features are computed in it.
+    pub round_ms: u64,
+}
+
+/// The noise and the bound of one round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RoundPlan {
+    /// Squared scale of each aggregator's noise, in steps of the grid.
+    pub sigma_squared: u64,
+    /// Largest norm of a report, in steps of the grid.
+    pub norm_max: u32,
+}
+
+impl HeadPlan {
+    /// The plan of a round, by its number from 0.
+    #[must_use]
+    pub fn round(&self, number: u32) -> Option<RoundPlan> {
+        self.rounds.get(usize::try_from(number).ok()?).copied()
+    }
+
+    /// Checks every bound against the campaign's first round.
+    pub(super) fn check(&self, first: &Task) -> Result<(), CampaignError> {
+        let versions = (HEAD_VERSION.into(), u32::MAX.into());
+        range(
+            "the protocol version of a head campaign",
+            versions,
+            first.version.into(),
+        )?;
+        let rounds = first.round().map_or(0, |round| u64::from(round.rounds));
+        let planned = self.rounds.len() as u64;
+        range("the number of planned rounds", (rounds, rounds), planned)?;
+        for round in &self.rounds {
+            range(
+                "a round's squared noise scale",
+                (1, SQUARE_MAX),
+                round.sigma_squared,
+            )?;
+        }
+        range("the scale (in millionths)", MICRO, self.scale_micro)?;
+        range("the prior (in millionths)", (0, MICRO.1), self.prior_micro)?;
+        range(
+            "a round's length in milliseconds",
+            (1, WINDOW_MS_MAX),
+            self.round_ms,
+        )
+    }
+
+    pub(super) fn from_wire(wire: &wire::HeadPlan) -> Self {
+        let round = |round: &wire::RoundPlan| RoundPlan {
+            sigma_squared: round.sigma_squared,
+            norm_max: round.norm_max,
+        };
+        Self {
+            rounds: wire.rounds.iter().map(round).collect(),
+            scale_micro: wire.scale_micro,
+            prior_micro: wire.prior_micro,
+            round_ms: wire.round_ms,
+        }
+    }
+
+    pub(super) fn to_wire(&self) -> wire::HeadPlan {
+        let round = |round: &RoundPlan| wire::RoundPlan {
+            sigma_squared: round.sigma_squared,
+            norm_max: round.norm_max,
+        };
+        wire::HeadPlan {
+            rounds: self.rounds.iter().map(round).collect(),
+            scale_micro: self.scale_micro,
+            prior_micro: self.prior_micro,
+            round_ms: self.round_ms,
+        }
+    }
+}
