@@ -3,19 +3,19 @@
 //!
 //! Lengths are counted in the clip norm C. A clipped gradient is a vector of whole numbers of C/2⁴⁰, so that a sum does not
 //! depend on its order. The sum is scaled down to the largest norm that a report may have, which moves no two sums apart, and
-//! truncated towards zero to whole numbers of C/1024, which makes no vector longer. Rounding to nearest would, and scaling
-//! after rounding would move neighbours apart.
+//! truncated towards zero to whole numbers of C/S, where S is the grid ([`Shape::steps`]), which makes no vector longer.
+//! Rounding to nearest would, and scaling after rounding would move neighbours apart.
 //!
-//! **Sensitivity.** A record moves the sum by at most C, 1024 steps. Truncation moves one coordinate by less than one step more
+//! **Sensitivity.** A record moves the sum by at most C, or S steps. Truncation moves one coordinate by less than one step more
 //! where both values have one sign, and by no more than before where they have not, so √d steps in all. What floating-point
 //! numbers lose before is far below one step.
 
-use std::num::NonZeroU16;
-
-/// Steps of the released grid in one clip norm.
+/// Steps in one clip norm on the coarsest grid, which is that of tasks below version 8.
 pub const STEPS: u32 = 1_024;
-/// Most numbers of one gradient: shares and reports stay within the limits of messages.
-pub const LENGTH_MAX: u16 = 1_900;
+/// Most parameters of one gradient.
+pub const LENGTH_MAX: u32 = 10_000;
+/// Most parameters whose released shares fit a ledger record.
+pub const INLINE_LENGTH_MAX: u32 = 1_900;
 /// Largest bound of a report's norm, in steps.
 pub const NORM_MAX: u32 = 1 << 28;
 /// Most records of one sum, which then fits its whole numbers.
@@ -24,28 +24,59 @@ pub const RECORDS_MAX: u32 = 1 << 20;
 /// Whole numbers in one clip norm while gradients are added up.
 const UNITS: u64 = 1 << 40;
 
-/// How long a gradient is, and how large the sum of a report may be.
+/// The grid for `length` parameters: the smallest power of two that is at least [`STEPS`] and 32·√length. Truncation
+/// then adds about 1/32 to the sensitivity at most.
+#[must_use]
+pub fn steps_for(length: u32) -> u32 {
+    let least = root_up(32 * 32 * u64::from(length));
+    u32::try_from(least.next_power_of_two()).map_or(STEPS, |steps| steps.max(STEPS))
+}
+
+/// The bound of a report's norm in steps: `bound` × `records_max` clip norms, at least one clip norm and at most
+/// [`NORM_MAX`].
+#[must_use]
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "the cast saturates, and the result is clamped"
+)]
+pub fn norm_max(bound: f64, records_max: u32, steps: u32) -> u32 {
+    let norm = (bound * f64::from(records_max) * f64::from(steps)).round() as u32;
+    norm.min(NORM_MAX).max(steps)
+}
+
+fn root_up(square: u64) -> u64 {
+    let root = square.isqrt();
+    root + u64::from(root * root < square)
+}
+
+/// The length of a gradient, the grid, and the bound of a report's norm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shape {
-    length: NonZeroU16,
+    length: u32,
     norm_max: u32,
+    steps: u32,
 }
 
 impl Shape {
-    /// For gradients of `length` numbers and reports of at most this norm, in steps; `None` beyond the limits.
+    /// For gradients of `length` parameters and reports of at most this norm, on a grid of `steps` steps per clip norm.
+    /// `None` beyond the limits, or unless `steps` is a power of two between [`STEPS`] and the grid of the longest gradient.
     #[must_use]
-    pub fn new(length: u16, norm_max: u32) -> Option<Self> {
-        let length = NonZeroU16::new(length).filter(|length| length.get() <= LENGTH_MAX)?;
-        (STEPS..=NORM_MAX)
-            .contains(&norm_max)
-            .then_some(Self { length, norm_max })
+    pub fn new(length: u32, norm_max: u32, steps: u32) -> Option<Self> {
+        let is_grid = steps.is_power_of_two() && (STEPS..=steps_for(LENGTH_MAX)).contains(&steps);
+        let fits = (1..=LENGTH_MAX).contains(&length) && (steps..=NORM_MAX).contains(&norm_max);
+        (is_grid && fits).then_some(Self {
+            length,
+            norm_max,
+            steps,
+        })
     }
 
-    /// Numbers of a gradient.
+    /// Parameters of a gradient.
     #[must_use]
     #[expect(clippy::len_without_is_empty, reason = "it never is")]
     pub fn len(self) -> usize {
-        usize::from(self.length.get())
+        self.length as usize
     }
 
     /// The largest norm of a report, in steps.
@@ -54,13 +85,16 @@ impl Shape {
         self.norm_max
     }
 
+    /// Steps in one clip norm.
+    #[must_use]
+    pub fn steps(self) -> u32 {
+        self.steps
+    }
+
     /// The square of what one record more or less changes at most, in steps.
     #[must_use]
     pub fn l2_sensitivity_squared(self) -> u64 {
-        let length = u64::from(self.length.get());
-        let root = length.isqrt();
-        let root = root + u64::from(root * root < length);
-        (u64::from(STEPS) + 1 + root).pow(2)
+        (u64::from(self.steps) + 1 + root_up(u64::from(self.length))).pow(2)
     }
 }
 
@@ -115,7 +149,7 @@ impl GradientSum {
         let norm = norm + u128::from(norm * norm < square);
         let norm_max = u128::from(self.shape.norm_max);
         // Units in one step, or more where the sum is too long: the norm over its bound.
-        let step = norm.max(norm_max * u128::from(UNITS / u64::from(STEPS)));
+        let step = norm.max(norm_max * u128::from(UNITS / u64::from(self.shape.steps)));
         let rounded = |unit: &i64| {
             let magnitude = u128::from(unit.unsigned_abs()) * norm_max / step;
             let magnitude = i64::try_from(magnitude).unwrap_or(i64::MAX);

@@ -8,6 +8,7 @@
 //! sets ([`rank`]) and a table ([`board`]).
 //!
 //! Gradients are reported the same way ([`gradient`]), and [`training`] moves a model by what was released of them.
+//! [`head`] trains a linear head on frozen features with such reports.
 //!
 //! Everything here is pure: no socket, file, clock, thread or entropy of its own; randomness
 //! arrives as seeds or generators. What the package deliberately does not know: identities,
@@ -22,6 +23,7 @@ pub mod corrupt;
 pub mod coverage;
 pub mod drift;
 pub mod gradient;
+pub mod head;
 pub mod interval;
 pub mod jobs;
 pub mod metrics;

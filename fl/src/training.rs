@@ -22,6 +22,13 @@ pub struct Recipe {
     pub records: u32,
     /// Rounds in all.
     pub rounds: u32,
+    /// Steps of the released grid in one clip norm.
+    #[serde(default = "coarsest_grid")]
+    pub steps: u32,
+}
+
+fn coarsest_grid() -> u32 {
+    STEPS
 }
 
 /// Weights on their way.
@@ -60,9 +67,10 @@ impl Training {
             learning_rate,
             records,
             rounds,
+            steps,
         } = self.recipe;
         let is_later = 2 * u64::from(self.rounds) > u64::from(rounds);
-        let unit = clip / f64::from(STEPS) / f64::from(records.max(1));
+        let unit = clip / f64::from(steps.max(1)) / f64::from(records.max(1));
         let all = self
             .weights
             .iter_mut()
@@ -105,7 +113,7 @@ impl Training {
     clippy::cast_possible_truncation,
     reason = "weights are stored in single precision"
 )]
-fn narrow(value: f64) -> f32 {
+pub(crate) fn narrow(value: f64) -> f32 {
     value as f32
 }
 

@@ -11,7 +11,7 @@ use crate::softmax;
 
 const CLASSES: usize = 5;
 const FEATURES: usize = 16;
-const LENGTH: u16 = 85;
+const LENGTH: u32 = 85;
 const ROUNDS: u32 = 30;
 
 struct Record {
@@ -53,8 +53,9 @@ fn train(companies: &[&[Record]], sigma_squared: u64) -> Vec<f32> {
         learning_rate: 0.5,
         records: u32::try_from(records).unwrap(),
         rounds: ROUNDS,
+        steps: STEPS,
     };
-    let base = vec![0.0; usize::from(LENGTH)];
+    let base = vec![0.0; LENGTH as usize];
     let mut training = Training::new(recipe, &base);
     let noise = (sigma_squared > 0).then(|| DiscreteGaussian::new(Ratio::from(sigma_squared)).unwrap());
     let mut rng = ChaCha20Rng::from_seed([9; 32]);
@@ -63,7 +64,7 @@ fn train(companies: &[&[Record]], sigma_squared: u64) -> Vec<f32> {
         let mut released = vec![0_i128; base.len()];
         for records in companies {
             let norm_max = u32::try_from(records.len()).unwrap() * STEPS;
-            let mut sum = GradientSum::new(Shape::new(LENGTH, norm_max).unwrap());
+            let mut sum = GradientSum::new(Shape::new(LENGTH, norm_max, STEPS).unwrap());
             for record in *records {
                 sum.add(
                     &softmax::gradient(&weights, &record.features, record.label),
@@ -87,7 +88,7 @@ fn train(companies: &[&[Record]], sigma_squared: u64) -> Vec<f32> {
 
 /// The noise of each round at which all rounds together keep ε.
 fn sigma_squared(epsilon: f64) -> u64 {
-    let one = Shape::new(LENGTH, STEPS).unwrap().l2_sensitivity_squared();
+    let one = Shape::new(LENGTH, STEPS, STEPS).unwrap().l2_sensitivity_squared();
     let all = u64::from(ROUNDS) * one;
     let (epsilon, delta) = (Epsilon::new(epsilon).unwrap(), Delta::new(1e-6).unwrap());
     calibrate(all, epsilon, delta).unwrap().sigma_squared
@@ -126,6 +127,7 @@ fn the_result_is_the_mean_of_the_second_half() {
         learning_rate: 1.0,
         records: 1,
         rounds: 3,
+        steps: STEPS,
     };
     let mut training = Training::new(recipe, &[1.0]);
     assert_eq!(training.result(), [1.0]);

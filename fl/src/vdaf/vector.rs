@@ -2,7 +2,7 @@
 //!
 //! A coordinate v in −B..=B, with the bound B of the norm, is the bits of an integer in `0..=B` and one more of weight −B: every
 //! string of bits is in the range. After the coordinates come the bits of a slack s in `0..=B²`. What is to be zero is
-//! Σv² + s − B². With up to 1,900 coordinates and B below 2²⁸ all terms are far below the modulus, so this holds over the
+//! Σv² + s − B². With up to 10,000 coordinates and B up to 2²⁸ all terms are far below the modulus, so this holds over the
 //! integers, and Σv² ≤ B² follows from s ≥ 0.
 
 use prio::field::FieldElement;

@@ -1,10 +1,10 @@
 //! Reports of gradients: accepted up to their bound, refused beyond it.
 
 use super::*;
-use crate::gradient::{GradientSum, STEPS, Shape};
+use crate::gradient::{GradientSum, INLINE_LENGTH_MAX, LENGTH_MAX, NORM_MAX, STEPS, Shape, steps_for};
 
-fn vdaf(length: u16) -> Vdaf {
-    Vdaf::new(Shape::new(length, STEPS).unwrap(), 3).unwrap()
+fn vdaf(length: u32) -> Vdaf {
+    Vdaf::new(Shape::new(length, STEPS, STEPS).unwrap(), 3).unwrap()
 }
 
 /// What the aggregators add up of these reports.
@@ -30,7 +30,7 @@ fn reports_at_their_bound_are_accepted_and_add_up() {
 
 #[test]
 fn a_sum_of_gradients_is_what_its_contributor_sent() {
-    let shape = Shape::new(650, 29 * STEPS).unwrap();
+    let shape = Shape::new(650, 29 * STEPS, STEPS).unwrap();
     let vdaf = Vdaf::new(shape, 2).unwrap();
     let mut sum = GradientSum::new(shape);
     for record in 0..240 {
@@ -43,10 +43,24 @@ fn a_sum_of_gradients_is_what_its_contributor_sent() {
 }
 
 #[test]
-fn the_longest_gradients_fit_a_message() {
-    let shape = Shape::new(crate::gradient::LENGTH_MAX, crate::gradient::NORM_MAX).unwrap();
-    let vdaf = Vdaf::new(shape, 5).unwrap();
-    assert!(vdaf.report_bytes_max() < 1 << 20, "{}", vdaf.report_bytes_max());
+fn the_largest_reports_have_a_known_size() {
+    for (length, bytes) in [(INLINE_LENGTH_MAX, 1 << 20), (LENGTH_MAX, 5 << 20)] {
+        let vdaf = Vdaf::new(Shape::new(length, NORM_MAX, STEPS).unwrap(), 5).unwrap();
+        assert!(vdaf.report_bytes_max() < bytes, "{}", vdaf.report_bytes_max());
+    }
+}
+
+#[test]
+fn the_longest_report_is_proved_and_verified() {
+    let steps = steps_for(LENGTH_MAX);
+    let shape = Shape::new(LENGTH_MAX, 2 * steps, steps).unwrap();
+    let gradient: Vec<f32> = (0..LENGTH_MAX).map(|at| (at % 13) as f32 - 6.5).collect();
+    let mut sum = GradientSum::new(shape);
+    (0..3).for_each(|_| sum.add(&gradient, 1.0));
+    let report = sum.report();
+    assert!(report.iter().all(|value| *value != 0));
+    let expected: Vec<i128> = report.iter().copied().map(i128::from).collect();
+    assert_eq!(total(&Vdaf::new(shape, 3).unwrap(), &[&report]), expected);
 }
 
 #[test]

@@ -1,0 +1,108 @@
+//! Rules of thumb for the settings, fitted to MiniLM features of BANKING77 with 2, 10 and 77 classes and a regression target.
+
+use super::stage::Stage;
+use super::{Scenario, Settings};
+use crate::gradient::{LENGTH_MAX, NORM_MAX, steps_for};
+use crate::head::model::BIAS_INPUT;
+use crate::head::{Objective, dimension_max};
+use crate::privacy::{Delta, Epsilon, rho_limit};
+
+const DIMENSIONS: [u32; 10] = [8, 16, 24, 32, 48, 64, 96, 128, 192, 256];
+/// Numbers of rounds, each with the first round's fraction of the budget.
+pub(super) const SUMS_ONLY: (u32, f64) = (1, 1.0);
+pub(super) const SHORT: (u32, f64) = (9, 0.6);
+pub(super) const LONG: (u32, f64) = (17, 0.3);
+/// One regression target needs about as much signal as this many classes.
+const REGRESSION_CLASSES: f64 = 20.0;
+
+/// All training records over the committee's noise per entry, in clip norms, if the whole budget were spent at once.
+fn precision(scenario: &Scenario, epsilon: f64) -> f64 {
+    let rho = match (Epsilon::new(epsilon), Delta::new(scenario.delta)) {
+        (Ok(epsilon), Ok(delta)) => rho_limit(epsilon, delta).value(),
+        _ => 0.0,
+    };
+    f64::from(scenario.pooled()) * (2.0 * rho / f64::from(scenario.aggregators)).sqrt()
+}
+
+/// The signal-to-noise ratio of one class sum.
+pub(super) fn signal(scenario: &Scenario, epsilon: f64) -> f64 {
+    let classes = match scenario.objective {
+        Objective::Classes => scenario.outputs as f64,
+        Objective::Value { .. } => REGRESSION_CLASSES,
+    };
+    precision(scenario, epsilon) / classes
+}
+
+/// The dimensions to try, the most promising first.
+pub(super) fn dimensions(scenario: &Scenario, epsilon: f64, inputs: usize) -> Vec<usize> {
+    let most = inputs.min(dimension_max(scenario.outputs));
+    if let Some(dimension) = scenario.dimension {
+        return vec![dimension.min(most)];
+    }
+    let ideal = (15.0 * signal(scenario, epsilon).sqrt()).clamp(1.0, most as f64);
+    let distance = |dimension: &usize| libm::log(*dimension as f64 / ideal).abs();
+    let mut dimensions: Vec<usize> = DIMENSIONS.iter().map(|step| (*step as usize).min(most)).collect();
+    dimensions.dedup();
+    dimensions.sort_by(|one, other| distance(one).total_cmp(&distance(other)));
+    dimensions.truncate(3);
+    dimensions
+}
+
+/// The scale of the sums when the base head gets no weight.
+pub(super) fn full_scale(scenario: &Scenario, stage: &Stage) -> f64 {
+    match scenario.objective {
+        Objective::Classes => (2.0 + 3.0 * (scenario.outputs as f64).sqrt()).min(15.0),
+        Objective::Value { .. } => 1.0 / stage.curvature,
+    }
+}
+
+pub(super) fn settings(scenario: &Scenario, epsilon: f64, stage: &Stage) -> Settings {
+    let signal = signal(scenario, epsilon);
+    let (rounds, sums_share) = match signal {
+        ..18.0 => SUMS_ONLY,
+        18.0..200.0 => SHORT,
+        _ => LONG,
+    };
+    // The weight of the noisy sums against what is known without them.
+    let trust = signal * signal / (signal * signal + 64.0);
+    let informed = f64::from(u8::from(stage.is_informed));
+    let (full, classes) = (full_scale(scenario, stage), scenario.outputs as f64);
+    let (clip, stable_rate, scale, prior, sums, gradients) = match scenario.objective {
+        Objective::Classes => {
+            let scale = if stage.is_informed { trust * full } else { full };
+            let (prior, root) = (informed * 0.75 * (1.0 - trust), classes.sqrt());
+            (0.5, 1.25 * classes, scale, prior, 0.85 / root, 0.3 / root)
+        }
+        Objective::Value { .. } => (0.25, 0.7, trust * full, informed, 0.25, 0.15),
+    };
+    let curvature = stage.curvature.max(f64::from(BIAS_INPUT * BIAS_INPUT));
+    // Sampling alone gives a sum of n records a norm of about √n.
+    let sampling = 1.0 / f64::from(scenario.records).sqrt();
+    let of_round = |round: u32| match round {
+        0 => bound(scenario, libm::hypot(sums, 1.5 * sampling)),
+        _ => bound(scenario, libm::hypot(gradients, 0.8 * sampling)),
+    };
+    Settings {
+        rounds,
+        sums_share,
+        clip,
+        learning_rate: short((0.03 * precision(scenario, epsilon)).min(stable_rate / curvature)),
+        scale: short(scale),
+        prior: (prior * 100.0).round() / 100.0,
+        bounds: (0..rounds).map(of_round).collect(),
+    }
+}
+
+/// The nearest short bound that allows at least one clip norm, and no more than a report can hold.
+pub(super) fn bound(scenario: &Scenario, fraction: f64) -> f64 {
+    let records = f64::from(scenario.records);
+    let most = f64::from(NORM_MAX / steps_for(LENGTH_MAX)) / records;
+    // The margins cover the rounding.
+    short(fraction.max(1.06 / records).min(0.94 * most).min(1.0))
+}
+
+/// Rounds a positive number to two significant digits and at most six decimals.
+pub(super) fn short(value: f64) -> f64 {
+    let value = value.max(1e-5);
+    format!("{value:.1e}").parse().unwrap_or(value)
+}
