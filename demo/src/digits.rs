@@ -99,12 +99,31 @@ impl Digits {
     /// # Errors
     /// When the file exists or cannot be written.
     pub fn write(&self, path: &Path) -> Result<()> {
+        self.write_csv(path, true)
+    }
+
+    /// Writes the same file without its label column.
+    ///
+    /// # Errors
+    /// When the file exists or cannot be written.
+    pub fn write_unlabelled(&self, path: &Path) -> Result<()> {
+        self.write_csv(path, false)
+    }
+
+    fn write_csv(&self, path: &Path, has_labels: bool) -> Result<()> {
+        let label_cell = |label: &str| {
+            if has_labels {
+                format!("{label},")
+            } else {
+                String::new()
+            }
+        };
         let failed = || format!("cannot write {}", path.display());
         let mut out = BufWriter::new(File::create_new(path).with_context(failed)?);
         let header: Vec<String> = (0..PIXELS).map(|pixel| format!("x{pixel}")).collect();
-        writeln!(out, "record_id,label,{}", header.join(",")).with_context(failed)?;
+        writeln!(out, "record_id,{}{}", label_cell("label"), header.join(",")).with_context(failed)?;
         for Image { row, pixels, label } in &self.images {
-            writeln!(out, "digits-{row},{label},{pixels}").with_context(failed)?;
+            writeln!(out, "digits-{row},{}{pixels}", label_cell(label)).with_context(failed)?;
         }
         out.flush().with_context(failed)
     }
@@ -159,5 +178,10 @@ mod tests {
         assert!(text.starts_with("record_id,label,x0,x1,"));
         assert!(text.lines().nth(3).unwrap().starts_with("digits-2,7,16,"));
         assert!(digits(3).write(&path).is_err());
+
+        let path = folder.path().join("unlabelled.csv");
+        digits(1).write_unlabelled(&path).unwrap();
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(text.starts_with("record_id,x0,") && text.contains("\ndigits-0,16,"));
     }
 }

@@ -53,7 +53,7 @@ pub struct Options {
     /// Also print example commands to try on the running nodes
     #[arg(long, conflicts_with = "exit")]
     pub stay: bool,
-    /// After the leaderboard, run federated training of the CNN on the companies' private images
+    /// After the leaderboard, train a head for the CNN on the companies' private images
     #[arg(long)]
     pub training: bool,
     /// Random seed for assigning images to companies

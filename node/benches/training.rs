@@ -1,193 +1,169 @@
-//! What a campaign comes to on the demo's digits, and how fast gradients are.
+//! What five companies gain from a head on MiniLM for the 77 intents of BANKING77, at ε = 4.
 //!
-//! `cargo xtask bench training [--json]` prepares model and images, and prints {name, value, unit, baseline, baseline_name,
-//! ratio}. Scores are right answers in percent on records that never train, the mean of several draws of noise; the baseline is
-//! the release before training, or what else the name says.
+//! `cargo xtask bench training [--json]` prepares the model, and prints {name, value, unit, baseline, baseline_name, ratio}. A
+//! name is `training/RECORDS/PUBLIC/FIGURE`: the records per company, what the author planned with, and what is measured.
+//! Values are means over the seeds, each with its own public rows, label mixes and noise. `-- --seeds N` sets their number.
 
-#![expect(
-    clippy::print_stdout,
-    clippy::expect_used,
-    reason = "a bench prints, and ends where it cannot go on"
-)]
+#![expect(clippy::print_stdout, reason = "a bench prints")]
 
-use std::path::Path;
-use std::time::Instant;
+use std::path::PathBuf;
 
-use fieldmark_node::rehearsal::{Lab, Plan, Rehearsed};
-use fieldmark_node_data::{CorruptionRule, Range, ReadOptions, Source as Record, open_with};
-use fieldmark_package::{Package, RunnerBuilder, Source};
-use fieldmark_prediction::{DatasetSchema, Signature};
-use fieldmark_protocol::campaign::Loss;
-use fieldmark_supervisor::SupervisorConfig;
-use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
+use anyhow::{Context as _, Result};
+use fieldmark_fl::head::plan::{Forecast, Scores};
 use serde_json::json;
 
-/// What the companies' cameras see beside clean images.
-const VIEWS: [(&str, &str, u8); 4] = [
-    ("contrast", "contrast", 4),
-    ("contrast-5", "contrast", 5),
-    ("low-light", "low-light", 5),
-    ("sensor-noise", "noise", 3),
+#[path = "training/campaign.rs"]
+mod campaign;
+#[path = "training/corpus.rs"]
+mod corpus;
+
+use campaign::{Accuracies, Outcome, Public, simulate};
+use corpus::{Backbone, Corpus};
+
+/// Records per company, and the goal for the joint head's accuracy in percent.
+const SIZES: [(u32, f64); 2] = [(1_900, 84.0), (500, 63.0)];
+/// The goal for a company's refitted accuracy minus its accuracy alone, in points.
+const GAIN_GOAL: f64 = -1.0;
+const PUBLIC: [(Public, &str); 3] = [
+    (Public::Labelled, "labelled"),
+    (Public::Unlabelled, "unlabelled"),
+    (Public::Nothing, "names"),
 ];
-const PLAN: Plan = Plan {
-    companies: 5,
-    records: 240,
-    aggregators: 3,
-    privacy: Some((4.0, 1e-6)),
-    clip: 1.0,
-    learning_rate: 0.5,
-    rounds: 30,
-    hostile: 0,
-    seed: 0,
-};
+/// In the order of [`Accuracies`].
+const HEADS: [&str; 4] = ["base", "alone", "joint", "refitted"];
 
-async fn lab(package: &Path, data: &Path, processes: usize) -> Lab {
-    let config = SupervisorConfig::beside_current_exe().expect("the runners are built");
-    let builder = RunnerBuilder::new(package, config);
-    let read = Package::read(package).expect("a package");
-    let release = read.hash().expect("its files");
-    let spec = builder.prepare(&release, Source::Folder(package)).await;
-    let rule = |(slice, operator, severity): &(&str, &str, u8)| CorruptionRule {
-        slice: (*slice).to_owned(),
-        operator: (*operator).to_owned(),
-        severity: *severity,
-    };
-    let options = ReadOptions {
-        range: Some(Range { low: 0.0, high: 16.0 }),
-        corruptions: VIEWS.iter().map(rule).collect(),
-        ..ReadOptions::default()
-    };
-    let file = open_with(data, &options).expect("the images");
-    let (given, summary) = (DatasetSchema::of(&file), file.summary().clone());
-    let records: Result<Vec<Record>, _> = file.records_with(&[1; 32]).expect("views").collect();
-    let rehearsed = Rehearsed {
-        spec: spec.expect("a runner"),
-        signature: Signature::new(&release, Some(read.manifest())),
-        part: "head",
-        loss: Loss::CrossEntropy,
-        records_max: usize::MAX,
-        processes,
-    };
-    let slices = summary.slices.iter().map(ToString::to_string).collect();
-    let of = (given, summary.labels.clone());
-    let lab = Lab::open(
-        builder.config.clone(),
-        rehearsed,
-        of,
-        records.expect("records"),
-        slices,
-    )
-    .await;
-    lab.expect("a model that can be trained")
+/// Prints the figures of one size and one kind of public data.
+struct Printer {
+    as_json: bool,
+    prefix: String,
 }
 
-/// Gradients a second where everything shares one core.
-async fn rate(package: &Path, data: &Path) -> f64 {
-    let all = sched_getaffinity(None).expect("the cores of this process");
-    let mut one = CpuSet::new();
-    one.set((0..CpuSet::MAX_CPU).find(|core| all.is_set(*core)).unwrap_or(0));
-    sched_setaffinity(None, &one).expect("one core");
-    let lab = lab(package, data, 1).await;
-    lab.gradients(lab.base()).await.expect("gradients");
-    let started = Instant::now();
-    let mut done = 0;
-    while started.elapsed().as_secs() < 3 {
-        done += lab.gradients(lab.base()).await.expect("gradients").len();
+impl Printer {
+    fn line(&self, name: &str, value: f64, unit: &str, baseline: Option<(f64, &str)>) {
+        let name = format!("{}/{name}", self.prefix);
+        let (baseline, of) = baseline.unzip();
+        if self.as_json {
+            let ratio = baseline.map(|baseline| value / baseline);
+            let line = json!({
+                "name": name, "value": value, "unit": unit, "baseline": baseline, "baseline_name": of, "ratio": ratio,
+            });
+            println!("{line}");
+        } else {
+            let beside = baseline
+                .zip(of)
+                .map(|(baseline, of)| format!("{of}: {baseline:.1}"));
+            println!("{name:<52} {value:>7.1} {unit:<8} {}", beside.unwrap_or_default());
+        }
     }
-    let rate = done as f64 / started.elapsed().as_secs_f64();
-    sched_setaffinity(None, &all).expect("all cores");
-    rate
-}
 
-fn print(as_json: bool, name: &str, (value, unit): (f64, &str), (baseline, of): (f64, &str)) {
-    let ratio = value / baseline;
-    if as_json {
-        let line = json!({
-            "name": format!("training/{name}"), "value": value, "unit": unit, "baseline": baseline, "baseline_name": of,
-            "ratio": ratio,
-        });
-        println!("{line}");
-    } else {
-        println!("{name:<24} {value:>8.1} {unit:<10} {ratio:>6.3} of {baseline:.1} {of}");
+    fn figures(&self, runs: &[Outcome], goal: Option<f64>) {
+        let forecasts: Vec<&Forecast> = runs.iter().filter_map(|run| run.plan.forecast.as_ref()).collect();
+        let own = means(runs.iter().flat_map(|run| run.own.iter().copied()));
+        let all = means(runs.iter().flat_map(|run| run.all.iter().copied()));
+        let hostile = mean(runs.iter().map(|run| run.hostile));
+        let [_, _, joint, _] = all;
+        for (mix, accuracies) in [("all", all), ("own", own)] {
+            for (head, value) in HEADS.into_iter().zip(accuracies) {
+                let goal = goal.filter(|_| (mix, head) == ("all", "joint"));
+                self.line(&format!("{mix}/{head}"), value, "percent", goal.zip(Some("goal")));
+            }
+        }
+        self.gains(runs, goal.map(|_| GAIN_GOAL));
+        self.line("one-hostile", hostile, "percent", Some((joint, "all honest")));
+        if runs.iter().all(|run| run.test.is_some()) {
+            let test = mean(runs.iter().filter_map(|run| run.test));
+            self.line("test/joint", test, "percent", Some((joint, "held-out rows")));
+        }
+        if !forecasts.is_empty() {
+            self.forecast("all", forecasts.iter().map(|forecast| &forecast.all), all);
+            self.forecast("own", forecasts.iter().map(|forecast| &forecast.own), own);
+            let forecast = mean(forecasts.iter().map(|forecast| 100.0 * forecast.hostile));
+            self.line(
+                "forecast/one-hostile",
+                forecast,
+                "percent",
+                Some((hostile, "measured")),
+            );
+        }
+        let dimensions = runs.iter().map(|run| run.plan.head.linear.dimension() as f64);
+        self.line("plan/dimension", mean(dimensions), "features", None);
+        let rounds = runs.iter().map(|run| f64::from(run.plan.settings.rounds));
+        self.line("plan/rounds", mean(rounds), "rounds", None);
+        self.line(
+            "plan/time",
+            mean(runs.iter().map(|run| run.plan_seconds)),
+            "s",
+            None,
+        );
+    }
+
+    /// Refitted minus alone on a company's own records: the worst company's mean over the seeds, and the worst single case.
+    fn gains(&self, runs: &[Outcome], goal: Option<f64>) {
+        let gain = |[_, alone, _, refitted]: &Accuracies| refitted - alone;
+        let companies = runs.first().map_or(0, |run| run.own.len());
+        let of_company = |company: usize| mean(runs.iter().filter_map(|run| run.own.get(company)).map(gain));
+        let worst = (0..companies).map(of_company).fold(f64::INFINITY, f64::min);
+        self.line("gain/worst-company", worst, "points", goal.zip(Some("goal")));
+        let single = runs.iter().flat_map(|run| &run.own).map(gain);
+        self.line(
+            "gain/worst-case",
+            single.fold(f64::INFINITY, f64::min),
+            "points",
+            None,
+        );
+    }
+
+    fn forecast<'s>(&self, mix: &str, scores: impl Iterator<Item = &'s Scores>, measured: Accuracies) {
+        let percent =
+            |one: &Scores| [one.base, one.alone, one.joint, one.refitted].map(|score| 100.0 * score);
+        for ((head, value), measured) in HEADS.into_iter().zip(means(scores.map(percent))).zip(measured) {
+            self.line(
+                &format!("forecast/{mix}/{head}"),
+                value,
+                "percent",
+                Some((measured, "measured")),
+            );
+        }
     }
 }
 
-fn main() {
+fn mean(values: impl Iterator<Item = f64>) -> f64 {
+    let (sum, count) = values.fold((0.0, 0.0), |(sum, count), value| (sum + value, count + 1.0));
+    sum / count
+}
+
+fn means(rows: impl Iterator<Item = Accuracies>) -> Accuracies {
+    let rows: Vec<Accuracies> = rows.collect();
+    std::array::from_fn(|head| mean(rows.iter().filter_map(|row| row.get(head).copied())))
+}
+
+fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().collect();
     let named = |name: &str| {
         let at = arguments.iter().position(|argument| argument == name)?;
-        arguments.get(at + 1).cloned()
+        arguments.get(at + 1)
     };
-    let as_json = arguments.iter().any(|argument| argument == "--json");
-    let package = named("--package").expect("--package DIR");
-    let data = named("--data").expect("--data FILE");
-    let seeds: u64 = named("--seeds").map_or(5, |seeds| seeds.parse().expect("a number"));
-    let (package, data) = (Path::new(&package), Path::new(&data));
-    // One thread, so that the core can be chosen for all that it starts.
-    let single = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let rate = single.expect("a runtime").block_on(rate(package, data));
-    print(
-        as_json,
-        "gradients",
-        (rate, "records/s"),
-        (1_000.0, "wanted on one core"),
-    );
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    runtime.block_on(scores(as_json, (package, data), seeds));
-}
-
-/// What the campaign comes to, at several ε and with others in it.
-async fn scores(as_json: bool, (package, data): (&Path, &Path), seeds: u64) {
-    let cores = std::thread::available_parallelism().map_or(1, usize::from);
-    let lab = lab(package, data, cores).await;
-    let before = 100.0 * lab.score(lab.base()).await.expect("a score");
-    let mean = async |plan: Plan| {
-        let mut sum = 0.0;
-        for seed in 0..seeds {
-            let weights = lab.train(&Plan { seed, ..plan }).await.expect("weights");
-            sum += lab.score(&weights).await.expect("a score");
+    let path = |name: &str| {
+        named(name)
+            .map(PathBuf::from)
+            .with_context(|| format!("{name} is missing"))
+    };
+    let seeds: u64 = named("--seeds").map_or(Ok(3), |seeds| seeds.parse())?;
+    let backbone = Backbone {
+        program: path("--program")?,
+        package: path("--package")?,
+    };
+    let corpus = Corpus::read(&backbone, &path("--train")?, path("--test").ok().as_deref())?;
+    for (public, name) in PUBLIC {
+        for (records, goal) in SIZES {
+            let runs = (0..seeds).map(|seed| simulate(&corpus, public, records, seed));
+            let runs = runs.collect::<Result<Vec<_>>>()?;
+            let printer = Printer {
+                as_json: arguments.iter().any(|argument| argument == "--json"),
+                prefix: format!("training/{records}/{name}"),
+            };
+            printer.figures(&runs, (public == Public::Labelled).then_some(goal));
         }
-        100.0 * sum / seeds as f64
-    };
-    let mut at_four = before;
-    for epsilon in [1.0, 2.0, 4.0, 8.0] {
-        let after = mean(Plan {
-            privacy: Some((epsilon, 1e-6)),
-            ..PLAN
-        })
-        .await;
-        at_four = if epsilon == 4.0 { after } else { at_four };
-        print(
-            as_json,
-            &format!("epsilon-{epsilon}"),
-            (after, "percent"),
-            (before, "before"),
-        );
     }
-    // All records at one company, whose report may be as long as five.
-    let pooled = Plan {
-        companies: 1,
-        records: PLAN.companies * PLAN.records,
-        ..PLAN
-    };
-    let others = [
-        ("pooled", pooled),
-        ("one-hostile", Plan { hostile: 1, ..PLAN }),
-        (
-            "one-noise",
-            Plan {
-                aggregators: 1,
-                ..PLAN
-            },
-        ),
-    ];
-    for (name, plan) in others {
-        let after = mean(plan).await;
-        print(
-            as_json,
-            name,
-            (after, "percent"),
-            (at_four, "five companies at epsilon 4"),
-        );
-    }
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod audit;
 mod browser;
+mod campaign_file;
 mod consortium;
 mod crowd;
 mod hosts;
@@ -14,6 +15,7 @@ mod torchscript;
 
 pub use audit::{audit_log, audited};
 pub use browser::{Browser, CHROMIUM, FileServer, Page};
+pub use campaign_file::set_keys;
 pub use consortium::{COMPANIES, Consortium, OPERATOR};
 pub use crowd::{Crowd, two_class_package};
 pub use fieldmark_demo::{

@@ -13,12 +13,12 @@ use crate::DIGITS;
 pub(super) const IMAGES: &str = "digits.csv.gz";
 
 macro_rules! package {
-    ($name:literal, $artifact:literal) => {
+    ($name:literal) => {
         [
             package!(file $name, "README.md"),
             package!(file $name, "fieldmark.toml"),
             package!(file $name, "sample.json"),
-            package!(file $name, $artifact),
+            package!(file $name, "model.onnx"),
         ]
     };
     (file $name:literal, $file:literal) => {
@@ -29,13 +29,7 @@ macro_rules! package {
     };
 }
 
-const PACKAGES: [[(&str, &[u8]); 4]; 4] = [
-    package!("logistic", "model.onnx"),
-    package!("mlp", "model.onnx"),
-    package!("cnn", "model.onnx"),
-    // The same network as a module of PyTorch, whose weights a campaign can train.
-    package!("trainable", "model.pt"),
-];
+const PACKAGES: [[(&str, &[u8]); 4]; 3] = [package!("logistic"), package!("mlp"), package!("cnn")];
 
 /// Writes everything into a folder.
 pub(super) fn write(folder: &Path) -> Result<()> {

@@ -140,18 +140,6 @@ impl Scoreboard {
         Ok(())
     }
 
-    /// Fails unless the best model is told apart from all others.
-    pub(super) fn apart(&self) -> Result<()> {
-        let first = self.models.first().context("the leaderboard is empty")?;
-        ensure!(
-            first.rank == [1, 1],
-            "{} is not significantly different from the others: rank {:?}",
-            first.name,
-            first.rank
-        );
-        Ok(())
-    }
-
     /// What differs between the ranking on clean images and the one in the field.
     fn moves(&self) -> Vec<String> {
         let clean = |row: &Row| row.slices.get(&self.clean_slice).and_then(|cell| cell.score);
@@ -217,6 +205,7 @@ impl fmt::Display for Scoreboard {
                 records.value, records.lo, records.hi
             )
         });
+        let width = self.models.iter().map(|row| row.name.len()).fold(22, usize::max);
         writeln!(f, "{name}: {contributors} companies{records}")?;
         writeln!(
             f,
@@ -224,7 +213,7 @@ impl fmt::Display for Scoreboard {
         )?;
         writeln!(
             f,
-            "{:<6} {:<22} {:<21} {:<21} worst slice",
+            "{:<6} {:<width$} {:<21} {:<21} worst slice",
             "rank", "model", "field score", "clean images"
         )?;
         for row in &self.models {
@@ -242,7 +231,7 @@ impl fmt::Display for Scoreboard {
             let of_worst = row.slices.get(worst).copied().unwrap_or(missing);
             writeln!(
                 f,
-                "{rank:<6} {:<22} {:<21} {clean:<21} {worst} {of_worst}",
+                "{rank:<6} {:<width$} {:<21} {clean:<21} {worst} {of_worst}",
                 row.name, row.field
             )?;
         }

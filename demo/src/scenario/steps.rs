@@ -60,7 +60,7 @@ pub(super) fn run(run: &mut Run<'_>, seed: u64, training: bool) -> Result<Networ
             "logistic regression, MLP and CNN, trained on {} other images (fieldmark publish)",
             TRAINING.len()
         ),
-        |run| publish(run, &people, training),
+        |run| publish(run, &people),
     )?;
     run.phase(
         "datasets",
@@ -139,14 +139,9 @@ fn start(run: &Run<'_>, people: &People) -> Result<Nodes> {
     Ok(nodes)
 }
 
-fn publish(run: &Run<'_>, people: &People, training: bool) -> Result<()> {
+fn publish(run: &Run<'_>, people: &People) -> Result<()> {
     together(&RESEARCHERS, |(name, model)| {
-        let package = if training && *model == "cnn" {
-            "trainable"
-        } else {
-            model
-        };
-        let folder = run.folder.assets().join(package);
+        let folder = run.folder.assets().join(model);
         people.named(name)?.ask(&["publish", &folder.to_string_lossy()])
     })
     .map(|_| ())

@@ -418,7 +418,7 @@ fn gguf_goes_through_llama_quantize() -> Result<()> {
 fn torchscript_goes_through_onnx() -> Result<()> {
     let desk = Desk::new()?;
     let found = desk.compress(
-        "PROJECT/demo/assets/trainable --dataset digits.csv --method fp16 --keep-within 0.5 --out half",
+        "PROJECT/tests/fixtures/compress/digits --dataset digits.csv --method fp16 --keep-within 0.5 --out half",
     )?;
     assert!(says(&found, "notes", "an ONNX export"), "{found}");
     assert!(fs::read_to_string(desk.path("half/fieldmark.toml"))?.contains("runtime = \"onnx\""));

@@ -6,6 +6,7 @@ mod browser;
 mod entering;
 mod feedback;
 mod gguf_in_use;
+mod heads;
 mod health;
 mod hosts;
 mod invite_and_identity;

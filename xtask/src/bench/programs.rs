@@ -26,7 +26,7 @@ pub(super) const AGGREGATION: Program = Program { bench: "aggregation" };
 const PRIVATE: Program = Program { bench: "private" };
 /// Trusted mode beside `evaluate`.
 const TRUSTED: Program = Program { bench: "trusted" };
-/// Campaigns on the demo's digits.
+/// Heads trained on BANKING77.
 pub(super) const TRAINING: Program = Program { bench: "training" };
 /// Rankings and boards.
 pub(super) const RANKING: Program = Program { bench: "ranking" };

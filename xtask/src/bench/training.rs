@@ -1,60 +1,107 @@
-//! `bench training`: the digits and the CNN of the demo for the bench program of the node's package, then the demo's own
-//! campaign with real processes.
+//! `bench training`: prepares MiniLM and BANKING77 for the bench program of the node's package, then times the demo's campaign
+//! with real processes.
 
 use std::fs;
+use std::path::{self, Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::time::Instant;
 
-use anyhow::{Context as _, Result};
-use fieldmark_tests::{Digits, Programs, packages};
-use serde_json::Value;
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
 
 use super::{Line, programs};
-use crate::cache::Cache;
 use crate::workspace::Workspace;
 use crate::{demo, process};
 
-/// Rows of the digits that the CNN is trained on, as in the demo, and those that companies hold.
-const ROWS: &str = "0..560";
-const FIELD: std::ops::Range<usize> = 560..1760;
-/// Seconds that so many rounds with five companies may take.
-const ROUNDS_GOAL: f64 = 60.0;
-const ROUNDS: f64 = 30.0;
+/// The training split of BANKING77, from the workspace's root.
+const BANKING77: &str = "../shared/data/banking77/train.csv";
+/// all-MiniLM-L6-v2 as ONNX, which runs without PyTorch.
+const BACKBONE: &str = "hf:Xenova/all-MiniLM-L6-v2";
+/// The pooling of sentence-transformers/all-MiniLM-L6-v2, which the ONNX repository omits.
+const POOLING: [(&str, &str); 3] = [
+    (
+        "modules.json",
+        r#"[{"type": "sentence_transformers.models.Pooling", "path": "1_Pooling"},
+            {"type": "sentence_transformers.models.Normalize", "path": "2_Normalize"}]"#,
+    ),
+    ("1_Pooling/config.json", r#"{"pooling_mode_mean_tokens": true}"#),
+    ("sentence_bert_config.json", r#"{"max_seq_length": 256}"#),
+];
+/// The goal for all of `fieldmark demo --training`.
+const DEMO_SECONDS_GOAL: f64 = 60.0;
 
-pub(super) fn run(workspace: &Workspace, options: &programs::Options) -> Result<ExitCode> {
-    let binaries = workspace.build_programs(&[&demo::PROGRAMS[..], &["fieldmark-train"]].concat())?;
-    let program = binaries.path("fieldmark")?;
-    let folder = program.parent().context("the programs have no folder")?;
-    let cache = Cache::locate()?;
-    let digits = cache.root().join("data/digits.csv.gz");
-    let trained = packages(&Programs::in_folder(folder)?, cache.root(), &digits, ROWS)?;
-    let images = tempfile::tempdir()?;
-    let data = images.path().join("field.csv");
-    for hand in Digits::read(&digits)?.deal(FIELD, 1, FIELD.len(), 1)? {
-        hand.write(&data)?;
+/// The options of `bench training`.
+#[derive(Debug, Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    program: programs::Options,
+    /// CSV file with the columns `text` and `category` [default: ../shared/data/banking77/train.csv]
+    #[arg(long, value_name = "FILE")]
+    train: Option<PathBuf>,
+    /// Also score the joint heads on this CSV file, which has the same columns
+    #[arg(long, value_name = "FILE")]
+    test: Option<PathBuf>,
+}
+
+pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
+    let default = workspace.root().join(BANKING77);
+    let train = options.train.as_ref().unwrap_or(&default);
+    let mut paths = Vec::new();
+    for (flag, file) in [("--train", Some(train)), ("--test", options.test.as_ref())] {
+        let Some(file) = file else { continue };
+        ensure!(
+            file.is_file(),
+            "{} not found; pass a split of BANKING77 (github.com/PolyAI-LDN/task-specific-datasets) with {flag}",
+            file.display()
+        );
+        paths.push((flag, path::absolute(file)?));
     }
-    let own = ["--package".to_owned(), trained.of("cnn").display().to_string()];
-    let own = own
-        .into_iter()
-        .chain(["--data".to_owned(), data.display().to_string()]);
+    let binaries = workspace.build_programs(&demo::PROGRAMS)?;
+    let (program, scratch) = (binaries.path("fieldmark")?, tempfile::tempdir()?);
+    paths.push(("--package", import_backbone(program, scratch.path())?));
+    paths.push(("--program", program.to_owned()));
+    let own = paths
+        .iter()
+        .flat_map(|(flag, path)| [(*flag).to_owned(), path.display().to_string()]);
     let measured = programs::Options {
-        json: options.json,
-        arguments: own.chain(options.arguments.iter().cloned()).collect(),
+        json: options.program.json,
+        arguments: own.chain(options.program.arguments.iter().cloned()).collect(),
     };
     let done = programs::run(workspace, &programs::TRAINING, &measured)?;
-    let played = images.path().join("demo");
+
     let mut command = Command::new(program);
     command
-        .args(["demo", "--exit", "--training", "--keep"])
-        .arg(&played)
-        .current_dir(workspace.root());
-    let seconds = process::capture(&mut command).and_then(|_| {
-        let figures: Value = serde_json::from_slice(&fs::read(played.join("training.json"))?)?;
-        let figure = |name: &str| figures.get(name).and_then(Value::as_f64);
-        let (rounds, seconds) = figure("rounds")
-            .zip(figure("seconds"))
-            .context("the demo reported no rounds")?;
-        Ok(seconds / rounds * ROUNDS)
-    });
-    Line::new("training/rounds", "s", ROUNDS_GOAL, seconds).print(options.json)?;
-    Ok(done)
+        .args(demo::COMMAND)
+        .arg(scratch.path().join("demo"))
+        .arg("--training");
+    let started = Instant::now();
+    let seconds = process::capture(&mut command).map(|_| started.elapsed().as_secs_f64());
+    let line = Line::new("training/demo", "s", DEMO_SECONDS_GOAL, seconds);
+    line.print(options.program.json)?;
+    Ok(if line.error.is_some() {
+        ExitCode::FAILURE
+    } else {
+        done
+    })
+}
+
+/// Downloads the backbone, and returns a package that outputs one vector per text.
+fn import_backbone(program: &Path, scratch: &Path) -> Result<PathBuf> {
+    let [download, pooled, package] = ["download", "pooled", "minilm"].map(|name| scratch.join(name));
+    let import = |from: &Path, into: &Path| {
+        let mut command = Command::new(program);
+        command.args(["import", "--from"]).arg(from).arg(into);
+        process::capture(command.env("FIELDMARK_DATA", scratch.join("data")))
+    };
+    import(Path::new(BACKBONE), &download)?;
+    fs::create_dir_all(pooled.join("1_Pooling"))?;
+    for file in ["model.onnx", "tokenizer.json"] {
+        fs::copy(download.join(file), pooled.join(file))
+            .with_context(|| format!("{BACKBONE} has no {file}"))?;
+    }
+    for (file, content) in POOLING {
+        fs::write(pooled.join(file), content)?;
+    }
+    import(&pooled, &package)?;
+    Ok(package)
 }

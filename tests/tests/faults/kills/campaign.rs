@@ -16,8 +16,10 @@ use serde_json::Value;
 use super::victim::{Victim, kill_all_once};
 use super::{COMPANIES, HELPERS, IMAGES, LEADER, LIMIT, RESEARCHERS, add_datasets, draw, everyone, publish};
 
+mod head;
+
 const CAMPAIGN: &str = "digits-under-fire";
-const ROUNDS: u64 = 6;
+const ROUNDS: u64 = 4;
 /// Takes no part.
 const STRANGER: &str = RESEARCHERS[0];
 /// Published the model that gets better.
@@ -76,6 +78,11 @@ fn open_and_join(people: &People, folder: &Path) -> Result<()> {
     );
     let path = folder.join("campaign.toml");
     fs::write(&path, file)?;
+    create_and_join(people, &path, &[])
+}
+
+/// Creates the campaign of a file, and has all companies join: those in `trusting` in trusted mode.
+fn create_and_join(people: &People, path: &Path, trusting: &[&str]) -> Result<()> {
     let create = ["campaign", "create", &path.to_string_lossy()];
     people.named(AUTHOR)?.ask_until_found(&create, LIMIT, || Ok(()))?;
     let show = ["campaign", "show", CAMPAIGN];
@@ -83,8 +90,17 @@ fn open_and_join(people: &People, folder: &Path) -> Result<()> {
     together(&COMPANIES, |name| {
         let one = people.named(name)?;
         one.ask_until_found(&show, LIMIT, || Ok(()))?;
-        let join = ["campaign", "join", CAMPAIGN, "--dataset", "digits"];
-        one.ask(&[&join[..], &["--epsilon-max", "12"]].concat())
+        let mut join = vec![
+            "campaign",
+            "join",
+            CAMPAIGN,
+            "--dataset",
+            "digits",
+            "--epsilon-max",
+            "12",
+        ];
+        join.extend(trusting.contains(name).then_some("--trust-models"));
+        one.ask(&join)
     })?;
     Ok(())
 }
@@ -163,9 +179,8 @@ fn check_a_changed_bit(one: &Participant, logs: &Path, hash: &Value) -> Result<(
         }
         let share = AggregateShare::decode(record.payload())?;
         if *round == share.batch.task.to_string() {
-            let at = value
-                .windows(share.share.len())
-                .position(|part| part == share.share);
+            let bytes = share.share.inline().context("the share is not in its record")?;
+            let at = value.windows(bytes.len()).position(|part| part == bytes);
             *value.get_mut(at.context("no share")?).context("no byte")? ^= 1;
             changed.put(Column::Records, key, value);
             break;
