@@ -1,15 +1,15 @@
-//! A campaign rehearsed on its author's own data, with the code and the noise of the real one: settings that are tried out on
-//! the data of others would cost budget each time.
+//! Rehearses a TorchScript campaign on its author's own data, with the code and the noise of the real one: trying settings on the
+//! data of others would cost privacy budget each time. Heads are rehearsed in `fieldmark_fl::head::plan`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use fieldmark_fl::gradient::{GradientSum, Shape};
+use fieldmark_fl::gradient::{GradientSum, LENGTH_MAX, Shape};
 use fieldmark_fl::noise::{DiscreteGaussian, Ratio};
 use fieldmark_fl::privacy::{Delta, Epsilon, calibrate};
 use fieldmark_fl::training::{Recipe, Training};
-use fieldmark_node_core::campaigns::norm_max;
+use fieldmark_node_core::campaigns::{grid, norm_max};
 use fieldmark_node_core::compute::gradient_shape;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{Source, Target};
@@ -30,7 +30,9 @@ const RECORDS_MIN: usize = 20;
 /// How far one mean gradient as long as the clip norm moves the weights, as it is tried.
 const STRIDES: [f64; 4] = [0.25, 0.5, 1.0, 2.0];
 /// Rounds of a rehearsal.
-const ROUNDS: u32 = 30;
+pub const ROUNDS: u32 = 30;
+/// Rounds that [`Lab::tuned`] runs over all the settings that it tries.
+pub const TUNING_ROUNDS: u64 = STRIDES.len() as u64 * ROUNDS as u64;
 
 /// What is rehearsed.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -106,6 +108,25 @@ fn storage(error: impl std::fmt::Display) -> CommandError {
     CommandError::new("storage", error.to_string())
 }
 
+/// The names and values of the parameters in one part of a TorchScript file. It does not run the model.
+///
+/// # Errors
+/// The file has no such part, or the part has more parameters than a campaign can train.
+pub fn trainable(model: &Path, part: &str) -> Result<(Vec<String>, Vec<f32>), CommandError> {
+    let mut file = fs::File::open(model).map_err(storage)?;
+    let names = parameters(&mut file, part).map_err(invalid)?;
+    let places = Weights::find(&mut file, &names).map_err(invalid)?;
+    if places.len() > LENGTH_MAX as usize {
+        return Err(invalid(format!(
+            "'{part}' has {} parameters, but a campaign trains at most {LENGTH_MAX}; choose a smaller part, or plan without \
+             --train to train a head on the model's features",
+            places.len()
+        )));
+    }
+    let values = places.read(&mut file).map_err(invalid)?;
+    Ok((names, values))
+}
+
 impl Lab {
     /// Starts the release, and makes its inputs of the records.
     ///
@@ -126,10 +147,7 @@ impl Lab {
             records_max,
             processes,
         } = rehearsed;
-        let mut file = fs::File::open(&spec.artifact).map_err(storage)?;
-        let names = parameters(&mut file, part).map_err(invalid)?;
-        let places = Weights::find(&mut file, &names).map_err(invalid)?;
-        let base = places.read(&mut file).map_err(invalid)?;
+        let (names, base) = trainable(&spec.artifact, part)?;
         let trained = Trained {
             parameters: &names,
             loss,
@@ -219,16 +237,16 @@ impl Lab {
         Ok(one_digit(short.max(1e-3)))
     }
 
-    /// The weights that a campaign comes to.
+    /// The weights that a campaign results in. `on_round` is called after each round.
     ///
     /// # Errors
     /// The process does not start again, or the plan fits no campaign.
-    pub async fn train(&self, plan: &Plan) -> Result<Vec<f32>, CommandError> {
+    pub async fn train(&self, plan: &Plan, on_round: &dyn Fn()) -> Result<Vec<f32>, CommandError> {
         let length = u32::try_from(self.base.len()).unwrap_or(u32::MAX);
-        let shape = gradient_shape(length, norm_max(plan.records)).ok_or_else(|| {
+        let steps = grid(length);
+        let shape = gradient_shape(length, norm_max(plan.records, steps), steps).ok_or_else(|| {
             invalid(format!(
-                "there are {length} trainable parameters, but a report supports 1 to {}",
-                fieldmark_fl::gradient::LENGTH_MAX
+                "there are {length} trainable parameters, but a report supports 1 to {LENGTH_MAX}"
             ))
         })?;
         let noise = plan
@@ -240,6 +258,7 @@ impl Lab {
             learning_rate: plan.learning_rate,
             records: plan.training_records(),
             rounds: plan.rounds,
+            steps,
         };
         let mut training = Training::new(recipe, &self.base);
         let mut rng = ChaCha20Rng::seed_from_u64(plan.seed);
@@ -254,6 +273,7 @@ impl Lab {
                 }
             }
             training.step(&released);
+            on_round();
         }
         Ok(training.result())
     }
@@ -364,7 +384,7 @@ impl Lab {
     ///
     /// # Errors
     /// As [`Self::train`] and [`Self::score`].
-    pub async fn tuned(&self, plan: &Plan) -> Result<(Plan, f64), CommandError> {
+    pub async fn tuned(&self, plan: &Plan, on_round: &dyn Fn()) -> Result<(Plan, f64), CommandError> {
         let mut best: Option<(Plan, f64)> = None;
         for stride in STRIDES {
             let tried = Plan {
@@ -372,7 +392,7 @@ impl Lab {
                 learning_rate: one_digit(stride / plan.clip),
                 ..*plan
             };
-            let score = self.score(&self.train(&tried).await?).await?;
+            let score = self.score(&self.train(&tried, on_round).await?).await?;
             if best.is_none_or(|(_, before)| self.is_better(score, before)) {
                 best = Some((tried, score));
             }

@@ -21,6 +21,7 @@ def _release(release: Row) -> Row:
         "summary": release["summary"],
         "release": release["id"],
         **{name: release.get(name) for name in ("task", "runtime", "size_bytes", "access", "withdrawn")},
+        "worse_than_parent": "worse_than_parent" in release,
     }
 
 

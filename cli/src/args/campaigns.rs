@@ -1,4 +1,4 @@
-//! `fieldmark campaign …`: a model that gets better on data which stays where it is.
+//! `fieldmark campaign …`: federated training on data that stays with its owners.
 
 use std::path::PathBuf;
 
@@ -16,27 +16,48 @@ pub(crate) struct Campaign {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CampaignAction {
-    /// Simulate a campaign on your own data to estimate results and settings for each ε
+    /// Prepare a campaign, and forecast its result for each ε
     ///
-    /// Needs no node.
+    /// Builds a head on the model's frozen features from your own rows or from the class names, and rehearses the campaign with
+    /// its noise. With --out, writes the campaign file and the base package beside it. The head is computed from your rows without
+    /// privacy and becomes public, so use rows that are fit to publish. Needs no node.
     #[command(
-        after_help = "Example:\n  fieldmark campaign plan digits-cnn --dataset lab.csv --train head --companies 5 --records 240 \\\n    --epsilon 1,2,4,8 --out digits-on-tills.toml"
+        after_help = "Examples:\n  fieldmark campaign plan hf:sentence-transformers/all-MiniLM-L6-v2 --dataset public-sample.csv \\\n    \
+                      --companies 5 --records 2000 --out campaign.toml\n  \
+                      fieldmark campaign plan ./minilm --classes-file intents.txt --companies 5 --records 2000 \\\n    \
+                      --epsilon 4 --committee lab,north,south --open --out bank-intents.toml\n  \
+                      fieldmark campaign plan digits-cnn --dataset lab.csv --train head --companies 5 --records 240 \\\n    \
+                      --epsilon 1,2,4,8 --out digits-on-tills.toml"
     )]
     Plan(Box<Plan>),
     /// Create and sign a campaign, and open it for companies to join
+    ///
+    /// If the file's `model` is the path of a package, relative to the file, the package is published first.
     #[command(after_help = "Example:\n  fieldmark campaign create digits-on-tills.toml")]
     Create(Create),
     /// List campaigns
     #[command(after_help = "Example:\n  fieldmark campaign list")]
     List,
     /// Show a campaign's rounds, their privacy cost, and this node's charges
-    #[command(after_help = "Example:\n  fieldmark campaign show digits-on-tills")]
-    Show(Reference),
+    #[command(
+        after_help = "Examples:\n  fieldmark campaign show digits-on-tills\n  fieldmark campaign show digits-on-tills --wait"
+    )]
+    Show(Show),
     /// Contribute a dataset to every round, within its privacy budget
     #[command(
-        after_help = "Example:\n  fieldmark campaign join digits-on-tills --dataset ward-7 --epsilon-max 5"
+        after_help = "Examples:\n  fieldmark campaign join bank-intents --dataset tickets --epsilon-max 6\n  \
+                      fieldmark campaign join bank-intents --dataset tickets --epsilon-max 6 --trust-models"
     )]
-    Join(Join),
+    Join(Box<Join>),
+    /// Adapt a campaign's result to your own data, and measure the gain
+    ///
+    /// Compares the base, training alone, the joint model and the refitted model on your held-out records. Nothing leaves this
+    /// machine, and no privacy budget is spent. The refitted model is not private.
+    #[command(
+        after_help = "Examples:\n  fieldmark campaign refit bank-intents --dataset tickets\n  \
+                      fieldmark campaign refit bank-intents --dataset tickets --out ./our-intents"
+    )]
+    Refit(Box<Refit>),
     /// Leave a campaign; reports already submitted are kept
     #[command(after_help = "Example:\n  fieldmark campaign leave digits-on-tills")]
     Leave(Reference),
@@ -60,10 +81,22 @@ pub(crate) struct Reference {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct Show {
+    #[command(flatten)]
+    pub(crate) campaign: Reference,
+    /// Show progress until the campaign is finished or stopped
+    #[arg(long)]
+    pub(crate) wait: bool,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct Create {
     /// Campaign specification (TOML)
     #[arg(value_name = "FILE.toml")]
     pub(crate) file: PathBuf,
+    /// Confirm that the licence allows you to redistribute the base model, as with `publish`
+    #[arg(long)]
+    pub(crate) confirm_redistribution: bool,
 }
 
 #[derive(Debug, Args)]
@@ -76,6 +109,29 @@ pub(crate) struct Join {
     /// Maximum ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison
     #[arg(long, value_name = "EPSILON", value_parser = text::finite)]
     pub(crate) epsilon_max: f64,
+    /// Compute the features now, with a GPU and batches (campaigns that train a head)
+    ///
+    /// The privacy guarantee then assumes that the model computes each record's features from that record alone, and does not
+    /// signal through its timing or failures. By default, the node computes them in round 1, with a process and a fixed time for
+    /// every record, which holds against hostile models.
+    #[arg(long)]
+    pub(crate) trust_models: bool,
+    #[command(flatten)]
+    pub(crate) runner: RunnerArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Refit {
+    #[command(flatten)]
+    pub(crate) campaign: Reference,
+    /// Registered dataset to refit on; one record in five is held out for the comparison
+    #[arg(long, value_name = "NAME")]
+    pub(crate) dataset: String,
+    /// Package directory to create [default: CAMPAIGN-refitted]
+    #[arg(long, value_name = "DIR")]
+    pub(crate) out: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) runner: RunnerArgs,
 }
 
 #[derive(Debug, Args)]
@@ -89,41 +145,99 @@ pub(crate) struct Stop {
 
 #[derive(Debug, Args)]
 pub(crate) struct Plan {
-    /// Release, hf:OWNER/NAME, or path to a package directory such as ./digits
+    /// Release, hf:OWNER/NAME, package directory or model file
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,
-    /// Labelled data similar to the companies' data: CSV, Parquet, NPZ or an image directory
-    #[arg(long, value_name = "PATH")]
-    pub(crate) dataset: PathBuf,
-    /// Part of the model to train (at most 1,900 parameters)
-    #[arg(long, value_name = "PART")]
-    pub(crate) train: String,
+    /// Public rows similar to the companies' data, labelled or not
+    ///
+    /// A CSV, Excel, Parquet or NPZ file, or an image directory. A forecast needs labels, and so does --train.
+    #[arg(long, value_name = "PATH", required_unless_present_any = ["classes", "classes_file"])]
+    pub(crate) dataset: Option<PathBuf>,
+    /// Class names [default: the labels of --dataset]
+    ///
+    /// A text model embeds the names, with underscores and hyphens read as spaces, so a plan needs no rows.
+    #[arg(long, value_name = "A,B,…", value_delimiter = ',', conflicts_with_all = ["classes_file", "train"])]
+    pub(crate) classes: Vec<String>,
+    /// File with one class name per line
+    #[arg(long, value_name = "FILE", conflicts_with = "train", hide_short_help = true)]
+    pub(crate) classes_file: Option<PathBuf>,
+    /// Train this part of a TorchScript model instead of a head
+    ///
+    /// The part is selected by its PyTorch name, and can have up to 10,000 parameters.
+    #[arg(long, value_name = "PART", requires = "dataset")]
+    pub(crate) train: Option<String>,
     /// Expected number of companies
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=100_000))]
     pub(crate) companies: u32,
     /// Source records per company
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) records: u32,
-    /// Values of ε to simulate, each the total over all rounds
+    /// Values of ε to simulate, each over all rounds
     #[arg(long, value_name = "EPSILON,…", value_delimiter = ',', default_value = "1,2,4,8", value_parser = text::finite)]
     pub(crate) epsilon: Vec<f64>,
     /// δ (delta) for each ε
     #[arg(long, default_value_t = 1e-6, value_parser = text::finite, hide_short_help = true)]
     pub(crate) delta: f64,
-    /// Number of aggregators on the committee; each adds its own noise
+    /// Number of aggregators; each adds its own noise [default: the size of --committee, or 3]
     #[arg(
         long,
         value_name = "N",
-        default_value_t = 3,
         value_parser = clap::value_parser!(u8).range(2..=5),
+        conflicts_with = "committee",
         hide_short_help = true
     )]
-    pub(crate) aggregators: u8,
-    /// Write the chosen settings to a new campaign file
+    pub(crate) aggregators: Option<u8>,
+    /// Number of features that the head reads [default: chosen by rehearsal]
+    #[arg(
+        long,
+        value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..),
+        conflicts_with = "train",
+        hide_short_help = true
+    )]
+    pub(crate) dimension: Option<u32>,
+    /// Range of the target with --target value, such as 0..100 [default: that of the rows, rounded outwards]
+    #[arg(
+        long,
+        value_name = "LOW..HIGH",
+        allow_hyphen_values = true,
+        value_parser = target_range,
+        hide_short_help = true
+    )]
+    pub(crate) target_range: Option<[f64; 2]>,
+    /// Name of the campaign and of its base model [default: from --out, or else from --dataset]
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
+    pub(crate) name: Option<String>,
+    /// 2 to 5 aggregators by name or identity, leader first [default: left to fill in]
+    #[arg(long, value_name = "A,B,…", value_delimiter = ',', hide_short_help = true)]
+    pub(crate) committee: Vec<String>,
+    /// Companies that may join, by name or identity [default: left to fill in]
+    #[arg(long, value_name = "A,B,…", value_delimiter = ',', hide_short_help = true)]
+    pub(crate) eligible: Vec<String>,
+    /// Let anyone join; hostile participants can then spoil the result
+    #[arg(long, conflicts_with = "eligible", hide_short_help = true)]
+    pub(crate) open: bool,
+    /// Write a new campaign file, and the base package beside it
     #[arg(long, value_name = "FILE.toml")]
     pub(crate) out: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) reading: Reading,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
+}
+
+impl Plan {
+    /// The number of aggregators that add noise.
+    pub(crate) fn aggregators(&self) -> u8 {
+        let named = u8::try_from(self.committee.len()).ok().filter(|count| *count > 0);
+        self.aggregators.or(named).unwrap_or(3)
+    }
+}
+
+fn target_range(text: &str) -> Result<[f64; 2], String> {
+    let ends = text.split_once("..").and_then(|(low, high)| {
+        let (low, high) = (text::finite(low).ok()?, text::finite(high).ok()?);
+        (low < high).then_some([low, high])
+    });
+    ends.ok_or_else(|| "expected LOW..HIGH, such as 0..100".to_owned())
 }

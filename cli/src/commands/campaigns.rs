@@ -1,255 +1,45 @@
-//! `campaign`: create, list, show, join, leave, stop, verify; `plan` is in `campaigns/plan.rs`.
+//! `campaign`: dispatches the subcommands, and implements `leave`, `stop` and `verify`.
 
+mod create;
+mod join;
+mod metric;
 mod plan;
+mod refit;
+mod show;
+mod size;
 
-use std::path::Path;
-
+use anyhow::Context as _;
 use fieldmark_api::campaigns::{
-    CampaignDetail, CampaignSpec, CampaignStep, CampaignSummary, Campaigns, JoinCampaign, LeftCampaign,
-    NamedRelease, Participant, StopCampaign, StoppedCampaign, VerifiedCampaign,
+    CampaignDetail, LeftCampaign, StopCampaign, StoppedCampaign, VerifiedCampaign,
 };
+use fieldmark_api::datasets::{Dataset, Datasets};
+use fieldmark_protocol::campaign::Campaign as Signed;
 use serde_json::json;
 
+use super::releases;
 use crate::args::Global;
-use crate::args::campaigns::{Campaign, CampaignAction, Join, Stop};
+use crate::args::campaigns::{Campaign, CampaignAction, Stop};
 use crate::client::{Client, encoded};
-use crate::commands::spec_files::Written;
+use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
+
+/// Most names that a message lists.
+const LISTED_MAX: usize = 8;
 
 /// `campaign`
 pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         CampaignAction::Plan(args) => plan::plan(global, args, out),
-        CampaignAction::Create(args) => create(global, &args.file, out),
-        CampaignAction::List => list(global, out),
-        CampaignAction::Show(args) => show(global, &args.reference, out),
-        CampaignAction::Join(args) => join(global, args, out),
+        CampaignAction::Create(args) => create::create(global, args, out),
+        CampaignAction::List => show::list(global, out),
+        CampaignAction::Show(args) => show::show(global, args, out),
+        CampaignAction::Join(args) => join::join(global, args, out),
+        CampaignAction::Refit(args) => refit::refit(global, args, out),
         CampaignAction::Leave(args) => leave(global, &args.reference, out),
         CampaignAction::Stop(args) => stop(global, args, out),
         CampaignAction::Verify(args) => verify(global, &args.reference, out),
     }
-}
-
-fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Result<()> {
-    let file = Written::<CampaignSpec>::read(path)?;
-    let created = file.sign::<CampaignDetail>(global, "campaigns")?;
-    let campaign = file.spec();
-    out.result(&created, || {
-        format!(
-            "created campaign '{}'; the first round opens when {} companies have joined, or with at least {} companies \
-             {}\n\n{}",
-            campaign.name,
-            created.summary.participants_expected,
-            created.summary.min_batch,
-            text::when(created.summary.gathers_until_ms),
-            summary(&created)
-        )
-    })?;
-    out.note(&format!(
-        "Companies join with `fieldmark campaign join {} --dataset NAME --epsilon-max {:.1}`.",
-        campaign.name,
-        ceiling(created.summary.epsilon_total)
-    ));
-    Ok(())
-}
-
-fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
-    let is_empty = |found: &Campaigns| found.campaigns.is_empty();
-    let client = Client::connect(global)?;
-    let found = client.get_patiently("campaigns", is_empty)?;
-    out.result(&found, || {
-        if found.campaigns.is_empty() {
-            return "no campaigns found".to_owned();
-        }
-        let row = |c: &CampaignSummary| {
-            vec![
-                c.name.clone(),
-                c.stage.clone(),
-                text::named(c.author_name.as_deref(), &c.author),
-                c.base
-                    .as_ref()
-                    .and_then(|base| base.name.clone())
-                    .unwrap_or_default(),
-                format!("{} of {}", c.released, c.rounds),
-                c.participants.len().to_string(),
-                format!("{:.2}", ceiling(c.epsilon_total)),
-                c.id.short(),
-            ]
-        };
-        let rows: Vec<Vec<String>> = found.campaigns.iter().map(row).collect();
-        let header = [
-            "campaign",
-            "stage",
-            "author",
-            "base model",
-            "rounds",
-            "companies",
-            "ε",
-            "id",
-        ];
-        text::table(&header, &rows)
-    })?;
-    super::publishers::note_namesakes(&client, found.campaigns.iter().map(|row| row.author), out);
-    Ok(())
-}
-
-/// A number rounded up to a hundredth, so that it is enough.
-fn ceiling(number: f64) -> f64 {
-    (number * 100.0).ceil() / 100.0
-}
-
-fn show(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
-    let path = format!("campaigns/{}", encoded(reference));
-    let found = Client::connect(global)?.get::<CampaignDetail>(&path)?;
-    out.result(&found, || {
-        let steps = found.summary.steps.iter();
-        let rows: Vec<Vec<String>> = steps.map(|step| row(&found, step)).collect();
-        let header = [
-            "round",
-            "aggregation phase",
-            "reports",
-            "step norm",
-            "noise norm",
-            "your charge",
-        ];
-        let steps = if rows.is_empty() {
-            String::new()
-        } else {
-            format!("\n\n{}", text::table(&header, &rows))
-        };
-        format!("{}{steps}", summary(&found))
-    })
-}
-
-fn row(campaign: &CampaignDetail, step: &CampaignStep) -> Vec<String> {
-    let length = |length: Option<f64>| length.map_or_else(String::new, |length| format!("{length:.3}"));
-    let charges = campaign.own.iter().flat_map(|own| &own.charges);
-    let charge = charges.into_iter().find(|charge| charge.task == step.task);
-    let charged = charge.map_or_else(String::new, |charge| {
-        let given_back = if charge.refunded { ", refunded" } else { "" };
-        format!("ρ = {:.5}{given_back}", charge.rho)
-    });
-    vec![
-        step.round
-            .map_or_else(|| "comparison".to_owned(), |round| round.to_string()),
-        step.phase.clone(),
-        step.contributors.to_string(),
-        length(step.length),
-        length(step.noise),
-        charged,
-    ]
-}
-
-fn summary(campaign: &CampaignDetail) -> String {
-    text::fields(&[course(&campaign.summary), terms(campaign)].concat())
-}
-
-/// What is trained, how far it is, and what came of it.
-fn course(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
-    let release = |release: &Option<NamedRelease>| match release {
-        Some(NamedRelease {
-            release,
-            name: Some(name),
-        }) => format!("{name} ({})", release.short()),
-        Some(unnamed) => unnamed.release.to_string(),
-        None => String::new(),
-    };
-    let steps = format!(
-        "{}, clip norm {}, learning rate {}, averaged over {} records",
-        campaign.loss,
-        text::decimal(campaign.clip),
-        text::decimal(campaign.learning_rate),
-        campaign.records
-    );
-    let parameters = text::joined(&campaign.parameters);
-    let author = campaign.author_name.as_deref().unwrap_or_default();
-    let stopped = campaign.stopped.as_deref().unwrap_or_default();
-    vec![
-        ("campaign", campaign.name.clone()),
-        ("id", campaign.id.to_string()),
-        ("author", format!("{} {author}", campaign.author)),
-        ("about", campaign.about.clone()),
-        ("stage", format!("{} {stopped}", campaign.stage)),
-        ("base model", release(&campaign.base)),
-        ("result", release(&campaign.result)),
-        (
-            "trains",
-            format!("{parameters} ({} parameters)", campaign.numbers),
-        ),
-        ("training", steps),
-        ("slices", text::joined(&campaign.slices)),
-        (
-            "rounds",
-            format!("{} of {} released", campaign.released, campaign.rounds),
-        ),
-    ]
-}
-
-/// What it costs a record, and who has a part in it.
-fn terms(campaign: &CampaignDetail) -> Vec<(&'static str, String)> {
-    let (own, campaign) = (&campaign.own, &campaign.summary);
-    let names = |all: &[Participant]| {
-        let names: Vec<String> = all
-            .iter()
-            .map(|one| text::named(one.name.as_deref(), &one.identity))
-            .collect();
-        names.join(", ")
-    };
-    let privacy = format!(
-        "ε = {} for all rounds and {} for the comparison, {:.2} in total, at δ = {} per source record",
-        text::decimal(campaign.epsilon),
-        text::decimal(campaign.epsilon_comparison),
-        ceiling(campaign.epsilon_total),
-        text::decimal(campaign.delta)
-    );
-    let companies = format!(
-        "{} of {} expected, {} needed: {}",
-        campaign.participants.len(),
-        campaign.participants_expected,
-        campaign.min_batch,
-        names(&campaign.participants)
-    );
-    let rehearsed = campaign.rehearsed.map(|[before, after]| {
-        let (before, after) = (text::decimal(before), text::decimal(after));
-        format!("{before} before, {after} after, on the author's own data")
-    });
-    let own = own.as_ref().map(|own| {
-        format!(
-            "dataset '{}': ε = {:.3} spent, limit {}",
-            own.dataset,
-            own.epsilon_spent,
-            text::decimal(own.epsilon_max)
-        )
-    });
-    let comparison = campaign.comparison.map(|id| id.to_string());
-    vec![
-        ("privacy", privacy),
-        ("released", format!("ε = {:.3} so far", campaign.epsilon_released)),
-        ("companies", companies),
-        ("committee", names(&campaign.committee)),
-        ("comparison", comparison.unwrap_or_default()),
-        ("rehearsal", rehearsed.unwrap_or_default()),
-        ("your data", own.unwrap_or_default()),
-    ]
-}
-
-fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
-    let path = format!("campaigns/{}/join", encoded(&args.campaign.reference));
-    let body = JoinCampaign {
-        dataset: args.dataset.clone(),
-        epsilon_max: args.epsilon_max,
-    };
-    let joined = Client::connect(global)?.post::<CampaignDetail>(&path, &body)?;
-    out.result(&joined, || {
-        format!(
-            "dataset '{}' joined campaign '{}'; the node reports in every round automatically. Track progress with \
-             `fieldmark campaign show {}`",
-            args.dataset,
-            text::plain(&joined.summary.name),
-            args.campaign.reference
-        )
-    })
 }
 
 fn leave(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
@@ -277,7 +67,12 @@ fn stop(global: &Global, args: &Stop, out: &Output) -> anyhow::Result<()> {
 
 fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
     let path = format!("campaigns/{}/verify", encoded(reference));
-    let verified = Client::connect(global)?.post::<VerifiedCampaign>(&path, &json!({}))?;
+    let client = Client::connect(global)?;
+    let spinner = out.spinner("recomputing the result");
+    let verified = client.post::<VerifiedCampaign>(&path, &json!({}));
+    spinner.finish_and_clear();
+    let verified = verified?;
+    releases::tell_withdrawn(global, &verified.release.to_string(), out);
     out.result(&verified, || {
         format!(
             "verified: {} of release {} matches the result of campaign '{}'\n\n{}",
@@ -292,4 +87,58 @@ fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> 
             ])
         )
     })
+}
+
+fn find(client: &Client, reference: &str) -> anyhow::Result<CampaignDetail> {
+    let path = format!("campaigns/{}", encoded(reference));
+    Ok(client.get::<CampaignDetail>(&path)?.into_read())
+}
+
+/// The campaign as its author signed it.
+fn signed(detail: &CampaignDetail) -> anyhow::Result<Signed> {
+    let bytes = hex::decode(&detail.payload).ok();
+    let campaign = bytes.and_then(|bytes| Signed::decode(&bytes).ok());
+    campaign.context("the running node is older than this command; restart it")
+}
+
+fn registered(client: &Client, name: &str) -> anyhow::Result<Dataset> {
+    let datasets = client.get::<Datasets>("datasets")?.into_read().datasets;
+    let missing = || {
+        Failure::not_found(format!(
+            "dataset '{name}' not found; list datasets with `fieldmark data list`, or register one with `fieldmark data add`"
+        ))
+    };
+    let found = datasets.into_iter().find(|dataset| dataset.name == name);
+    Ok(found.ok_or_else(missing)?)
+}
+
+fn invalid(message: impl Into<String>) -> anyhow::Error {
+    Failure::new(Exit::Failed, "invalid", message).into()
+}
+
+fn refused(message: impl Into<String>) -> anyhow::Error {
+    Failure::new(Exit::Failed, "refused", message).into()
+}
+
+/// The first few names in quotes, and the number of the others.
+fn listed<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    let mut names = names.into_iter();
+    let quoted = |name: &String| format!("'{}'", text::plain(name));
+    let first: Vec<String> = names.by_ref().take(LISTED_MAX).map(quoted).collect();
+    match names.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lists_are_shortened() {
+        let names: Vec<String> = (0..10).map(|number| number.to_string()).collect();
+        assert_eq!(listed(&names[..2]), "'0', '1'");
+        assert!(listed(&names).ends_with("'6', '7' and 2 more"));
+    }
 }

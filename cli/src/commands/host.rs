@@ -151,6 +151,10 @@ impl Host for Command {
     }
 
     fn dataset(&self, name: &str) -> anyhow::Result<Option<Registered>> {
+        // No dataset has such a name, so there is no need to wait for a node.
+        if name.starts_with('/') {
+            return Ok(None);
+        }
         let known = Client::connect(&self.global)
             .ok()
             .and_then(|client| client.get::<Datasets>("datasets").ok());

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use fieldmark_api::releases::{Holder, Holders, Publish, Published, ReleasePreview};
 use fieldmark_package::Package;
-use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::release::Access;
+use fieldmark_protocol::{PublicKey, RecordId};
 use serde::Serialize;
 use serde_json::json;
 
@@ -29,6 +29,31 @@ struct Spread {
 
 /// `publish`
 pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<()> {
+    let (client, request, warnings) = prepare(global, args, out)?;
+    if args.dry_run {
+        return dry_run(&client, &request, &warnings, out);
+    }
+    let spread = sign(&client, &request, &warnings, out)?;
+    out.result(&json!(spread), || spread.headline())?;
+    out.note(&spread.describe());
+    Ok(())
+}
+
+/// Publishes a package for another command, and reports that in notes. An identical release is not published again.
+pub(super) fn as_dependency(global: &Global, args: &args::Publish, out: &Output) -> anyhow::Result<RecordId> {
+    let (client, request, warnings) = prepare(global, args, out)?;
+    let spread = sign(&client, &request, &warnings, out)?;
+    out.note(&spread.headline());
+    out.note(&spread.describe());
+    Ok(spread.published.release)
+}
+
+/// Checks the package and prints its warnings. Returns them with the request for the node.
+fn prepare(
+    global: &Global,
+    args: &args::Publish,
+    out: &Output,
+) -> anyhow::Result<(Client, Publish, Vec<String>)> {
     let source = args
         .dir
         .to_str()
@@ -57,37 +82,29 @@ pub(crate) fn publish(global: &Global, args: &args::Publish, out: &Output) -> an
         access: args.access,
         mirrors: (args.no_mirrors || !args.mirrors.is_empty()).then(|| args.mirrors.clone()),
     };
-    if args.dry_run {
-        return dry_run(&client, &request, &warnings, out);
-    }
+    Ok((client, request, warnings))
+}
+
+fn sign(client: &Client, request: &Publish, warnings: &[String], out: &Output) -> anyhow::Result<Spread> {
     if !warnings.is_empty() && out.is_watched() {
         wait_for_cancellation(out);
     }
     let spinner = out.spinner("checking, running and publishing the package");
     // A node of an earlier version would ignore `access` on the usual route, and publish the weights.
-    let route = match args.access.unwrap_or_default() {
+    let route = match request.access.unwrap_or_default() {
         Access::Public => "releases",
         Access::Request | Access::Feedback => "restricted-releases",
     };
-    let mut published = client.post::<Published>(route, &request)?.into_read();
+    let mut published = client.post::<Published>(route, request)?.into_read();
     spinner.set_message("checking which nodes have it");
     // The release stands, whoever answers.
     let holders = client.get::<Holders>(&format!("releases/{}/holders", published.release));
     spinner.finish_and_clear();
-    published.warnings = merged(&warnings, &published.warnings, out);
-    let spread = Spread {
+    published.warnings = merged(warnings, &published.warnings, out);
+    Ok(Spread {
         published,
         holders: holders.map(|found| found.into_read().holders).unwrap_or_default(),
-    };
-    out.result(&json!(spread), || {
-        let published = &spread.published;
-        format!(
-            "published {}@{} as release {}",
-            published.name, published.version, published.release
-        )
-    })?;
-    out.note(&spread.describe());
-    Ok(())
+    })
 }
 
 /// Why the node would refuse the package for lack of a flag. It is reported before the warnings and their delay.
@@ -162,6 +179,14 @@ fn dry_run(client: &Client, request: &Publish, warnings: &[String], out: &Output
 }
 
 impl Spread {
+    fn headline(&self) -> String {
+        let published = &self.published;
+        format!(
+            "published {}@{} as release {}",
+            published.name, published.version, published.release
+        )
+    }
+
     /// Where a release that was just published can be fetched from.
     fn describe(&self) -> String {
         let Published { access, mirrors, .. } = &self.published;

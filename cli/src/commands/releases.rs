@@ -23,7 +23,7 @@ use fieldmark_node_core::held;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_package::{Original, Package, PackageError, place};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::release::{Artifact, Release};
+use fieldmark_protocol::release::{Access, Artifact, Release};
 use fieldmark_store::{BlobHash, BlobStore};
 
 use crate::args::Global;
@@ -94,6 +94,12 @@ pub(crate) fn is_known(global: &Global, reference: &str) -> bool {
         return false;
     };
     find(&home, reference).map_or_else(|error| classify(&error).0 != Exit::NotFound, |_| true)
+}
+
+/// Whether only identities with a grant may download a release's weights.
+pub(crate) fn is_restricted(global: &Global, release: &RecordId) -> anyhow::Result<bool> {
+    let home = Home::open(&data_dir(global)?)?;
+    Ok(find(&home, &release.to_string())?.is_restricted)
 }
 
 /// The release that a model was published as: one of its name and version, with its weights.
@@ -216,6 +222,7 @@ struct Found {
     files: Vec<File>,
     /// Whether its download is complete.
     is_whole: bool,
+    is_restricted: bool,
     /// That it was withdrawn, and why.
     withdrawn: Option<String>,
     /// The warning that it is significantly worse than its parent.
@@ -258,6 +265,7 @@ fn asked(client: &Client, home: &Home, reference: &str) -> anyhow::Result<Found>
     Ok(Found {
         id: release.row.id,
         is_whole: release.row.whole,
+        is_restricted: release.row.access != Access::Public,
         allowed: read_policy(home.path()).allows(&Subject::row(&release.row, &home.identity.public())),
         files,
         withdrawn: reason.map(|reason| withdrawal(&title, reason)),
@@ -285,6 +293,7 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
     Ok(Found {
         id,
         is_whole: fieldmark_node_core::blobs::is_complete(&store, &id)?,
+        is_restricted: release.release.restriction.is_some(),
         allowed: home.policy_gate().check(&release),
         withdrawn: reason.map(|reason| withdrawal(&release.label(), reason)),
         worse: worse.map(|difference| worse_warning(&release.label(), difference)),

@@ -192,7 +192,7 @@ impl DatasetFile {
     /// The classes that the file names, in the order of their numbers.
     #[must_use]
     pub fn classes(&self) -> &[String] {
-        self.options.layout.as_ref().map_or(&[], |layout| &layout.classes)
+        self.options.declared_classes()
     }
 
     /// Where the dataset is.

@@ -149,6 +149,12 @@ impl ReadOptions {
         self
     }
 
+    /// The classes that the file names, in the order of their numbers; empty until the file has been opened.
+    #[must_use]
+    pub fn declared_classes(&self) -> &[String] {
+        self.layout.as_ref().map_or(&[], |layout| &layout.classes)
+    }
+
     /// These options without what notes of old releases imply: the file is looked at anew.
     #[must_use]
     pub fn fresh(mut self) -> Self {

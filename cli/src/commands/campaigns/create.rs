@@ -1,0 +1,152 @@
+//! `campaign create`: checks a campaign file, publishes its base package if it names one, and has the node sign the campaign.
+
+use std::path::{Component, Path, PathBuf};
+
+use fieldmark_api::campaigns::{CampaignDetail, CampaignPreview, CampaignSpec};
+use fieldmark_api::challenges::Mistake;
+use fieldmark_fl::gradient::INLINE_LENGTH_MAX;
+use fieldmark_node_core::spec_file::Spec as _;
+use fieldmark_package::Package;
+use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
+
+use super::{plan, show, size};
+use crate::args::campaigns::Create;
+use crate::args::{self, Global};
+use crate::commands::publish;
+use crate::commands::spec_files::Written;
+use crate::failure::Exit;
+use crate::output::{Output, causes};
+use crate::text;
+
+/// `campaign create`
+pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Result<()> {
+    let mut file = Written::<CampaignSpec>::read(&args.file)?;
+    if let Some(directory) = package_path(&args.file, &file.spec().model) {
+        // A release cannot be deleted, so everything is checked before it is published.
+        if let Err(mistake) = check_package(&directory, file.spec()) {
+            let mistakes = [file.spec().mistakes(), vec![mistake]].concat();
+            file.refused(&mistakes, Exit::NotFound)?;
+        }
+        file.sign::<CampaignPreview>(global, "campaign-previews")?;
+        let request = args::Publish {
+            dir: directory,
+            dry_run: false,
+            confirm_redistribution: args.confirm_redistribution,
+            allow_private_data: false,
+            access: None,
+            mirrors: Vec::new(),
+            no_mirrors: false,
+        };
+        file.spec_mut().model = publish::as_dependency(global, &request, out)?.to_string();
+    }
+    let created = file.sign::<CampaignDetail>(global, "campaigns")?;
+    let spec = file.spec();
+    if is_implicitly_open(spec) {
+        out.warning(
+            "anyone can join this campaign, and hostile participants can spoil its result; in the campaign file, restrict \
+             it with `eligible` or `endorsed_by`, or confirm with `open = true`",
+        );
+    }
+    out.result(&created, || {
+        format!(
+            "created campaign '{}'; the first round opens when {} companies have joined, or with at least {} companies \
+             {}\n\n{}",
+            spec.name,
+            created.summary.participants_expected,
+            created.summary.min_batch,
+            text::when(created.summary.gathers_until_ms),
+            show::summary(&created)
+        )
+    })?;
+    out.note(&format!(
+        "Companies join with `fieldmark campaign join {} --dataset NAME --epsilon-max {:.1}`.",
+        spec.name,
+        (created.summary.epsilon_total * 10.0).ceil() / 10.0
+    ));
+    Ok(())
+}
+
+fn is_implicitly_open(spec: &CampaignSpec) -> bool {
+    spec.eligible.is_none() && spec.endorsed_by.is_none() && !spec.open
+}
+
+/// The directory that `model` names, relative to the campaign file; `None` if it names a release. A bare name is always a release,
+/// and `a/b` is one unless a package is there.
+fn package_path(file: &Path, model: &str) -> Option<PathBuf> {
+    let directory = file.parent().unwrap_or(Path::new("")).join(model);
+    let is_path = match Path::new(model).components().next()? {
+        Component::Normal(_) => model.contains('/') && directory.join(MANIFEST_FILE).is_file(),
+        _ => true,
+    };
+    is_path.then_some(directory)
+}
+
+/// Checks that the campaign can train this package.
+fn check_package(directory: &Path, spec: &CampaignSpec) -> Result<(), Mistake> {
+    let about_model = |error: anyhow::Error| Mistake::new("model", causes(&error));
+    let package = Package::read(directory).map_err(|error| Mistake {
+        is_unknown: !directory.exists(),
+        ..about_model(error.into())
+    })?;
+    let (manifest, title) = (package.manifest(), package.title());
+    if manifest.model.version == spec.version {
+        let message = format!("the base is {title}; choose a different version for the result");
+        return Err(Mistake::new("version", message));
+    }
+    if !spec.train.is_empty() {
+        let checked = plan::check_trainable(&package, &spec.train);
+        let parameters = checked.map_err(|error| Mistake::new("train", causes(&error)))?;
+        if parameters > INLINE_LENGTH_MAX as usize && is_implicitly_open(spec) {
+            let message = "state who may join, with `eligible`, `endorsed_by` or `open = true`";
+            return Err(Mistake::new("eligible", message));
+        }
+        return Ok(());
+    }
+    if manifest.head.is_none() {
+        let message = format!(
+            "{title} has no head; add one with `fieldmark campaign plan`, or name a part of a TorchScript model with `train`"
+        );
+        return Err(Mistake::new("model", message));
+    }
+    let base = fieldmark_package::head::read(&directory.join(HEAD_FILE));
+    let linear = base.map_err(|error| about_model(error.into()))?.linear;
+    let bounds = spec.bounds.as_deref().unwrap_or_default();
+    size::check(linear.outputs(), linear.dimension(), spec.records, bounds).map_err(about_model)?;
+    let message = match (manifest.model.labels.is_empty(), spec.target_range) {
+        (true, None) => format!("{title} predicts a number; state the minimum and maximum of its target"),
+        (false, Some(_)) => format!("{title} predicts classes; remove this key"),
+        _ => return Ok(()),
+    };
+    Err(Mistake::new("target_range", message))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_model_is_a_path_relative_to_the_file_only_if_it_is_written_as_one() {
+        let root = tempfile::tempdir().unwrap();
+        let file = root.path().join("campaign.toml");
+        for package in ["tickets", "packages/tickets"] {
+            fs::create_dir_all(root.path().join(package)).unwrap();
+            fs::write(root.path().join(package).join(MANIFEST_FILE), "").unwrap();
+        }
+        for path in ["./tickets", "../missing", "packages/tickets", "/models/tickets"] {
+            assert_eq!(package_path(&file, path), Some(root.path().join(path)), "{path}");
+        }
+        for release in ["tickets", "tickets@1.0.0", "acme/tickets", ""] {
+            assert_eq!(package_path(&file, release), None, "{release}");
+        }
+        let beside = package_path(Path::new("campaign.toml"), "./tickets");
+        assert_eq!(beside, Some(PathBuf::from("./tickets")));
+    }
+
+    #[test]
+    fn a_missing_package_is_a_mistake_of_the_model_key() {
+        let mistake = check_package(Path::new("/nowhere/tickets"), &CampaignSpec::example()).unwrap_err();
+        assert_eq!((mistake.key.as_str(), mistake.is_unknown), ("model", true));
+    }
+}

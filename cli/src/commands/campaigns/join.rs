@@ -1,0 +1,197 @@
+//! `campaign join`: in isolated mode the node does all the work, and in trusted mode this command computes the features first.
+
+use anyhow::Context as _;
+use fieldmark_api::campaigns::{CampaignDetail, JoinCampaign};
+use fieldmark_api::challenges::Mode;
+use fieldmark_api::releases::ReleaseDetail;
+use fieldmark_node::features::{self, Features};
+use fieldmark_node::home::{Home, read_policy};
+use fieldmark_node_data::ReadOptions;
+use fieldmark_prediction::class_of;
+use serde_json::{Value, json};
+
+use super::{find, invalid, listed, registered, signed};
+use crate::answer::Answer;
+use crate::args::Global;
+use crate::args::campaigns::Join;
+use crate::client::{Client, data_dir};
+use crate::commands::host;
+use crate::failure::Failure;
+use crate::output::Output;
+use crate::text;
+
+/// A campaign that is about to be joined.
+struct Joining<'a> {
+    global: &'a Global,
+    args: &'a Join,
+    out: &'a Output,
+    client: Client,
+    campaign: CampaignDetail,
+    /// The base release of a head campaign, if this node knows it.
+    base: Option<ReleaseDetail>,
+}
+
+/// `campaign join`
+pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
+    let joining = Joining::new(global, args, out)?;
+    let mode = joining.mode()?;
+    let features = match mode {
+        Mode::Trusted => Some(joining.features()?),
+        Mode::Isolated if args.runner.is_default() => None,
+        Mode::Isolated => {
+            let message = "options for devices and runners apply only with --trust-models; in isolated mode the node runs \
+                           the model on the CPU, with the limits in its config.toml";
+            return Err(Failure::usage(message).into());
+        }
+    };
+    let warnings = match &features {
+        Some(features) => warnings(features),
+        None => joining.unknown_labels().into_iter().collect(),
+    };
+    warnings.iter().for_each(|warning| out.warning(warning));
+    let joined = joining.post(mode, false)?;
+    let mut value = serde_json::to_value(&joined)?;
+    if let Some(fields) = value.as_object_mut() {
+        fields.insert("mode".to_owned(), json!(mode));
+        fields.insert("warnings".to_owned(), json!(warnings));
+        fields.extend(
+            features
+                .as_ref()
+                .map(|features| ("features".to_owned(), counts(features))),
+        );
+    }
+    out.result(&value, || {
+        let how = match &features {
+            Some(features) => format!(
+                " in trusted mode, with the features of {} training and {} held-out records",
+                features.training.len(),
+                features.held_out.len()
+            ),
+            None if joined.summary.head => {
+                " in isolated mode; the features are computed once, in its first round".to_owned()
+            }
+            None => String::new(),
+        };
+        format!(
+            "dataset '{}' joined campaign '{}'{how}; the node reports in every round automatically. Track progress with \
+             `fieldmark campaign show {} --wait`",
+            args.dataset,
+            text::plain(&joined.summary.name),
+            args.campaign.reference
+        )
+    })
+}
+
+impl<'a> Joining<'a> {
+    fn new(global: &'a Global, args: &'a Join, out: &'a Output) -> anyhow::Result<Self> {
+        let client = Client::connect(global)?;
+        let campaign = find(&client, &args.campaign.reference)?;
+        // If the release is unknown, joining reports that.
+        let base = campaign.summary.base.as_ref().filter(|_| campaign.summary.head);
+        let base = base.and_then(|base| {
+            let path = format!("releases/{}", base.release);
+            client.get::<ReleaseDetail>(&path).ok()
+        });
+        Ok(Self {
+            global,
+            args,
+            out,
+            client,
+            campaign,
+            base: base.map(Answer::into_read),
+        })
+    }
+
+    /// Trusted with `--trust-models` or for a trusted author's model. Joining again keeps the mode.
+    fn mode(&self) -> anyhow::Result<Mode> {
+        if self.args.trust_models {
+            return Ok(Mode::Trusted);
+        }
+        if let Some(own) = &self.campaign.own {
+            return Ok(own.mode);
+        }
+        let Some(base) = &self.base else {
+            return Ok(Mode::Isolated);
+        };
+        let home = Home::open(&data_dir(self.global)?)?;
+        let is_allowed = read_policy(home.path()).allows_mode(Mode::Trusted).is_ok();
+        if !is_allowed || !home.trust.models_by.contains(&base.row.author) {
+            return Ok(Mode::Isolated);
+        }
+        self.out.note(
+            "using trusted mode, because you trust the author of the base model (see `fieldmark trust list`)",
+        );
+        Ok(Mode::Trusted)
+    }
+
+    fn post(&self, mode: Mode, dry_run: bool) -> anyhow::Result<Answer<CampaignDetail>> {
+        let body = JoinCampaign {
+            dataset: self.args.dataset.clone(),
+            epsilon_max: self.args.epsilon_max,
+            mode,
+            dry_run,
+        };
+        let path = format!("campaigns/{}/join", self.campaign.summary.id);
+        self.client.post(&path, &body)
+    }
+
+    /// Computes and caches the features, once the node has confirmed that it would join.
+    fn features(&self) -> anyhow::Result<Features> {
+        let campaign = signed(&self.campaign)?;
+        self.post(Mode::Trusted, true)?;
+        let dataset = registered(&self.client, &self.args.dataset)?;
+        let host = host::new(self.global, &self.args.runner, self.out);
+        let computed = features::for_join(&host, &data_dir(self.global)?, &campaign, &dataset);
+        let features = computed.context("nothing was charged or sent")?;
+        if features.unknown_labels > 0 && features.training.iter().all(|example| example.label.is_none()) {
+            return Err(invalid(format!(
+                "no training record of dataset '{}' has one of the campaign's classes ({}), so it would spend privacy budget \
+                 and add nothing; check its label column",
+                dataset.name,
+                listed(self.base.iter().flat_map(|base| &base.labels))
+            )));
+        }
+        Ok(features)
+    }
+
+    /// A warning about the dataset's labels that are not classes of a head campaign.
+    fn unknown_labels(&self) -> Option<String> {
+        let classes = &self.base.as_ref()?.labels;
+        let dataset = registered(&self.client, &self.args.dataset).ok()?;
+        let options = ReadOptions::of_note(&dataset.reading).ok()?;
+        let is_unknown = |label: &&String| class_of(label, classes, options.declared_classes()).is_none();
+        let unknown: Vec<&String> = dataset.labels.iter().filter(is_unknown).collect();
+        (!classes.is_empty() && !unknown.is_empty()).then(|| {
+            format!(
+                "records with these labels add nothing, because the campaign has no such class: {}",
+                listed(unknown)
+            )
+        })
+    }
+}
+
+fn counts(features: &Features) -> Value {
+    json!({
+        "records": features.training.len(), "held_out": features.held_out.len(),
+        "failed": features.failed, "unknown_labels": features.unknown_labels,
+    })
+}
+
+/// What the owner of the data should know about its features. None of it leaves this machine.
+pub(super) fn warnings(features: &Features) -> Vec<String> {
+    let records = features.training.len() + features.held_out.len();
+    let mut warnings = features.notes.clone();
+    if features.failed > 0 {
+        warnings.push(format!(
+            "the model failed on {} of {records} records; a failure adds nothing",
+            features.failed
+        ));
+    }
+    if features.unknown_labels > 0 {
+        warnings.push(format!(
+            "{} of {records} records have a label that is not one of the campaign's classes, and add nothing",
+            features.unknown_labels
+        ));
+    }
+    warnings
+}

@@ -1,0 +1,60 @@
+//! The score that `plan` and `refit` compare models by, and its text.
+
+/// What a model is scored by.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Metric {
+    Accuracy,
+    MeanAbsoluteError,
+}
+
+impl Metric {
+    pub(super) const fn of(is_regression: bool) -> Self {
+        if is_regression {
+            Self::MeanAbsoluteError
+        } else {
+            Self::Accuracy
+        }
+    }
+
+    /// Its name in JSON.
+    pub(super) const fn key(self) -> &'static str {
+        match self {
+            Self::Accuracy => "accuracy",
+            Self::MeanAbsoluteError => "mean_absolute_error",
+        }
+    }
+
+    /// Its name in text.
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Accuracy => "accuracy",
+            Self::MeanAbsoluteError => "mean absolute error",
+        }
+    }
+
+    /// Converts a difference of two scores to a gain, which is positive if the first is better, or the reverse.
+    pub(super) fn gain(self, difference: f64) -> f64 {
+        match self {
+            Self::Accuracy => difference,
+            // Unlike negation, this does not turn 0 into −0.
+            Self::MeanAbsoluteError => 0.0 - difference,
+        }
+    }
+
+    /// `84.2%`, or an error in the target's unit.
+    pub(super) fn text(self, score: f64) -> String {
+        match self {
+            Self::Accuracy => format!("{}%", self.number(score)),
+            Self::MeanAbsoluteError => self.number(score),
+        }
+    }
+
+    /// A score without its unit, as `evaluate` prints it.
+    pub(super) fn number(self, score: f64) -> String {
+        match self {
+            Self::Accuracy => format!("{:.1}", score * 100.0),
+            Self::MeanAbsoluteError if score != 0.0 && score.abs() < 0.01 => format!("{score:.3e}"),
+            Self::MeanAbsoluteError => format!("{score:.4}"),
+        }
+    }
+}

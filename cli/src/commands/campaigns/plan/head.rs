@@ -1,0 +1,385 @@
+//! `campaign plan` without `--train`: builds a head on a backbone's vectors, rehearses its training, and writes the base package.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use fieldmark_api::campaigns::CampaignSpec;
+use fieldmark_fl::head::plan::{Forecast, Plan, Scenario};
+use fieldmark_fl::head::{self, Example, Label, Objective};
+use fieldmark_node::features::{self, Row};
+use fieldmark_package::head::{NewHead, attach};
+use fieldmark_pipeline::Context;
+use fieldmark_pipeline::models::Models;
+
+use super::data::{self, Data};
+use super::report::Report;
+use super::{Args, file, least_epsilon};
+use crate::args::Global;
+use crate::commands::campaigns::metric::Metric;
+use crate::commands::campaigns::{invalid, refused, size};
+use crate::commands::{absolute, host, releases};
+use crate::output::Output;
+
+/// Most rows that the backbone runs on.
+const ROWS_MAX: u32 = 3_000;
+/// A larger ε is proposed only if no smaller one is worthwhile. With the comparison, this one costs less than 6.
+const PREFERRED_EPSILON_MAX: f64 = 4.0;
+/// The versions of the base and of the result.
+const VERSIONS: (&str, &str) = ("1.0.0", "1.1.0");
+/// The default length of round 1, and the longest that is proposed, in seconds.
+const FIRST_ROUND_SECONDS: (u64, u64) = (3_600, 7 * 24 * 3_600);
+
+/// The model that the head reads.
+struct Backbone {
+    /// Owns the package that was made of a model file.
+    models: Models,
+    directory: PathBuf,
+    title: String,
+}
+
+pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result<()> {
+    let host = host::new(global, &args.runner, out);
+    let mut spec = file::draft(args, file::name(args));
+    for epsilon in &args.epsilon {
+        spec.epsilon = *epsilon;
+        file::check(&spec)?;
+    }
+    let directory = |file: &Path| file::package_directory(args, file, &spec.name);
+    let package = args.out.as_deref().map(directory).transpose()?;
+    let mut data = open(&host, args, None, out)?;
+    spec.slices = data.slices();
+    file::check(&spec)?;
+
+    let backbone = Backbone::find(global, &host, &args.model)?;
+    if backbone.has_named_columns() {
+        data = open(&host, args, Some(&backbone), out)?;
+    }
+    data.notes.iter().for_each(|note| out.note(note));
+    let (rows, mut notes) = backbone.examples(&host, &data)?;
+    let names = backbone.class_vectors(&host, &data)?;
+    if data.classes.is_empty() {
+        spec.target_range = Some(target_range(args, &rows, &mut notes)?);
+        file::check(&spec)?;
+    }
+    notes.iter().for_each(|note| out.note(note));
+
+    let metric = Metric::of(spec.target_range.is_some());
+    let plans = rehearse(args, &scenario(args, &spec, &data), (&rows, &names), out)?;
+    let chosen = choose(&plans, metric).context("no ε was given")?;
+    let spec = with_settings(spec, chosen, package.as_deref());
+    if let (Some(file), Some(package)) = (&args.out, &package) {
+        let new = NewHead {
+            name: &spec.name,
+            version: VERSIONS.0,
+            head: &chosen.head,
+            labels: &data.classes,
+        };
+        write(&backbone.directory, &new, &spec, (file, package))?;
+    }
+    let report = Report {
+        backbone: &backbone.title,
+        spec: &spec,
+        classes: &data.classes,
+        rows: rows.len(),
+        labelled_rows: rows.iter().filter(|row| row.label.is_some()).count(),
+        metric,
+        plans: &plans,
+        chosen,
+        written: args.out.as_deref().zip(package.as_deref()),
+        notes: [data.notes.clone(), notes].concat(),
+    };
+    out.result(&report.json(), || report.text())
+}
+
+/// Opens the rows. A backbone that takes columns by name decides which of them are features.
+fn open(host: &Context, args: &Args, backbone: Option<&Backbone>, out: &Output) -> anyhow::Result<Data> {
+    let signatures = backbone.iter().flat_map(|backbone| backbone.models.signatures());
+    let inputs: Vec<_> = signatures
+        .flat_map(|signature| signature.inputs.clone())
+        .collect();
+    let spinner = out.spinner("reading the data");
+    let data = Data::open(&**host, args, &inputs);
+    spinner.finish_and_clear();
+    data
+}
+
+impl Backbone {
+    fn find(global: &Global, host: &Context, model: &str) -> anyhow::Result<Self> {
+        let spinner = host.spinner("loading the model");
+        let models = Models::find(host, &[model.to_owned()], &spinner);
+        spinner.finish_and_clear();
+        let models = models?;
+        let (id, directory, release) = models.first().context("the model was not found")?;
+        let (directory, title) = (
+            absolute(directory)?,
+            format!("{}@{}", release.name, release.version),
+        );
+        if let Some(id) = id
+            && releases::is_restricted(global, &id)?
+        {
+            return Err(refused(format!(
+                "{title} is restricted, but a campaign publishes its base model with all weights; use a public model"
+            )));
+        }
+        Ok(Self {
+            models,
+            directory,
+            title,
+        })
+    }
+
+    fn has_named_columns(&self) -> bool {
+        let signatures = self.models.signatures();
+        signatures.iter().any(|signature| signature.columns().len() > 1)
+    }
+
+    /// The vectors and labels of the rows, and notes for the author.
+    fn examples(&self, host: &Context, data: &Data) -> anyhow::Result<(Vec<Example>, Vec<String>)> {
+        let Some(file) = data.file() else {
+            return Ok((Vec::new(), Vec::new()));
+        };
+        let (model, limit) = (self.directory.to_string_lossy(), Some(ROWS_MAX as usize));
+        let (rows, mut notes) = features::vectors(host, &model, file, &data.slices(), limit)?;
+        let records = file.summary().records;
+        if records > u64::from(ROWS_MAX) {
+            notes.push(format!("using {} evenly spaced rows of {records}", rows.len()));
+        }
+        let example = |row: Row| Example {
+            label: data.label(&row.target),
+            views: row.views,
+        };
+        Ok((rows.into_iter().map(example).collect(), notes))
+    }
+
+    /// The vectors of the class names; none unless the backbone takes text.
+    fn class_vectors(&self, host: &Context, data: &Data) -> anyhow::Result<Vec<Vec<f32>>> {
+        let texts = data.class_texts();
+        let vectors = if texts.is_empty() {
+            None
+        } else {
+            features::text_vectors(host, &self.directory.to_string_lossy(), &texts)?
+        };
+        if vectors.is_none() && data.file().is_none() {
+            let cause = if texts.is_empty() {
+                "the class names are not words".to_owned()
+            } else {
+                format!("{} does not take text", self.title)
+            };
+            return Err(invalid(format!(
+                "{cause}, so the head cannot be built from the class names alone; pass some public rows with --dataset, \
+                 labelled or not"
+            )));
+        }
+        Ok(vectors.unwrap_or_default())
+    }
+}
+
+/// The stated range of a regression's target, or else that of the rows.
+fn target_range(args: &Args, rows: &[Example], notes: &mut Vec<String>) -> anyhow::Result<[f64; 2]> {
+    let targets = rows.iter().filter_map(|row| match row.label {
+        Some(Label::Value(value)) => Some(value),
+        _ => None,
+    });
+    let Some([low, high]) = args.target_range else {
+        let [low, high] = data::range_of(targets)?;
+        notes.push(format!(
+            "using the target range {low}..{high}, from the rows; training clamps targets to it (override with --target-range)"
+        ));
+        return Ok([low, high]);
+    };
+    let outside = targets.filter(|value| !(low..=high).contains(value)).count();
+    if outside > 0 {
+        notes.push(format!(
+            "the target is outside {low}..{high} in {outside} of {} rows; training clamps it",
+            rows.len()
+        ));
+    }
+    Ok([low, high])
+}
+
+fn scenario(args: &Args, spec: &CampaignSpec, data: &Data) -> Scenario {
+    let value = |[low, high]: [f64; 2]| Objective::Value { low, high };
+    Scenario {
+        companies: args.companies,
+        records: args.records,
+        aggregators: args.aggregators(),
+        delta: args.delta,
+        objective: spec.target_range.map_or(Objective::Classes, value),
+        outputs: data.outputs(),
+        dimension: args.dimension.map(|dimension| dimension as usize),
+        seed: 1,
+    }
+}
+
+/// One plan for each ε, in ascending order.
+fn rehearse(
+    args: &Args,
+    scenario: &Scenario,
+    (rows, names): (&[Example], &[Vec<f32>]),
+    out: &Output,
+) -> anyhow::Result<Vec<Plan>> {
+    let mut epsilons = args.epsilon.clone();
+    epsilons.sort_by(f64::total_cmp);
+    epsilons.dedup();
+    let bar = out.bar(100, "rehearsing");
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "the fraction is between 0 and 1"
+    )]
+    let mut progress = |fraction: f64| bar.set_position((fraction * 100.0) as u64);
+    let plans = head::plan::plan(scenario, rows, names, &epsilons, &mut progress);
+    bar.finish_and_clear();
+    plans.map_err(|error| invalid(error.to_string()))
+}
+
+/// The plan to propose: the least ε that gains nearly as much as any other candidate. The candidates are the worthwhile plans up to
+/// [`PREFERRED_EPSILON_MAX`], or else all worthwhile plans, or else all up to that ε.
+fn choose(plans: &[Plan], metric: Metric) -> Option<&Plan> {
+    let is_preferred = |plan: &Plan| plan.epsilon <= PREFERRED_EPSILON_MAX;
+    let is_worthwhile = |plan: &Plan| {
+        plan.forecast
+            .as_ref()
+            .is_some_and(|forecast| forecast.is_worthwhile)
+    };
+    let rank = |plan: &Plan| (is_worthwhile(plan), is_preferred(plan));
+    let best = plans.iter().map(rank).max()?;
+    let candidates: Vec<&Plan> = plans.iter().filter(|&plan| rank(plan) == best).collect();
+    // A campaign gains only what neither the base nor one company alone achieves.
+    let gain = |Forecast { all, .. }: &Forecast| {
+        let over = |other: f64| metric.gain(all.joint - other);
+        over(all.base).min(over(all.alone))
+    };
+    // Without a forecast, the ε that is closest to the preferred one is best.
+    let closeness = |plan: &Plan| -(plan.epsilon - PREFERRED_EPSILON_MAX).abs();
+    let measure = |plan: &&Plan| (plan.epsilon, plan.forecast.as_ref().map_or(closeness(plan), gain));
+    least_epsilon(&candidates, measure).copied()
+}
+
+fn with_settings(spec: CampaignSpec, plan: &Plan, package: Option<&Path>) -> CampaignSpec {
+    let settings = &plan.settings;
+    let directory = package.and_then(Path::file_name).unwrap_or_default();
+    // In isolated mode, round 1 includes the features; this allows a second for each view.
+    let seconds = u64::from(spec.records) * spec.slices.len() as u64;
+    let (usual, longest) = FIRST_ROUND_SECONDS;
+    let rehearsed = |forecast: &Forecast| [forecast.all.base, forecast.all.joint];
+    let rehearsed = plan
+        .forecast
+        .as_ref()
+        .filter(|_| spec.target_range.is_none())
+        .map(rehearsed);
+    CampaignSpec {
+        model: format!("./{}", directory.to_string_lossy()),
+        version: VERSIONS.1.to_owned(),
+        epsilon: plan.epsilon,
+        rounds: settings.rounds,
+        clip: settings.clip,
+        learning_rate: settings.learning_rate,
+        sums_share: Some(settings.sums_share),
+        scale: Some(settings.scale),
+        prior: Some(settings.prior),
+        bounds: Some(settings.bounds.clone()),
+        first_round_seconds: (seconds > usual).then_some(seconds.min(longest)),
+        rehearsed: rehearsed.map(|scores| scores.map(|score| (score * 1e3).round() / 1e3)),
+        ..spec
+    }
+}
+
+/// Writes both the base package and the campaign file, or neither.
+fn write(
+    backbone: &Path,
+    new: &NewHead<'_>,
+    spec: &CampaignSpec,
+    (path, package): (&Path, &Path),
+) -> anyhow::Result<()> {
+    file::check(spec)?;
+    let (linear, bounds) = (&new.head.linear, spec.bounds.as_deref().unwrap_or_default());
+    size::check(linear.outputs(), linear.dimension(), spec.records, bounds)?;
+    attach(backbone, package, new)?;
+    file::write(path, spec).inspect_err(|_| {
+        // The error of the write is the one to report.
+        let _ = fs::remove_dir_all(package);
+    })
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use fieldmark_fl::head::plan::{Scores, Settings};
+    use fieldmark_fl::head::{Head, Linear, Projection};
+
+    use super::super::parsed;
+    use super::*;
+
+    /// A plan whose joint model has this score over all classes, where one company alone has 0.74.
+    pub(in crate::commands::campaigns::plan) fn planned(epsilon: f64, joint: Option<f64>) -> Plan {
+        let scores = |joint: f64| Scores {
+            base: 0.5,
+            alone: 0.74,
+            joint,
+            refitted: joint + 0.01,
+        };
+        Plan {
+            epsilon,
+            head: Head {
+                projection: Projection::new(vec![0.0; 2], vec![1.0; 6]).unwrap(),
+                linear: Linear::new(vec![0.0; 6], vec![0.0; 2]).unwrap(),
+            },
+            settings: Settings {
+                rounds: 2,
+                sums_share: 0.6,
+                clip: 0.5,
+                learning_rate: 3.0,
+                scale: 20.0,
+                prior: 0.0,
+                bounds: vec![0.12, 0.03],
+            },
+            forecast: joint.map(|joint| Forecast {
+                own: scores(joint + 0.05),
+                all: scores(joint),
+                hostile: joint - 0.1,
+                is_simulated: true,
+                is_worthwhile: joint > 0.75,
+            }),
+        }
+    }
+
+    fn chosen(joint: [Option<f64>; 4]) -> f64 {
+        let plans = [1.0, 2.0, 4.0, 8.0].into_iter().zip(joint);
+        let plans: Vec<Plan> = plans.map(|(epsilon, joint)| planned(epsilon, joint)).collect();
+        choose(&plans, Metric::Accuracy).unwrap().epsilon
+    }
+
+    #[test]
+    fn an_epsilon_above_four_is_chosen_only_if_no_smaller_one_is_worthwhile() {
+        assert_eq!(chosen([0.76, 0.84, 0.86, 0.89].map(Some)), 4.0);
+        assert_eq!(chosen([0.76, 0.858, 0.86, 0.89].map(Some)), 2.0);
+        assert_eq!(chosen([0.3, 0.54, 0.71, 0.79].map(Some)), 8.0);
+        assert_eq!(chosen([0.1, 0.2, 0.3, 0.4].map(Some)), 4.0);
+        assert_eq!(chosen([None; 4]), 4.0);
+        let only = [planned(16.0, Some(0.2))];
+        assert_eq!(choose(&only, Metric::Accuracy).unwrap().epsilon, 16.0);
+    }
+
+    #[test]
+    fn the_campaign_gets_the_settings_of_the_plan_and_the_path_of_its_package() {
+        let draft = CampaignSpec {
+            records: 5_000,
+            slices: vec!["clean".to_owned()],
+            ..file::draft(&parsed(&["--classes", "a,b"]), "tickets".to_owned())
+        };
+        let spec = with_settings(
+            draft,
+            &planned(2.0, Some(0.8123)),
+            Some(Path::new("plans/tickets")),
+        );
+        file::check(&spec).unwrap();
+        assert_eq!(
+            (spec.model.as_str(), spec.epsilon, spec.rounds),
+            ("./tickets", 2.0, 2)
+        );
+        assert_eq!(spec.bounds, Some(vec![0.12, 0.03]));
+        assert_eq!(spec.rehearsed, Some([0.5, 0.812]));
+        assert_eq!(spec.first_round_seconds, Some(5_000));
+    }
+}
