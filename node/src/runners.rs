@@ -237,8 +237,12 @@ impl Runners {
     /// The release as a model that outputs the vector which its head reads.
     pub(crate) async fn vector_model(&self, id: RecordId) -> Result<VectorModel, CommandError> {
         let release = self.loadable(id)?;
-        let model = Box::pin(self.builder.vector_model(&release, Source::Store(&self.blobs))).await;
-        model.map_err(|error| CommandError::new("runner", error.to_string()))
+        // Without its type erased, the future nests deeper than the compiler's recursion limit.
+        let model: futures::future::BoxFuture<'_, _> =
+            Box::pin(self.builder.vector_model(&release, Source::Store(&self.blobs)));
+        model
+            .await
+            .map_err(|error| CommandError::new("runner", error.to_string()))
     }
 
     /// As [`Self::private`], for the [`Self::vector_model`] of a release.

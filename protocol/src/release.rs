@@ -38,7 +38,7 @@ pub const LANGUAGES_MAX: usize = 256;
 /// Longest language code, in bytes.
 pub const LANGUAGE_BYTES_MAX: usize = 35;
 /// Longest label or tag, in bytes.
-const LABEL_BYTES_MAX: usize = 128;
+pub const LABEL_BYTES_MAX: usize = 128;
 
 /// Datatype names of the Open Inference Protocol v2.
 pub const DATATYPES: [&str; 14] = [

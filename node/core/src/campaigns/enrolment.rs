@@ -150,7 +150,7 @@ fn joinable(
         return Ok(Err(error));
     }
     match own_log::silence(ctx)? {
-        Some(why) => no("refused", why),
+        Some(why) => no("refused", why.to_owned()),
         None => Ok(Ok(Some(view))),
     }
 }

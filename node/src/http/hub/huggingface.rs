@@ -125,7 +125,7 @@ pub(super) async fn respond(hub: &Arc<Hub>, request: &Parts, segments: &[&str]) 
 }
 
 /// The warning about a campaign's result that is significantly worse than its parent.
-async fn worse(hub: &Hub, view: ReleaseView) -> Result<Option<String>, Failure> {
+async fn worse(hub: &Hub, view: Arc<ReleaseView>) -> Result<Option<String>, Failure> {
     if view.release.trained.is_none() {
         return Ok(None);
     }

@@ -11,7 +11,7 @@ use fieldmark_pipeline::Host;
 use fieldmark_pipeline::unlabelled::{self, Opened};
 use fieldmark_prediction::{Signature, class_of};
 use fieldmark_protocol::manifest::Input;
-use fieldmark_protocol::release::LABELS_MAX;
+use fieldmark_protocol::release::{LABEL_BYTES_MAX, LABELS_MAX};
 
 use super::Args;
 use crate::commands::campaigns::{invalid, listed, size};
@@ -20,8 +20,6 @@ use crate::failure::Failure;
 
 /// The slice of a dataset that defines none.
 const DEFAULT_SLICE: &str = "clean";
-/// The longest label of a release. Writing the package checks it again, but only after the model has run.
-const LABEL_BYTES_MAX: usize = 128;
 
 /// What a head is planned from.
 pub(super) struct Data {
