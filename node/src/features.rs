@@ -101,7 +101,8 @@ pub fn vectors(
         selection: Selection::limited(limit, usize::try_from(file.summary().records)?),
         secret: host.secret(),
     };
-    batched.with_progress(host, &backbone(host, model)?, |source, vectors| Row {
+    let (models, checkpoints) = (backbone(host, model)?, host.cache().ok());
+    batched.with_progress(host, &models, checkpoints.as_deref(), |source, vectors| Row {
         views: vectors.views.into_iter().flatten().collect(),
         target: source.target.clone(),
         held_out: vectors.held_out,
@@ -200,16 +201,21 @@ fn cached_or_computed(
     let base = Base::new(release, head, statistics, round.length)?;
 
     let spinner = host.spinner(&format!("reading {}", dataset.name));
-    let (stamp, registered) = (Stamp::of(dataset), registered(dataset)?);
+    let (stamp, registered) = (Stamp::new(dataset, None), registered(dataset)?);
     let file = registered.open(|options| open_with(&registered.path, options));
     spinner.finish_and_clear();
     let file = file?;
     let cache = |mode: Mode| Cache::new(home, &base, dataset, mode);
-    if let Some((_, records)) = modes.iter().find_map(|mode| cache(*mode).read()) {
+    if let Some((before, records)) = modes.iter().find_map(|mode| cache(*mode).read()) {
+        // The file's content was just checked, so only its modification time can differ.
+        if before.step.is_none() && before != stamp {
+            cache(Mode::Trusted).write(stamp, &records)?;
+        }
         return Ok(Features::new(records, Vec::new()));
     }
     let batched = Batched::registered(dataset, &file, &statistics.slices, host.secret());
-    let (records, notes) = batched.with_progress(host, &models, |source, vectors| {
+    let checkpoints = cache(Mode::Trusted).checkpoints();
+    let (records, notes) = batched.with_progress(host, &models, Some(&checkpoints), |source, vectors| {
         base.record(source, &vectors, file.classes())
     })?;
     cache(Mode::Trusted).write(stamp, &records)?;

@@ -68,7 +68,7 @@ enum Suite {
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     let stages = Stages::start();
     stages.stage("setup", || setup::ensure(workspace))?;
-    let workspace = &workspace.optimised();
+    let (ordinary, workspace) = (workspace, &workspace.optimised());
     match &options.suite {
         Suite::Smoke { json } => smoke::run(workspace, &stages, *json),
         Suite::Privacy(options) => programs::run(workspace, &programs::PRIVACY, options),
@@ -77,7 +77,8 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         Suite::Verify(options) => programs::run(workspace, &programs::VERIFY, options),
         Suite::Serving(options) => programs::serving(workspace, options),
         Suite::Private(options) => programs::private(workspace, options),
-        Suite::Training(options) => training::run(workspace, options),
+        // Its arithmetic is optimised in every build, and the demo is timed as `cargo xtask demo` builds it.
+        Suite::Training(options) => training::run(ordinary, options),
         Suite::Evaluate(options) => evaluate::run(workspace, options),
         Suite::Blobs(options) => blobs::run(workspace, options),
         Suite::Ranking(options) => programs::run(workspace, &programs::RANKING, options),

@@ -174,7 +174,9 @@ pub fn promise(
 /// The squared sensitivity that a task must state.
 #[must_use]
 pub fn sensitivity_squared(task: &Task, schema: &Schema) -> u64 {
-    if task.covers_exchange() {
+    // Equal records are held out together, so a comparison can exceed its cap. One record then displaces another.
+    let is_capped = task.training.is_some() && task.version >= task::HEAD_VERSION;
+    if task.covers_exchange() || is_capped {
         schema.l2_exchange_squared()
     } else {
         schema.l2_sensitivity_squared()

@@ -2,7 +2,7 @@
 //!
 //! In isolated mode, the first step that finds no cache computes the features, after its charge and within its planned time. In
 //! trusted mode, `campaign join` has already filled the cache. Planned times depend only on public sizes and on whether the cache
-//! exists, which no record can influence.
+//! counts, which no record can influence.
 
 mod comparison;
 mod isolated;
@@ -28,7 +28,7 @@ use fieldmark_protocol::task::Task;
 
 use super::declared::Declared;
 use super::trial::{Prepared, prepare_backbone};
-use super::{blocking, file, invalid, joined, pace, storage, task_of};
+use super::{blocking, invalid, joined, pace, storage, task_of};
 use crate::features::{self, Base, Cache, Record, Stamp};
 use crate::handle::NodeHandle;
 
@@ -90,8 +90,7 @@ impl Step {
                 pace::head_comparison(&self.base, self.task.statistics.records_max)
             }
         };
-        let cache = self.cache(node);
-        if blocking(move || Ok(cache.is_intact())).await? {
+        if self.has_cache(node).await? {
             return Ok(from_cache);
         }
         let prepared = self.prepare(node, Duration::ZERO).await?;
@@ -141,6 +140,22 @@ impl Step {
         Cache::new(node.home.path(), &self.base, &self.data, self.mode)
     }
 
+    /// Whether the step can be planned without computing features. A cache that does not count is removed.
+    async fn has_cache(&self, node: &NodeHandle) -> Result<bool, CommandError> {
+        let (cache, data, node) = (self.cache(node), self.data.clone(), node.clone());
+        blocking(move || {
+            let counts = match cache.stamp() {
+                Some(stamp) => stamp.is_current(&data) && was_reported(&node, stamp)?,
+                None => false,
+            };
+            if !counts {
+                cache.remove();
+            }
+            Ok(counts)
+        })
+        .await
+    }
+
     /// Loads and times the backbone, for all records that a company may have. Where there is `room`, a record may take longer.
     async fn prepare(&self, node: &NodeHandle, room: Duration) -> Result<Prepared, CommandError> {
         if self.mode == Mode::Trusted {
@@ -149,7 +164,7 @@ impl Step {
             let epsilon = limit.map_or_else(|| "EPSILON".to_owned(), |epsilon| epsilon.to_string());
             let (name, dataset) = (&self.name, &self.data.name);
             let message = format!(
-                "the cached features of dataset '{dataset}' are missing or damaged, or the dataset was replaced; compute them again \
+                "the cached features of dataset '{dataset}' are missing or damaged, or its files have changed; compute them again \
                  with `fieldmark campaign join {name} --dataset {dataset} --epsilon-max {epsilon} --trust-models`"
             );
             return Err(CommandError::new("not-found", message));
@@ -164,14 +179,9 @@ impl Step {
     /// All records of the dataset, from the cache or else computed into it.
     async fn records(&self, node: &NodeHandle) -> Result<Vec<Record>, CommandError> {
         let cache = self.cache(node);
-        if let Some((stamp, records)) = blocking(move || Ok(cache.read())).await? {
-            // As in a challenge, a file that has changed or is gone counts no records. It is read only if it may have changed.
-            if stamp != Stamp::of(&self.data)
-                && let Err(error) = file(node, &self.data).await
-            {
-                Cache::remove_all(node.home.path(), &self.data);
-                return Err(error);
-            }
+        if let Some((stamp, records)) = blocking(move || Ok(cache.read())).await?
+            && (stamp.step == Some(self.batch) || was_reported(node, stamp)?)
+        {
             return Ok(records);
         }
         // After a restart of this node, the trial is repeated.
@@ -184,7 +194,8 @@ impl Step {
 
     /// Computes and caches the features in isolated mode.
     async fn compute(&self, node: &NodeHandle, prepared: &Prepared) -> Result<Vec<Record>, CommandError> {
-        let (stamp, cache) = (Stamp::of(&self.data), self.cache(node));
+        let (data, batch, cache) = (self.data.clone(), self.batch, self.cache(node));
+        let stamp = blocking(move || Ok(Stamp::new(&data, Some(batch)))).await?;
         let watched = node
             .evaluations
             .begin(Some(self.batch.task.to_string()), self.data.records);
@@ -199,6 +210,14 @@ impl Step {
         })
         .await
     }
+}
+
+/// Whether the step that computed a cache, if any did, has sent its report. Until then the cache exists or not depending on how
+/// long the records took. If that showed in a later step's schedule, an author could measure it by aborting rounds, at no charge.
+fn was_reported(node: &NodeHandle, stamp: Stamp) -> Result<bool, CommandError> {
+    let Some(batch) = stamp.step else { return Ok(true) };
+    let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
+    Ok(contribution.is_some_and(|own| own.schedule.leaves_at_ms > 0 && !own.schedule.held_back))
 }
 
 /// The head of a release whose artifacts are here.

@@ -48,6 +48,7 @@ impl<'a> Batched<'a> {
         &self,
         host: &Context,
         models: &Models,
+        checkpoints: Option<&Path>,
         convert: impl Fn(&Source, Vectors) -> T,
     ) -> anyhow::Result<(Vec<T>, Vec<String>)> {
         self.file.check_slices(self.slices.iter().map(String::as_str))?;
@@ -62,10 +63,8 @@ impl<'a> Batched<'a> {
         bar.set_length((records * self.slices.len()) as u64);
         let advance =
             |done: Option<usize>| done.map_or_else(|| bar.set_position(0), |done| bar.inc(done as u64));
-        let checkpoints = host.cache().ok();
         let computed = models.ask(async |entrants: &[Entrant]| {
-            self.run(only(entrants)?, checkpoints.as_deref(), &advance, &convert)
-                .await
+            self.run(only(entrants)?, checkpoints, &advance, &convert).await
         });
         bar.finish_and_clear();
         computed

@@ -1,7 +1,7 @@
 //! The feature cache: private data in `features/` of the data directory, one file for each dataset, base release and mode.
 //!
 //! ```text
-//! file   stamp of the dataset's file (32 bytes) ‖ rows ‖ BLAKE3 of both, keyed with everything that the features depend on
+//! file   stamp (72 bytes) ‖ rows ‖ BLAKE3 of both, keyed with everything that the features depend on
 //! row    held out ‖ truncated ‖ label type (1 byte each) ‖ label (8) ‖ group (2) ‖ for each slice: present (1) ‖ features (FP32)
 //! ```
 //!
@@ -17,6 +17,8 @@ use fieldmark_api::challenges::Mode;
 use fieldmark_fl::head::Label;
 use fieldmark_node_core::datasets;
 use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::aggregation::BatchId;
 use serde_json::json;
 
 use super::base::Base;
@@ -41,15 +43,74 @@ pub(super) fn row_bytes(slices: usize, dimension: usize) -> usize {
     ROW_HEADER_BYTES + slices * (1 + 4 * dimension)
 }
 
-/// A hash of the size and modification time of a dataset's file or directory, which detects changes without reading it.
+/// From which state of a dataset a cache was computed, and for which step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stamp([u8; 32]);
+pub(crate) struct Stamp {
+    /// A hash of the names, sizes and modification times of the dataset's files, which detects changes without reading them.
+    files: [u8; 32],
+    /// The step that computed the features in isolated mode.
+    pub(crate) step: Option<BatchId>,
+}
 
 impl Stamp {
-    pub(crate) fn of(dataset: &Dataset) -> Self {
-        let metadata = fs::metadata(&dataset.path).ok();
-        let state = metadata.map(|found| (found.len(), found.mtime(), found.mtime_nsec()));
-        Self(*blake3::hash(json!(state).to_string().as_bytes()).as_bytes())
+    const BYTES: usize = 72;
+
+    pub(crate) fn new(dataset: &Dataset, step: Option<BatchId>) -> Self {
+        let mut hasher = blake3::Hasher::new();
+        hash_files(Path::new(&dataset.path), &mut Vec::new(), &mut hasher);
+        let files = *hasher.finalize().as_bytes();
+        Self { files, step }
+    }
+
+    /// Whether the dataset's files are still the same.
+    pub(crate) fn is_current(&self, dataset: &Dataset) -> bool {
+        *self == Self::new(dataset, self.step)
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = self.files.to_vec();
+        bytes.extend(self.step.iter().flat_map(BatchId::key));
+        bytes.resize(Self::BYTES, 0);
+        bytes
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (files, step) = bytes.split_first_chunk::<32>()?;
+        let (task, window) = step.split_first_chunk::<32>()?;
+        let step = BatchId {
+            task: RecordId::new(*task),
+            window: u64::from_be_bytes(window.try_into().ok()?),
+        };
+        Some(Self {
+            files: *files,
+            step: (*task != [0; 32]).then_some(step),
+        })
+    }
+}
+
+/// Hashes the metadata of a file, or of all files below a directory that are not hidden. `above` has the directories that lead
+/// to it, so that a loop of links ends.
+fn hash_files(path: &Path, above: &mut Vec<(u64, u64)>, hasher: &mut blake3::Hasher) {
+    let Ok(found) = fs::metadata(path) else { return };
+    let identity = (found.dev(), found.ino());
+    if !found.is_dir() {
+        let state = json!([
+            path.to_string_lossy(),
+            found.len(),
+            found.mtime(),
+            found.mtime_nsec()
+        ]);
+        hasher.update(state.to_string().as_bytes());
+    } else if !above.contains(&identity) {
+        let entries = fs::read_dir(path).into_iter().flatten().flatten();
+        let mut names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
+        names.retain(|name| !name.as_encoded_bytes().starts_with(b"."));
+        names.sort_unstable();
+        above.push(identity);
+        for name in names {
+            hash_files(&path.join(name), above, hasher);
+        }
+        above.pop();
     }
 }
 
@@ -91,9 +152,14 @@ impl Cache {
         self.directory.join(&self.name)
     }
 
-    /// Whether it exists and is undamaged.
-    pub(crate) fn is_intact(&self) -> bool {
-        self.scan(|_| Some(())).is_some()
+    /// Its stamp; `None` if it is missing or damaged.
+    pub(crate) fn stamp(&self) -> Option<Stamp> {
+        self.scan(|_| Some(()))
+    }
+
+    /// Where a command keeps the backbone's outputs until the cache is written, so that it can resume.
+    pub(crate) fn checkpoints(&self) -> PathBuf {
+        self.directory.join(format!("{}.checkpoints", self.name))
     }
 
     /// Its records, with the stamp that the dataset had when they were read; `None` if it is missing or damaged.
@@ -109,7 +175,7 @@ impl Cache {
     /// Passes every row to `take`, and then verifies the checksum.
     fn scan(&self, mut take: impl FnMut(&[u8]) -> Option<()>) -> Option<Stamp> {
         let file = File::open(self.path()).ok()?;
-        let (mut stamp, mut checksum) = ([0_u8; 32], [0_u8; 32]);
+        let (mut stamp, mut checksum) = ([0_u8; Stamp::BYTES], [0_u8; 32]);
         let framing = (stamp.len() + checksum.len()) as u64;
         let bytes = file.metadata().ok()?.len().checked_sub(framing)?;
         if bytes > BYTES_MAX {
@@ -125,7 +191,7 @@ impl Cache {
             take(&row)?;
         }
         file.read_exact(&mut checksum).ok()?;
-        (hasher.finalize() == checksum).then_some(Stamp(stamp))
+        Stamp::decode(&stamp).filter(|_| hasher.finalize() == checksum)
     }
 
     /// Replaces it atomically and durably. `stamp` is from before the dataset was opened.
@@ -152,8 +218,9 @@ impl Cache {
             BufWriter::new(temporary.as_file()),
             blake3::Hasher::new_keyed(&self.key),
         );
-        hasher.update(&stamp.0);
-        file.write_all(&stamp.0)?;
+        let stamp = stamp.encode();
+        hasher.update(&stamp);
+        file.write_all(&stamp)?;
         for record in records {
             let row = self.encode(record);
             hasher.update(&row);
@@ -164,13 +231,12 @@ impl Cache {
         drop(file);
         temporary.as_file().sync_all()?;
         temporary.persist(self.path())?;
+        remove(&self.checkpoints());
         File::open(&self.directory)?.sync_all()
     }
 
-    /// Removes every cache of a dataset, in both modes.
-    pub(crate) fn remove_all(home: &Path, dataset: &Dataset) {
-        let prefix = prefix(dataset);
-        remove_where(home, |name| name.starts_with(&prefix));
+    pub(crate) fn remove(&self) {
+        remove(&self.path());
     }
 
     fn encode(&self, record: &Record) -> Vec<u8> {
@@ -236,16 +302,25 @@ pub(crate) async fn prune(node: NodeHandle) {
 fn keep_only(home: &Path, registered: &[Dataset]) {
     let exists = |dataset: &&Dataset| Path::new(&dataset.path).try_exists().unwrap_or(true);
     let kept: Vec<String> = registered.iter().filter(exists).map(prefix).collect();
-    remove_where(home, |name| !kept.iter().any(|prefix| name.starts_with(prefix)));
+    for entry in fs::read_dir(home.join(DIRECTORY)).into_iter().flatten().flatten() {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if !kept.iter().any(|prefix| name.starts_with(prefix)) {
+            remove(&entry.path());
+        }
+    }
 }
 
-fn remove_where(home: &Path, is_outdated: impl Fn(&str) -> bool) {
-    for entry in fs::read_dir(home.join(DIRECTORY)).into_iter().flatten().flatten() {
-        if is_outdated(&entry.file_name().to_string_lossy())
-            && let Err(error) = fs::remove_file(entry.path())
-        {
-            tracing::warn!(%error, path = %entry.path().display(), "cannot remove an outdated feature cache");
-        }
+/// Removes a cache or a directory of checkpoints, if it exists.
+fn remove(path: &Path) {
+    let removed = match path.is_dir() {
+        true => fs::remove_dir_all(path),
+        false => fs::remove_file(path),
+    };
+    if let Some(error) = removed
+        .err()
+        .filter(|error| error.kind() != io::ErrorKind::NotFound)
+    {
+        tracing::warn!(%error, path = %path.display(), "cannot remove an outdated feature cache");
     }
 }
 

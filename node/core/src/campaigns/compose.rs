@@ -124,7 +124,11 @@ pub fn compose(wishes: Wishes) -> Result<Campaign, ComposeError> {
     let mut compared = wishes.statistics.clone();
     compared.releases.push(result);
     let schema = Schema::new(&statistics_params(&compared))?;
-    let comparison = promise(wishes.comparison, schema.l2_sensitivity_squared(), 1)?;
+    let l2_squared = match version {
+        HEAD_VERSION.. => schema.l2_exchange_squared(),
+        _ => schema.l2_sensitivity_squared(),
+    };
+    let comparison = promise(wishes.comparison, l2_squared, 1)?;
     let TaskPosition { campaign, .. } = TaskPosition::default();
     let first_round_ms = wishes.head.as_ref().map(|head| head.first_round_ms);
     Ok(Campaign {

@@ -57,7 +57,8 @@ pub(super) fn sums(
         titles.push(signature.title.clone());
     }
     let mut sums = Sums::new(statistics, &titles)?;
-    for record in records.iter().filter(|record| record.held_out) {
+    let counted = usize::try_from(statistics.records_max).unwrap_or(usize::MAX);
+    for record in records.iter().filter(|record| record.held_out).take(counted) {
         let (source, mut views) = (source(record, base), Vec::new());
         for head in &heads {
             for (slice, features) in statistics.slices.iter().zip(&record.views) {

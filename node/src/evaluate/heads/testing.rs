@@ -265,7 +265,9 @@ impl HeadCampaign {
 
     async fn cached(&self, data: &Dataset, records: &[Record]) -> [Vec<i64>; 2] {
         let step = self.step(data, Mode::Trusted);
-        step.cache(&self.node).write(Stamp::of(data), records).unwrap();
+        step.cache(&self.node)
+            .write(Stamp::new(data, None), records)
+            .unwrap();
         self.reports(&step).await
     }
 

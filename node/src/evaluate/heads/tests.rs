@@ -59,14 +59,17 @@ async fn each_mode_uses_only_its_own_cache_and_plans_from_public_sizes() {
     let [sums, _] = campaign.lessons();
     isolated.learn(node, &sums).await.unwrap();
     assert!(node.tried.take(&isolated.batch).is_none());
-    assert_eq!(isolated.trial(node).await.unwrap(), from_cache);
+    // Its report was never sent, as after an abort, so the next step must not show that the computation had ended.
+    assert!(isolated.cache(node).stamp().is_some());
+    assert!(isolated.trial(node).await.unwrap() > from_cache);
+    assert_eq!(isolated.cache(node).stamp(), None);
 
     std::fs::write(trusted.cache(node).path(), b"damaged").unwrap();
     assert!(trusted.trial(node).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_changed_file_counts_no_records_and_loses_its_cache() {
+async fn a_changed_file_loses_its_cache_before_the_charge() {
     let lone = Lone::start();
     let (campaign, node) = (campaign(&lone, Objective::Classes).await, &lone.node);
     let data = table(
@@ -75,16 +78,13 @@ async fn a_changed_file_counts_no_records_and_loses_its_cache() {
         &[("yes", 1.0, false), ("no", -3.0, false)],
     );
     campaign.trusted(&data, &campaign.entrant().await).await;
-    let (step, [sums, _]) = (campaign.step(&data, Mode::Trusted), campaign.lessons());
-    let report = step.learn(node, &sums).await.unwrap();
-
-    let file = std::fs::File::options().write(true).open(&data.path).unwrap();
-    file.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();
-    assert_eq!(step.learn(node, &sums).await.unwrap(), report);
+    let step = campaign.step(&data, Mode::Trusted);
+    step.trial(node).await.unwrap();
 
     let longer = std::fs::read_to_string(&data.path).unwrap() + "new,yes,north,5\n";
     std::fs::write(&data.path, longer).unwrap();
-    assert_eq!(step.learn(node, &sums).await.unwrap_err().code, "conflict");
+    let error = step.trial(node).await.unwrap_err();
+    assert!(error.message.contains("its files have changed"), "{error}");
     assert!(!step.cache(node).path().exists());
 }
 

@@ -64,7 +64,7 @@ fn records() -> Vec<Record> {
 
 fn filled(home: &Path, dataset: &Dataset, mode: Mode) -> Cache {
     let cache = Cache::new(home, &base(1), dataset, mode);
-    cache.write(Stamp::of(dataset), &records()).unwrap();
+    cache.write(Stamp::new(dataset, None), &records()).unwrap();
     cache
 }
 
@@ -73,11 +73,11 @@ fn records_are_read_back_and_only_the_owner_has_access() {
     let home = tempfile::tempdir().unwrap();
     let data = dataset(home.path(), "a");
     let cache = filled(home.path(), &data, Mode::Isolated);
-    assert_eq!(cache.read(), Some((Stamp::of(&data), records())));
+    assert_eq!(cache.read(), Some((Stamp::new(&data, None), records())));
     let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
     assert_eq!((mode(&cache.directory), mode(&cache.path())), (0o700, 0o600));
     assert_eq!(fs::read_dir(&cache.directory).unwrap().count(), 1);
-    assert_eq!(cache.path().metadata().unwrap().len(), 64 + 3 * 31);
+    assert_eq!(cache.path().metadata().unwrap().len(), 104 + 3 * 31);
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_damaged_cache_counts_as_missing() {
         flipped[at] ^= 1;
         for damaged in [&flipped[..], &intact[..at]] {
             fs::write(cache.path(), damaged).unwrap();
-            assert!(!cache.is_intact() && cache.read().is_none(), "byte {at}");
+            assert!(cache.stamp().is_none() && cache.read().is_none(), "byte {at}");
         }
     }
 }
@@ -123,9 +123,9 @@ fn a_cache_is_never_read_for_another_mode_release_dataset_or_limit() {
         assert!(!other.path().exists());
         // The checksum is keyed, so renaming the file does not help.
         fs::copy(trusted.path(), other.path()).unwrap();
-        assert!(!other.is_intact());
+        assert_eq!(other.stamp(), None);
     }
-    assert!(of_dataset(|data| data.name = "renamed".into()).is_intact());
+    assert!(of_dataset(|data| data.name = "renamed".into()).stamp().is_some());
 }
 
 #[test]
@@ -134,10 +134,27 @@ fn caches_are_removed_when_their_dataset_is_replaced_or_deleted() {
     let home = directory.path();
     let [kept, replaced, deleted] = ["a", "b", "c"].map(|version| dataset(home, version));
     let caches = [&kept, &replaced, &deleted].map(|data| filled(home, data, Mode::Isolated));
+    fs::create_dir_all(caches[1].checkpoints().join("run")).unwrap();
     fs::remove_file(&deleted.path).unwrap();
     keep_only(home, &[kept.clone(), deleted]);
     assert_eq!(caches.map(|cache| cache.path().exists()), [true, false, false]);
-    filled(home, &kept, Mode::Trusted);
-    Cache::remove_all(home, &kept);
-    assert_eq!(fs::read_dir(home.join(DIRECTORY)).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(home.join(DIRECTORY)).unwrap().count(), 1);
+}
+
+#[test]
+fn a_stamp_covers_every_image_of_a_directory() {
+    let photos = tempfile::tempdir().unwrap();
+    let cats = photos.path().join("cat");
+    fs::create_dir(&cats).unwrap();
+    fs::write(cats.join("17.jpg"), "pixels").unwrap();
+    std::os::unix::fs::symlink(photos.path(), cats.join("loop")).unwrap();
+    let data = Dataset {
+        path: photos.path().to_str().unwrap().into(),
+        ..Dataset::default()
+    };
+    let stamp = Stamp::new(&data, None);
+    fs::write(photos.path().join(".DS_Store"), "").unwrap();
+    assert!(stamp.is_current(&data));
+    fs::remove_file(cats.join("17.jpg")).unwrap();
+    assert!(!stamp.is_current(&data));
 }
