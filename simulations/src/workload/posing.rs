@@ -121,6 +121,8 @@ impl Workload {
         };
         let mut statistics = compared.statistics;
         statistics.releases.truncate(1);
+        // A challenge of a later version also counts failures, which a campaign does not.
+        statistics.extra.collected.clear();
         let wishes = Wishes {
             name: compared.name,
             about: "A simulated model, trained on simulated records.".to_owned(),

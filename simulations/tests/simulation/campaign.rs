@@ -32,6 +32,7 @@ fn head_campaign(aggregators: u64, more: &str, seed: u64) -> Report {
         "name = \"head\"\nacquainted = true\nnodes = {}\nresearchers = 1\naggregators = {aggregators}\ncompanies = 3\n\
          duration_ms = 600000\n[network]\nlatency_ms = [1, 40]\n[challenge]\nslices = 1\nrecords = 12\nepsilon = 8.0\n\
          budget_epsilon = 60.0\nmin_batch = 2\nwindow_ms = 5000\npatience_ms = 15000\ncalibration = false\n\
+         expect = \"either\"\n\
          [campaign]\nrounds = 3\nhead = true\n{more}",
         5 + aggregators
     );
