@@ -157,11 +157,16 @@ async fn a_download_of_a_text_model_takes_texts() {
 
 /// The vectors of some texts, whose tokens a package makes into one as `pooling` says.
 async fn vectors(pooling: &str, modules: &str, texts: &[&str]) -> Vec<Vec<f64>> {
+    Box::pin(vectors_of(&exports().join("sentences"), pooling, modules, texts)).await
+}
+
+/// The same for the model in a directory.
+async fn vectors_of(model: &std::path::Path, pooling: &str, modules: &str, texts: &[&str]) -> Vec<Vec<f64>> {
     let home = tempfile::tempdir().unwrap();
     let download = home.path().join("download");
     std::fs::create_dir_all(download.join("1_Pooling")).unwrap();
     for file in ["model.onnx", "tokenizer.json"] {
-        std::fs::copy(exports().join("sentences").join(file), download.join(file)).unwrap();
+        std::fs::copy(model.join(file), download.join(file)).unwrap();
     }
     std::fs::write(download.join("modules.json"), modules).unwrap();
     std::fs::write(download.join("1_Pooling/config.json"), pooling).unwrap();
@@ -184,6 +189,23 @@ async fn vectors(pooling: &str, modules: &str, texts: &[&str]) -> Vec<Vec<f64>> 
         .chunks(numbers.len() / texts.len())
         .map(<[f64]>::to_vec)
         .collect()
+}
+
+#[tokio::test]
+async fn pooling_can_be_added_to_a_model_that_was_imported_without_it() {
+    let home = tempfile::tempdir().unwrap();
+    for file in ["model.onnx", "tokenizer.json"] {
+        std::fs::copy(exports().join("sentences").join(file), home.path().join(file)).unwrap();
+    }
+    let start = Start {
+        from: home.path().join("model.onnx"),
+        into: Some(home.path().join("unpooled")),
+        ..Start::default()
+    };
+    let unpooled = starter::start(&start, None).await.unwrap().folder;
+    let pooling = r#"{ "pooling_mode_max_tokens": true }"#;
+    let found = Box::pin(vectors_of(&unpooled, pooling, "[]", &["good bad bad"])).await;
+    assert_eq!(found, [[3.0, 2.0]]);
 }
 
 #[tokio::test]

@@ -13,6 +13,8 @@ use crate::inspect::{Finding, Slot};
 const MASK: &str = "attention_mask";
 /// What the added values are called, with a name of their own behind it.
 const PREFIX: &str = "text_vector/";
+/// The output of a graph without pooling.
+const TOKENS: &str = "token_embeddings";
 /// `TensorProto.DataType`s.
 const FLOAT: i32 = 1;
 const INT64: i32 = 7;
@@ -96,7 +98,7 @@ impl Pooled {
         if self.is_one() {
             "sentence_embedding"
         } else {
-            "token_embeddings"
+            TOKENS
         }
     }
 
@@ -146,6 +148,12 @@ impl Pooled {
     /// What is added to the graph: fields of nodes and of constants, with their numbers.
     pub(super) fn added(&self) -> Vec<(u32, Vec<u8>)> {
         let mut graph = Added {
+            // A graph that was imported without pooling already has values with the ordinary prefix.
+            prefix: if self.tokens == TOKENS {
+                "pooled_text_vector/"
+            } else {
+                PREFIX
+            },
             datatype: self.datatype,
             ..Added::default()
         };
@@ -159,6 +167,7 @@ impl Pooled {
 /// Nodes and constants in the making. Every method gives the name of a value.
 #[derive(Debug, Default)]
 struct Added {
+    prefix: &'static str,
     datatype: i32,
     nodes: Vec<Node>,
     constants: Vec<Weights>,
@@ -271,7 +280,7 @@ impl Added {
     }
 
     fn constant(&mut self, datatype: i32, sizes: &[i64], raw: Vec<u8>) -> String {
-        let name = format!("{PREFIX}constant_{}", self.constants.len());
+        let name = format!("{}constant_{}", self.prefix, self.constants.len());
         self.constants.push(Weights {
             sizes: sizes.to_vec(),
             datatype,
@@ -283,7 +292,7 @@ impl Added {
     }
 
     fn node(&mut self, operator: &str, inputs: &[&str], attributes: &[(&str, &[i64])]) -> String {
-        let name = format!("{PREFIX}{}", self.nodes.len());
+        let name = format!("{}{}", self.prefix, self.nodes.len());
         self.last(operator, inputs, &name);
         if let Some(node) = self.nodes.last_mut() {
             node.attributes = attributes.iter().map(attribute).collect();
