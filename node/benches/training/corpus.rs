@@ -1,6 +1,6 @@
 //! Labelled texts as the backbone's vectors, computed by `fieldmark run`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,8 +11,8 @@ use fieldmark_fl::head::{Example, Label};
 use serde::Deserialize;
 use serde_json::json;
 
-/// Texts per command, which bounds the size of its output.
-const TEXTS_MAX: usize = 512;
+/// Texts per command, which must answer within the time limit of one request.
+const TEXTS_MAX: usize = 192;
 
 /// A package that outputs one vector per text.
 pub(crate) struct Backbone {
@@ -67,7 +67,16 @@ fn rows(path: &Path) -> Result<Vec<Row>> {
 }
 
 impl Backbone {
+    /// Runs texts of similar length together, since each is padded to the longest of its request.
     fn vectors(&self, texts: &[String]) -> Result<Vec<Vec<f32>>> {
+        let mut sorted: Vec<(usize, &String)> = texts.iter().enumerate().collect();
+        sorted.sort_by_key(|(_, text)| text.len());
+        let (rows, texts): (Vec<usize>, Vec<&String>) = sorted.into_iter().unzip();
+        let by_row: BTreeMap<usize, Vec<f32>> = rows.into_iter().zip(self.run(&texts)?).collect();
+        Ok(by_row.into_values().collect())
+    }
+
+    fn run(&self, texts: &[&String]) -> Result<Vec<Vec<f32>>> {
         let scratch = tempfile::tempdir()?;
         let (input, mut vectors) = (scratch.path().join("texts.json"), Vec::new());
         for texts in texts.chunks(TEXTS_MAX) {
