@@ -150,7 +150,8 @@ pub(crate) struct Plan {
     pub(crate) model: String,
     /// Public rows similar to the companies' data, labelled or not
     ///
-    /// A CSV, Excel, Parquet or NPZ file, or an image directory. A forecast needs labels, and so does --train.
+    /// A CSV, Excel, Parquet or NPZ file, or an image directory. A forecast needs labels, and so does --train. For a text
+    /// model, --classes alone is enough.
     #[arg(long, value_name = "PATH", required_unless_present_any = ["classes", "classes_file"])]
     pub(crate) dataset: Option<PathBuf>,
     /// Class names [default: the labels of --dataset]

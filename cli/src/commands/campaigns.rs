@@ -14,6 +14,7 @@ use fieldmark_api::campaigns::{
 };
 use fieldmark_api::datasets::{Dataset, Datasets};
 use fieldmark_protocol::campaign::Campaign as Signed;
+use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use serde_json::json;
 
 use super::releases;
@@ -73,6 +74,11 @@ fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> 
     spinner.finish_and_clear();
     let verified = verified?;
     releases::tell_withdrawn(global, &verified.release.to_string(), out);
+    // The node has checked that a head's manifest differs in nothing else.
+    let changed = match verified.file.as_str() {
+        HEAD_FILE => format!("{MANIFEST_FILE}, only in version and parent"),
+        _ => verified.changed.join(", "),
+    };
     out.result(&verified, || {
         format!(
             "verified: {} of release {} matches the result of campaign '{}'\n\n{}",
@@ -83,7 +89,7 @@ fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> 
                 ("rounds applied", verified.rounds.to_string()),
                 ("recomputed", verified.computed.to_string()),
                 ("published", verified.published.to_string()),
-                ("other changed files", verified.changed.join(", ")),
+                ("other changed files", changed.clone()),
             ])
         )
     })
@@ -99,6 +105,23 @@ fn signed(detail: &CampaignDetail) -> anyhow::Result<Signed> {
     let bytes = hex::decode(&detail.payload).ok();
     let campaign = bytes.and_then(|bytes| Signed::decode(&bytes).ok());
     campaign.context("the running node is older than this command; restart it")
+}
+
+/// A warning if the comparison would spend privacy budget and show no scores.
+fn futile_comparison(detail: &CampaignDetail) -> Option<String> {
+    let campaign = signed(detail).ok()?;
+    // One record is held out for every four that train.
+    let (expected, needed) = (
+        campaign.records / 4,
+        fieldmark_node_core::campaigns::held_out_needed(&campaign)?,
+    );
+    (expected < needed).then(|| {
+        format!(
+            "the final comparison will spend privacy budget but probably show no scores: the companies hold out at most about \
+             {expected} records, and it needs about {needed} at comparison_epsilon = {}",
+            text::decimal(detail.summary.epsilon_comparison)
+        )
+    })
 }
 
 fn registered(client: &Client, name: &str) -> anyhow::Result<Dataset> {

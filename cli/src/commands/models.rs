@@ -71,9 +71,9 @@ fn card_rows(card: &Card) -> [(&'static str, String); 6] {
 /// The campaign that a release came of.
 fn origin(campaign: &Origin) -> String {
     format!(
-        "campaign '{}': {} rounds with {} companies, ε = {:.2} at δ = {} per source record",
+        "campaign '{}': {} with {} companies, ε = {:.2} at δ = {} per source record",
         campaign.name,
-        campaign.rounds,
+        text::plural(campaign.rounds as usize, "round"),
         campaign.contributors,
         campaign.epsilon,
         text::decimal(campaign.delta)

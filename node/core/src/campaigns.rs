@@ -38,7 +38,7 @@ mod tests;
 mod verdict;
 
 pub use compose::{ComposeError, HeadWishes, Wishes, compose, grid, norm_max};
-pub use cost::{Cost, epsilon};
+pub use cost::{Cost, epsilon, held_out_needed};
 pub(crate) use course::awaits_outcome;
 pub use course::{
     Course, Finished, Lesson, Released, Stage, course, finished, is_step, lesson, outcome, progress,

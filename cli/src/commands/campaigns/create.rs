@@ -9,7 +9,7 @@ use fieldmark_node_core::spec_file::Spec as _;
 use fieldmark_package::Package;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 
-use super::{plan, show, size};
+use super::{futile_comparison, plan, show, size};
 use crate::args::campaigns::Create;
 use crate::args::{self, Global};
 use crate::commands::publish;
@@ -47,14 +47,19 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
              it with `eligible` or `endorsed_by`, or confirm with `open = true`",
         );
     }
+    if let Some(warning) = futile_comparison(&created) {
+        out.warning(&warning);
+    }
     out.result(&created, || {
+        let (expected, least) = (created.summary.participants_expected, created.summary.min_batch);
+        let deadline = text::when(created.summary.gathers_until_ms);
+        let otherwise =
+            (least < expected).then(|| format!(", or with at least {least} companies {deadline}"));
         format!(
-            "created campaign '{}'; the first round opens when {} companies have joined, or with at least {} companies \
-             {}\n\n{}",
+            "created campaign '{}'; the first round opens when {} companies have joined{}\n\n{}",
             spec.name,
-            created.summary.participants_expected,
-            created.summary.min_batch,
-            text::when(created.summary.gathers_until_ms),
+            expected.max(least),
+            otherwise.unwrap_or_default(),
             show::summary(&created)
         )
     })?;

@@ -10,7 +10,7 @@ use fieldmark_node_data::ReadOptions;
 use fieldmark_prediction::class_of;
 use serde_json::{Value, json};
 
-use super::{find, invalid, listed, registered, signed};
+use super::{find, futile_comparison, invalid, listed, registered, signed};
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::campaigns::Join;
@@ -44,10 +44,11 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
             return Err(Failure::usage(message).into());
         }
     };
-    let warnings = match &features {
+    let mut warnings = match &features {
         Some(features) => warnings(features),
-        None => joining.unknown_labels().into_iter().collect(),
+        None => joining.unknown_labels()?.into_iter().collect(),
     };
+    warnings.extend(futile_comparison(&joining.campaign));
     warnings.iter().for_each(|warning| out.warning(warning));
     let joined = joining.post(mode, false)?;
     let mut value = serde_json::to_value(&joined)?;
@@ -144,29 +145,41 @@ impl<'a> Joining<'a> {
         let computed = features::for_join(&host, &data_dir(self.global)?, &campaign, &dataset);
         let features = computed.context("nothing was charged or sent")?;
         if features.unknown_labels > 0 && features.training.iter().all(|example| example.label.is_none()) {
-            return Err(invalid(format!(
-                "no training record of dataset '{}' has one of the campaign's classes ({}), so it would spend privacy budget \
-                 and add nothing; check its label column",
-                dataset.name,
-                listed(self.base.iter().flat_map(|base| &base.labels))
-            )));
+            return Err(self.no_known_label());
         }
         Ok(features)
     }
 
-    /// A warning about the dataset's labels that are not classes of a head campaign.
-    fn unknown_labels(&self) -> Option<String> {
-        let classes = &self.base.as_ref()?.labels;
-        let dataset = registered(&self.client, &self.args.dataset).ok()?;
-        let options = ReadOptions::of_note(&dataset.reading).ok()?;
+    fn no_known_label(&self) -> anyhow::Error {
+        invalid(format!(
+            "no training record of dataset '{}' has one of the campaign's classes ({}), so it would spend privacy budget and \
+             add nothing; check its label column",
+            self.args.dataset,
+            listed(self.base.iter().flat_map(|base| &base.labels))
+        ))
+    }
+
+    /// A warning about the dataset's labels that are not classes of a head campaign; an error if none is.
+    fn unknown_labels(&self) -> anyhow::Result<Option<String>> {
+        let base = self.base.as_ref().filter(|base| !base.labels.is_empty());
+        // If the dataset is unknown, joining reports that.
+        let (Some(base), Ok(dataset)) = (base, registered(&self.client, &self.args.dataset)) else {
+            return Ok(None);
+        };
+        let (classes, Ok(options)) = (&base.labels, ReadOptions::of_note(&dataset.reading)) else {
+            return Ok(None);
+        };
         let is_unknown = |label: &&String| class_of(label, classes, options.declared_classes()).is_none();
         let unknown: Vec<&String> = dataset.labels.iter().filter(is_unknown).collect();
-        (!classes.is_empty() && !unknown.is_empty()).then(|| {
+        if !unknown.is_empty() && unknown.len() == dataset.labels.len() {
+            return Err(self.no_known_label());
+        }
+        Ok((!unknown.is_empty()).then(|| {
             format!(
                 "records with these labels add nothing, because the campaign has no such class: {}",
                 listed(unknown)
             )
-        })
+        }))
     }
 }
 

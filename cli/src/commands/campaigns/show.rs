@@ -337,12 +337,15 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     );
     let rehearsed = campaign.rehearsed.map(|[before, after]| {
         let (before, after) = (text::decimal(before), text::decimal(after));
-        format!("{before} before, {after} after, on the author's own data")
+        format!("accuracy {before} before and {after} after, as forecast from the author's own data")
     });
     let comparison = campaign.comparison.map(|id| id.to_string());
     vec![
         ("privacy", privacy),
-        ("released", format!("ε = {:.3} so far", campaign.epsilon_released)),
+        (
+            "released",
+            format!("ε = {:.3} in the rounds", campaign.epsilon_released),
+        ),
         ("eligible", eligible(campaign)),
         ("companies", companies),
         ("influence", influence),

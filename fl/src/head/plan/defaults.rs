@@ -10,8 +10,9 @@ use crate::privacy::{Delta, Epsilon, rho_limit};
 const DIMENSIONS: [u32; 10] = [8, 16, 24, 32, 48, 64, 96, 128, 192, 256];
 /// Numbers of rounds, each with the first round's fraction of the budget.
 pub(super) const SUMS_ONLY: (u32, f64) = (1, 1.0);
-pub(super) const SHORT: (u32, f64) = (9, 0.6);
+pub(super) const SHORT: (u32, f64) = (9, 0.5);
 pub(super) const LONG: (u32, f64) = (17, 0.3);
+const RECORDS_PER_FEATURE: f64 = 8.0;
 /// One regression target needs about as much signal as this many classes.
 const REGRESSION_CLASSES: f64 = 20.0;
 
@@ -39,7 +40,10 @@ pub(super) fn dimensions(scenario: &Scenario, epsilon: f64, inputs: usize) -> Ve
     if let Some(dimension) = scenario.dimension {
         return vec![dimension.min(most)];
     }
-    let ideal = (15.0 * signal(scenario, epsilon).sqrt()).clamp(1.0, most as f64);
+    // Even without noise, few records determine only few features.
+    let determined = f64::from(scenario.pooled()) / RECORDS_PER_FEATURE;
+    let ideal = (15.0 * signal(scenario, epsilon).sqrt()).min(determined);
+    let ideal = ideal.clamp(1.0, most as f64);
     let distance = |dimension: &usize| libm::log(*dimension as f64 / ideal).abs();
     let mut dimensions: Vec<usize> = DIMENSIONS.iter().map(|step| (*step as usize).min(most)).collect();
     dimensions.dedup();

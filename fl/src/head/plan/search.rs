@@ -21,6 +21,8 @@ const SUMS_FACTORS: [f64; 3] = [1.0, 1.15, 1.3];
 const GRADIENT_FACTORS: [f64; 3] = [0.75, 0.95, 1.2];
 /// Real records have sums this much longer than generated ones.
 const SIMULATION_ALLOWANCE: f64 = 1.1;
+/// Margins by which a choice must win on generated records where these are known to mislead.
+const SIMULATED_MARGINS: f64 = 6.0;
 /// The forecast trains stand-ins alone until they have had this many records.
 const COMPARED_RECORDS: usize = 4_500;
 
@@ -91,7 +93,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Replaces `best` by each candidate that beats it by the margin, or that has fewer rounds and is within the margin.
+    /// Replaces `best` by each candidate that beats it by the margin. On real records, one with fewer rounds need only be within
+    /// the margin. On generated ones it must win clearly: their classes have one shape, which flatters the class sums.
     fn adopt(
         &self,
         best: &mut (f64, Settings),
@@ -101,9 +104,13 @@ impl<'a> Search<'a> {
             if candidate == best.1 {
                 continue;
             }
-            let (error, margin) = (self.error(&candidate)?, self.margin(best.0));
-            let is_shorter = candidate.rounds < best.1.rounds;
-            if error < best.0 - margin || (is_shorter && error < best.0 + margin) {
+            let lead = match (candidate.rounds < best.1.rounds, self.cast.is_simulated) {
+                (false, _) => 1.0,
+                (true, false) => -1.0,
+                (true, true) => SIMULATED_MARGINS,
+            };
+            let error = self.error(&candidate)?;
+            if error < best.0 - lead * self.margin(best.0) {
                 *best = (error, candidate);
             }
         }
@@ -147,7 +154,11 @@ impl<'a> Search<'a> {
     /// This stage's error, if it is clearly below that of another dimension. Each dimension has its own generated records, so
     /// the margin is wider.
     pub(super) fn clearly_below(&self, other: f64, settings: &Settings) -> Result<Option<f64>, HeadError> {
-        let width = if self.cast.is_simulated { 6.0 } else { 2.0 };
+        let width = if self.cast.is_simulated {
+            SIMULATED_MARGINS
+        } else {
+            2.0
+        };
         let error = self.error(settings)?;
         Ok((error < other - width * self.margin(other)).then_some(error))
     }

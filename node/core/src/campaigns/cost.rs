@@ -1,6 +1,8 @@
 //! What a campaign costs a record, and whether its terms hold.
 
+use fieldmark_fl::interval::Release;
 use fieldmark_fl::privacy::{self, Delta, Rho};
+use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
@@ -86,4 +88,25 @@ pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String
         )),
         _ => None,
     }
+}
+
+/// About how many held-out records the comparison needs, from all companies together, to show scores despite its noise.
+#[must_use]
+pub fn held_out_needed(campaign: &Campaign) -> Option<u32> {
+    let task = campaign.compared(&TaskPosition::default(), RecordId::new([0xff; 32]));
+    let schema = Schema::new(&params::schema_params(&task)).ok()?;
+    let position = schema.position(EntryKind::Records)?;
+    let weight = i128::from(schema.entries().get(position)?.weight);
+    let shows = |records: &u32| {
+        let entry = |at| i128::from(at == position) * weight * i128::from(*records);
+        let vector: Vec<i128> = (0..schema.len()).map(entry).collect();
+        let release = Release::new(
+            &schema,
+            &vector,
+            task.privacy.sigma_squared,
+            params::noises(&task),
+        );
+        release.is_ok_and(|release| release.shows_any())
+    };
+    std::iter::successors(Some(1_u32), |records| records.checked_add(records / 20 + 1)).find(shows)
 }

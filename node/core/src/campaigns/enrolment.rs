@@ -239,9 +239,9 @@ fn payable(
         return no(
             "refused",
             format!(
-                "all {} rounds and the comparison cost epsilon {needed:.2} per record, but your limit is {}; to accept this \
+                "the rounds and the comparison cost epsilon {:.2} per record, but your limit is {}; to accept this \
                  cost, join with --epsilon-max {:.1}",
-                cost.rounds.len(),
+                (needed * 100.0).ceil() / 100.0,
                 wish.epsilon_max,
                 (needed * 10.0).ceil() / 10.0
             ),

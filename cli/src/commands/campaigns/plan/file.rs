@@ -30,7 +30,8 @@ const LAYOUT: [(&str, &[&str]); 8] = [
     ),
     ("Who may join.", &["eligible", "open"]),
     (
-        "Expected number of companies, and maximum number of records per company.",
+        "Expected number of companies, and maximum number of records per company. In isolated mode, round 1 takes the time of\n\
+         # that many records of the largest size; a lower text_bytes_max or pixels_max shortens it.",
         &["companies", "records", "first_round_seconds"],
     ),
     (

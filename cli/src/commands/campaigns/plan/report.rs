@@ -68,6 +68,16 @@ impl Report<'_> {
         let (file, package) = self.written.unzip();
         let package = package.map(|package| format!("wrote the base package {}\n", package.display()));
         let next = package.unwrap_or_default() + &file::next_step(file, self.spec);
+        let is_poor = self
+            .chosen
+            .forecast
+            .is_some_and(|forecast| !forecast.is_worthwhile);
+        let next = match is_poor && file.is_some() {
+            true => format!(
+                "{next}\nThis campaign is forecast not to be worth its ε, so consider not creating it."
+            ),
+            false => next,
+        };
         let paragraphs = [self.heading(), self.tables(), self.remarks().join("\n"), next];
         paragraphs.join("\n\n")
     }

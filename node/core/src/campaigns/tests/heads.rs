@@ -115,6 +115,20 @@ fn the_rounds_of_a_head_campaign_share_its_epsilon_unequally() {
 }
 
 #[test]
+fn a_comparison_covers_its_cap_and_needs_more_records_at_a_smaller_epsilon() {
+    let campaign = |epsilon: f64| {
+        let mut wishes = head_wishes(RecordId::new([1; 32]), 3);
+        wishes.comparison.0 = epsilon;
+        compose(wishes).unwrap()
+    };
+    let compared = campaign(2.0).compared(&TaskPosition::default(), RecordId::new([2; 32]));
+    let schema = fieldmark_fl::schema::Schema::new(&params::schema_params(&compared)).unwrap();
+    assert_eq!(compared.privacy.l2_squared, schema.l2_exchange_squared());
+    let [strict, lax] = [0.5, 8.0].map(|epsilon| held_out_needed(&campaign(epsilon)).unwrap());
+    assert!(20 < lax && 3 * lax < strict, "{lax} {strict}");
+}
+
+#[test]
 fn only_torchscript_campaigns_above_1900_parameters_get_version_8() {
     let of = |length| {
         compose(Wishes {
@@ -208,7 +222,7 @@ fn a_repeated_round_is_charged_at_its_own_cost_within_the_limit() {
     let cost = Cost::of(&company.campaign).unwrap();
     let needed = epsilon(&company.campaign, cost.total());
     let refused = company.join(Mode::Isolated, needed - 0.01).unwrap_err();
-    assert!(refused.message.contains("all 3 rounds and the comparison"));
+    assert!(refused.message.contains("the rounds and the comparison cost"));
     company.join(Mode::Isolated, needed + 0.01).unwrap();
     company.report(0);
     // Twice the first round costs more than all three.

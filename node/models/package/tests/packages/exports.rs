@@ -161,7 +161,7 @@ async fn vectors(pooling: &str, modules: &str, texts: &[&str]) -> Vec<Vec<f64>> 
 }
 
 /// The same for the model in a directory.
-async fn vectors_of(model: &std::path::Path, pooling: &str, modules: &str, texts: &[&str]) -> Vec<Vec<f64>> {
+async fn vectors_of(model: &Path, pooling: &str, modules: &str, texts: &[&str]) -> Vec<Vec<f64>> {
     let home = tempfile::tempdir().unwrap();
     let download = home.path().join("download");
     std::fs::create_dir_all(download.join("1_Pooling")).unwrap();
