@@ -259,7 +259,7 @@ impl Answers {
         let estimate = if self.explained.is_some() {
             around(value, z * deviation)
         } else if self.is_fractional {
-            let found = around(value, z * deviation.hypot(z / self.records() as f64));
+            let found = around(value, z * libm::hypot(deviation, z / self.records() as f64));
             let end = if self.is_bounded { 1.0 } else { f64::INFINITY };
             Estimate {
                 low: found.low.max(-end),

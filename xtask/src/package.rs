@@ -77,10 +77,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         folders
             .check(&content)
             .with_context(|| format!("{name} cannot be distributed"))?;
-        let symbols = process::capture(Command::new("objdump").arg("-T").arg(program))?;
-        if let Some(symbol) = newest(&symbols) {
-            bail!("{name} needs {symbol}, which systems of the tag {TAG} lack");
-        }
+        check_symbols(program)?;
         wheel.add(&format!("fieldmark/bin/{name}"), &content, 0o755)?;
     }
     wheel.add_shared(binaries.path("fieldmark")?)?;
@@ -96,6 +93,19 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     files.retain(|path| path.is_file());
     files.sort();
     Ok(files)
+}
+
+/// Rejects a program that would not start on the oldest systems of [`TAG`].
+fn check_symbols(program: &Path) -> Result<()> {
+    let symbols = process::capture(Command::new("objdump").arg("-T").arg(program))?;
+    for line in symbols.lines() {
+        if let Some(version) = newest(line) {
+            let symbol = line.split_whitespace().next_back().unwrap_or_default();
+            let program = program.display();
+            bail!("{program} needs `{symbol}` of {version}, which systems of the tag {TAG} lack");
+        }
+    }
+    Ok(())
 }
 
 /// A version of a symbol that is newer than [`SYMBOLS`], if there is one.
@@ -206,6 +216,16 @@ mod tests {
         assert_eq!(newest(&line("GLIBCXX_3.4.30")), Some("GLIBCXX_3.4.30"));
         assert_eq!(newest(&line("GLIBC_PRIVATE")), None);
     }
+
+    /// CI does not build the wheel, so the check runs over the development binaries.
+    #[test]
+    fn todays_binaries_start_on_the_oldest_systems_of_the_tag() {
+        let programs = fieldmark_tests::Programs::beside_this_test().unwrap();
+        for name in PROGRAMS {
+            check_symbols(&programs.path(name)).unwrap();
+        }
+    }
+
     #[test]
     fn a_wheel_has_its_name_once_it_is_whole() {
         let folder = tempfile::tempdir().unwrap();
