@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use crate::modes::{at, refused, row};
 
 mod planning;
+mod relayed;
 mod released;
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");

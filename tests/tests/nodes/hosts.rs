@@ -50,14 +50,19 @@ fn pull_and_ask(host: &Host, one: &Participant, name: &str) -> Result<()> {
 }
 
 /// The line that somebody hands to others.
-fn invite(one: &Participant, words: &[&str]) -> Result<String> {
+pub(crate) fn invite(one: &Participant, words: &[&str]) -> Result<String> {
     let made = one.ask(&[&["invite"], words].concat())?;
     let line = made.get("invite").and_then(Value::as_str);
     Ok(line.with_context(|| format!("no invite in {made}"))?.to_owned())
 }
 
 /// Somebody new on a host, who knows one invite, and their node.
-fn newcomer(host: &Host, name: &str, roles: &[&str], invite: &str) -> Result<(Participant, Running)> {
+pub(crate) fn newcomer(
+    host: &Host,
+    name: &str,
+    roles: &[&str],
+    invite: &str,
+) -> Result<(Participant, Running)> {
     let one = host.init(name, roles)?;
     one.ask(&["join", invite])?;
     let node = Running::start(&one)?;
