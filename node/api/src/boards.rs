@@ -16,7 +16,7 @@ mod provenance;
 mod trend;
 mod verification;
 
-pub use disclosures::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, Witness};
+pub use disclosures::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, Witness, WorseResult};
 pub use fixed::Fixed;
 pub use provenance::{CellOf, EntryOf, GroupOf, Noise, Provenance};
 pub use trend::{Change, ContributorChange, Direction, ModelTrend, Point, Trend, TrendWindow};

@@ -4,6 +4,9 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::Estimate;
+use crate::campaigns::worse_warning;
+
 /// An identity with its published name, which nobody vouches for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Party {
@@ -44,6 +47,20 @@ pub struct Disclosures {
     pub later_windows: usize,
     /// The latest window of this series that has a result, if it is a later one.
     pub latest: Option<OtherChallenge>,
+    /// The campaign results on this leaderboard that are significantly worse than their parents. A proof does not cover them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub worse_than_parent: Vec<WorseResult>,
+}
+
+/// A campaign's result that is significantly worse than its parent on the held-out comparison.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WorseResult {
+    /// ID of the Release record.
+    pub release: RecordId,
+    /// Its name and version.
+    pub name: String,
+    /// Its field score minus its parent's.
+    pub difference: Estimate,
 }
 
 /// A cosigner's part in a challenge.
@@ -122,7 +139,8 @@ impl Disclosures {
     /// What a reader needs to be told, as sentences.
     #[must_use]
     pub fn notes(&self) -> Vec<String> {
-        let mut notes = Vec::new();
+        let warning = |worse: &WorseResult| worse_warning(&worse.name, worse.difference) + ".";
+        let mut notes: Vec<String> = self.worse_than_parent.iter().map(warning).collect();
         if let Some(latest) = &self.latest {
             notes.push(format!(
                 "This is not the latest result of its series; that is {}.",

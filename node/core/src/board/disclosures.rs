@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_api::boards::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, Witness};
+use fieldmark_api::boards::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, Witness, WorseResult};
 use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::board::{self as ledger_board, BoardInputs};
 use fieldmark_ledger::series::{self, Window};
@@ -13,6 +13,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{BoardError, abort_reason};
+use crate::campaigns::worse_than_parent;
 use crate::io::phase_name;
 
 /// Most other challenges that are listed.
@@ -30,7 +31,16 @@ pub fn disclosures(
     let inputs = ledger_board::gather(store, challenge)?.ok_or(BoardError::NoChallenge(*challenge))?;
     let chain = log::places(store, &inputs.challenge.log, 0)?;
     let operator_log: Vec<RecordId> = chain.into_iter().map(|(_, id)| id).collect();
-    Ok(with_log(store, &inputs, policy, &operator_log)?)
+    let mut found = with_log(store, &inputs, policy, &operator_log)?;
+    for release in &inputs.releases {
+        let worse = worse_than_parent(store, release)?.map(|difference| WorseResult {
+            release: release.id,
+            name: release.label(),
+            difference,
+        });
+        found.worse_than_parent.extend(worse);
+    }
+    Ok(found)
 }
 
 /// The latest window with a result in a challenge's series, or else the challenge itself.
@@ -46,7 +56,7 @@ pub fn latest(store: &dyn Read, challenge: &RecordId) -> Result<RecordId, BoardE
     Ok(*challenge)
 }
 
-/// The disclosures, given the ids of the operator's log as the reader has it.
+/// The disclosures that follow from a proof's records, given the ids of the operator's log as the reader has it.
 pub(super) fn with_log(
     store: &dyn Read,
     inputs: &BoardInputs,
@@ -99,6 +109,7 @@ pub(super) fn with_log(
             .rfind(|other| later.contains(&other.challenge))
             .cloned(),
         other_challenges: others.split_off(others.len().saturating_sub(LISTED_MAX)),
+        worse_than_parent: Vec::new(),
     })
 }
 

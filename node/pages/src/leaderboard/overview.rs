@@ -11,11 +11,13 @@ use crate::text;
 /// Most eligible identities that are named on the first screen.
 const NAMED_MAX: usize = 8;
 
-/// What happened after the release and concerns the result: later windows, invalid keys, forks, and witnesses that disagree.
+/// What happened after the release and concerns the result: later windows, invalid keys, forks, witnesses that disagree, and
+/// campaign results that are worse than their parents.
 pub(super) fn alerts(board: &Board, disclosures: &Disclosures, setting: &Setting<'_>) -> Markup {
     let doubts = Disclosures {
         operator_forked_at: disclosures.operator_forked_at,
         witnesses: disclosures.witnesses.clone(),
+        worse_than_parent: disclosures.worse_than_parent.clone(),
         ..Disclosures::default()
     };
     html! {

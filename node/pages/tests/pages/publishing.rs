@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::boards::{AuthorEntries, Disclosures, OtherChallenge, Role, Witness};
+use fieldmark_api::boards::{
+    AuthorEntries, Disclosures, Estimate, Fixed, OtherChallenge, Role, Witness, WorseResult,
+};
 use fieldmark_pages::{self as pages, Site};
 
 use super::{HOSTILE, sample, shown};
@@ -37,6 +39,15 @@ pub(super) fn disclosures(name: &str) -> Disclosures {
         without_result: 1,
         later_windows: 1,
         latest: Some(other),
+        worse_than_parent: vec![WorseResult {
+            release: sample::id("worse"),
+            name: name.to_owned(),
+            difference: Estimate {
+                value: Fixed(-120_000),
+                lo: Fixed(-150_000),
+                hi: Fixed(-90_000),
+            },
+        }],
         ..Disclosures::default()
     }
 }
@@ -52,6 +63,7 @@ fn what_a_buyer_asks_comes_before_the_first_fold() {
         "one party could have sent every report",
         "This is not the latest window",
         "North University</bdi> is no longer valid",
+        "later is significantly worse than its parent",
         "cosigned a different result",
         "digits-augmented@2.0.0</strong> has the highest field score",
         "0.888",

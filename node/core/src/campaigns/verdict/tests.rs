@@ -185,6 +185,11 @@ fn the_verdict_is_the_difference_on_the_leaderboard() {
         let board = board::board(&ledger.store, &challenge, &TrustPolicy::default()).unwrap();
         let row = board.models.iter().find(|row| row.release == result).unwrap();
         assert_eq!(row.against_parent.as_ref().unwrap().difference, found.difference);
+        let disclosed = board::disclosures(&ledger.store, &challenge, &TrustPolicy::default()).unwrap();
+        let warning =
+            "digits@1.1.0 is significantly worse than its parent on the held-out comparison: -0.250";
+        let is_marked = disclosed.notes().iter().any(|note| note.starts_with(warning));
+        assert_eq!(is_marked, outcome == Outcome::Worse);
         let summary = ledger.summary();
         assert_eq!(
             (summary.verdict, summary.comparison),
