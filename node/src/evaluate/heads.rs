@@ -140,14 +140,15 @@ impl Step {
         Cache::new(node.home.path(), &self.base, &self.data, self.mode)
     }
 
-    /// Whether the step can be planned without computing features. A cache that does not count is removed.
+    /// Whether the step can be planned without computing features. An outdated or damaged cache is removed.
     async fn has_cache(&self, node: &NodeHandle) -> Result<bool, CommandError> {
         let (cache, data, node) = (self.cache(node), self.data.clone(), node.clone());
         blocking(move || {
-            let counts = match cache.stamp() {
-                Some(stamp) => stamp.is_current(&data) && was_reported(&node, stamp)?,
-                None => false,
-            };
+            // The trial is not padded, so checking or removing such a cache here would show that it exists.
+            if !was_reported(&node, cache.claimed_step())? {
+                return Ok(false);
+            }
+            let counts = cache.stamp().is_some_and(|stamp| stamp.is_current(&data));
             if !counts {
                 cache.remove();
             }
@@ -169,6 +170,15 @@ impl Step {
             );
             return Err(CommandError::new("not-found", message));
         }
+        // A comparison admits more records than a round, but the planned time covers only the campaign's number.
+        let (records, most) = (self.data.records, self.base.statistics.records_max);
+        if records > u64::from(most) {
+            let message = format!(
+                "the dataset has {records} source records, but campaign '{}' computes the features of at most {most}",
+                self.name
+            );
+            return Err(CommandError::new("refused", message));
+        }
         let task = Task {
             statistics: self.base.statistics.clone(),
             ..self.task.clone()
@@ -180,7 +190,7 @@ impl Step {
     async fn records(&self, node: &NodeHandle) -> Result<Vec<Record>, CommandError> {
         let cache = self.cache(node);
         if let Some((stamp, records)) = blocking(move || Ok(cache.read())).await?
-            && (stamp.step == Some(self.batch) || was_reported(node, stamp)?)
+            && (stamp.step == Some(self.batch) || was_reported(node, stamp.step)?)
         {
             return Ok(records);
         }
@@ -214,8 +224,8 @@ impl Step {
 
 /// Whether the step that computed a cache, if any did, has sent its report. Until then the cache exists or not depending on how
 /// long the records took. If that showed in a later step's schedule, an author could measure it by aborting rounds, at no charge.
-fn was_reported(node: &NodeHandle, stamp: Stamp) -> Result<bool, CommandError> {
-    let Some(batch) = stamp.step else { return Ok(true) };
+fn was_reported(node: &NodeHandle, step: Option<BatchId>) -> Result<bool, CommandError> {
+    let Some(batch) = step else { return Ok(true) };
     let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
     Ok(contribution.is_some_and(|own| own.schedule.leaves_at_ms > 0 && !own.schedule.held_back))
 }

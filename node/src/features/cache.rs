@@ -172,6 +172,13 @@ impl Cache {
         Some((stamp, records))
     }
 
+    /// The step that its stamp names, without reading or verifying the rest of the file.
+    pub(crate) fn claimed_step(&self) -> Option<BatchId> {
+        let mut stamp = [0_u8; Stamp::BYTES];
+        File::open(self.path()).ok()?.read_exact(&mut stamp).ok()?;
+        Stamp::decode(&stamp)?.step
+    }
+
     /// Passes every row to `take`, and then verifies the checksum.
     fn scan(&self, mut take: impl FnMut(&[u8]) -> Option<()>) -> Option<Stamp> {
         let file = File::open(self.path()).ok()?;

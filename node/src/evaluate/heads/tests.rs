@@ -62,10 +62,27 @@ async fn each_mode_uses_only_its_own_cache_and_plans_from_public_sizes() {
     // Its report was never sent, as after an abort, so the next step must not show that the computation had ended.
     assert!(isolated.cache(node).stamp().is_some());
     assert!(isolated.trial(node).await.unwrap() > from_cache);
-    assert_eq!(isolated.cache(node).stamp(), None);
+    assert!(
+        isolated.cache(node).stamp().is_some(),
+        "the trial spent time on the cache"
+    );
 
     std::fs::write(trusted.cache(node).path(), b"damaged").unwrap();
     assert!(trusted.trial(node).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn features_are_not_computed_for_more_records_than_their_time_is_planned_for() {
+    let lone = Lone::start();
+    let campaign = campaign(&lone, Objective::Classes).await;
+    let mut data = table(&lone, TargetKind::Class, &[("yes", 1.0, false)]);
+    data.records = u64::from(campaign.base.statistics.records_max) + 1;
+    let step = campaign.step(&data, Mode::Isolated);
+    let error = step.trial(&lone.node).await.unwrap_err();
+    assert!(
+        error.message.contains("computes the features of at most"),
+        "{error}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
