@@ -9,6 +9,7 @@ appended to ROOT/requests.log. A repository's optional `.hub.json` is read for e
     stop             nothing beyond this offset of the weights is ever sent
     corrupt          the path of a file whose last byte is changed
     no_ranges        Range headers are ignored
+    task             the pipeline_tag that the API reports
 """
 
 import hashlib
@@ -81,8 +82,9 @@ class Handler(BaseHTTPRequestHandler):
             self.reply(200, {"Link": link} if start + PAGE < len(files) else {}, json.dumps(files[start:][:PAGE]).encode())
         elif route != "resolve":
             access = {"gated": options.get("gated", False), "private": options.get("private", False)}
+            task = {"pipeline_tag": options["task"]} if "task" in options else {}
             siblings = [{"rfilename": file["path"]} for file in files]
-            self.reply(200, {}, json.dumps({"id": name, "sha": commit, "siblings": siblings, **access}).encode())
+            self.reply(200, {}, json.dumps({"id": name, "sha": commit, "siblings": siblings, **access, **task}).encode())
         elif options.get("gated") and not is_allowed:
             self.fail(401, "GatedRepo")
         elif (listed := next((file for file in files if file["path"] == path), None)) is None:

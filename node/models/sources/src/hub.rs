@@ -35,6 +35,7 @@ pub(crate) struct Snapshot {
     entries: Vec<Entry>,
     gguf: Option<String>,
     license: Option<String>,
+    task: Option<String>,
 }
 
 /// What the hub or the cache knows about a revision.
@@ -43,7 +44,7 @@ struct Revision {
     commit: String,
     access: Access,
     license: Option<String>,
-    generates_text: bool,
+    task: Option<String>,
     entries: Vec<Entry>,
 }
 
@@ -79,7 +80,8 @@ pub(crate) fn locate(
         }
     };
     let paths: Vec<String> = revision.entries.iter().map(|entry| entry.path.clone()).collect();
-    let selection = select::select(&paths, reference, revision.generates_text);
+    let generates_text = revision.task.as_deref() == Some("text-generation");
+    let selection = select::select(&paths, reference, generates_text);
     let Selection { files, gguf, name } = selection.map_err(|error| match client {
         Some(_) => error,
         None => Error::NotFound(format!(
@@ -102,6 +104,7 @@ pub(crate) fn locate(
             entries,
             gguf,
             license: revision.license,
+            task: revision.task,
         })),
     })
 }
@@ -117,6 +120,7 @@ impl Snapshot {
         let mut files = Files {
             gguf: self.gguf.clone(),
             license: self.license.clone(),
+            task: self.task.clone(),
             ..Files::default()
         };
         for entry in &self.entries {

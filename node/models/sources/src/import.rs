@@ -178,6 +178,13 @@ impl Model {
             origin.license = generated.unwrap_or(origin.license);
             write_origin(directory, &origin)?;
         }
+        let card_path = directory.join(CARD_FILE);
+        if let Some(task) = &files.task
+            && let Some(text) = card::with_task(&read_text(&card_path)?, task)
+        {
+            write(&card_path, &text)?;
+            notes.push(format!("the hub's task, {task}, was added to {CARD_FILE}"));
+        }
         started.written.extend(hub_card.map(|_| CARD_FILE));
         started.written.push(ORIGIN_FILE);
         let kind = match self.location {

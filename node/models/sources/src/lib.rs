@@ -66,6 +66,8 @@ struct Files {
     weights_sha256: BTreeSet<ContentHash>,
     /// The licence that the source states outside a model card.
     license: Option<String>,
+    /// The task that the source states outside a model card.
+    task: Option<String>,
     notes: Vec<String>,
 }
 

@@ -340,6 +340,22 @@ fn the_licence_at_the_source_decides_about_confirmation() {
 }
 
 #[test]
+fn a_card_without_a_task_gets_the_task_of_the_hub() {
+    let hub = Fixture::new();
+    let imported = |task: &str| {
+        hub.configure(&json!({ "task": task }));
+        fs::read_to_string(hub.import(CHAT, &[]).unwrap().folder().join("README.md")).unwrap()
+    };
+    let stated = CARD.replacen("---\n", "---\npipeline_tag: translation\n", 1);
+    assert_eq!(imported("translation"), stated);
+    for invalid in ["Two Words", "translation\nlibrary_name: other"] {
+        assert_eq!(imported(invalid), CARD);
+    }
+    hub.upload("README.md", &stated);
+    assert_eq!(imported("text-generation"), stated);
+}
+
+#[test]
 fn errors_name_the_model_and_leave_no_package() {
     let hub = Fixture::new();
     hub.fails(

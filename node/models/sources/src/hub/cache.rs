@@ -61,7 +61,7 @@ impl Cache {
             commit: commit.to_owned(),
             access: Access::Unknown,
             license: None,
-            generates_text: false,
+            task: None,
             entries,
         })
     }

@@ -119,7 +119,7 @@ impl Client {
             commit: info.sha,
             access,
             license: license.filter(|license| *license != "other").map(str::to_owned),
-            generates_text: info.pipeline_tag.is_some_and(|task| task == "text-generation"),
+            task: info.pipeline_tag,
             entries,
         })
     }
