@@ -178,13 +178,7 @@ impl Model {
             origin.license = generated.unwrap_or(origin.license);
             write_origin(directory, &origin)?;
         }
-        let card_path = directory.join(CARD_FILE);
-        if let Some(task) = &files.task
-            && let Some(text) = card::with_task(&read_text(&card_path)?, task)
-        {
-            write(&card_path, &text)?;
-            notes.push(format!("the hub's task, {task}, was added to {CARD_FILE}"));
-        }
+        notes.extend(add_task(directory, files)?);
         started.written.extend(hub_card.map(|_| CARD_FILE));
         started.written.push(ORIGIN_FILE);
         let kind = match self.location {
@@ -247,6 +241,18 @@ fn clear(directory: &Path) -> Result<(), Error> {
 fn write_origin(directory: &Path, origin: &Origin) -> Result<(), Error> {
     let json = serde_json::to_string_pretty(origin).map_err(|error| Error::Refused(error.to_string()))?;
     write(&directory.join(ORIGIN_FILE), &format!("{json}\n"))
+}
+
+/// Adds the source's task to the package's card if that states none, and returns a note about it.
+fn add_task(directory: &Path, files: &Files) -> Result<Option<String>, Error> {
+    let path = directory.join(CARD_FILE);
+    if let Some(task) = &files.task
+        && let Some(text) = card::with_task(&read_text(&path)?, task)
+    {
+        write(&path, &text)?;
+        return Ok(Some(format!("the hub's task, {task}, was added to {CARD_FILE}")));
+    }
+    Ok(None)
 }
 
 fn write(path: &Path, text: &str) -> Result<(), Error> {
