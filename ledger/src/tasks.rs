@@ -125,12 +125,15 @@ pub fn challenges(store: &dyn Read) -> Result<Vec<ChallengeView>, StoreError> {
     challenge_views(store, Index::ChallengesByTime, &[])
 }
 
-/// Challenges that a task measures, by id.
+/// The challenges of a task, by id. Anyone can sign one that cites it, so only those of the task's author are returned.
 ///
 /// # Errors
 /// [`StoreError`] when the store fails or is damaged.
 pub fn challenges_of(store: &dyn Read, task: &RecordId) -> Result<Vec<ChallengeView>, StoreError> {
-    challenge_views(store, Index::ChallengesByTask, &[task.as_bytes()])
+    let operator = crate::log::record(store, task)?.map(|record| record.header().author);
+    let mut found = challenge_views(store, Index::ChallengesByTask, &[task.as_bytes()])?;
+    found.retain(|view| Some(view.author) == operator);
+    Ok(found)
 }
 
 fn challenge_views(

@@ -5,11 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_fl::seal;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Column, Read, StoreError};
+use fieldmark_protocol::report::{Report, seal_info};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::wire::rpc_request;
 use fieldmark_protocol::{PublicKey, wire};
+
+use crate::participant::Participant;
 
 /// Fewest values of a measurement that is looked for: fewer would be found by chance.
 const VALUES_MIN: usize = 3;
@@ -116,6 +120,29 @@ pub(crate) fn misdirected(task: &Task, peer: &PublicKey, body: &rpc_request::Bod
     };
     let all = init.reports.iter().all(own);
     (!all).then(|| format!("the helper in seat {seat} got a share that is not sealed to it"))
+}
+
+/// The shares of a report that are not encrypted to the identity of their seat. It tries the participants' secret keys, and so
+/// does not depend on any certificate.
+pub(crate) fn misencrypted(task: &Task, report: &Report, participants: &[&Participant]) -> Vec<String> {
+    let data = report.metadata.associated_data(&report.public_share);
+    let mut violations = Vec::new();
+    for (seat, (aggregator, share)) in (0u8..).zip(task.committee.iter().zip(&report.sealed)) {
+        let opens = |who: &Participant| seal::open(&who.keys.hpke, &seal_info(seat), &data, share).is_ok();
+        if !participants
+            .iter()
+            .any(|who| who.identity() == aggregator.identity && opens(who))
+        {
+            let reader = participants
+                .iter()
+                .find(|who| opens(who))
+                .map_or("an outsider", |who| &who.name);
+            violations.push(format!(
+                "the share for seat {seat} can be decrypted by {reader}, not by its aggregator"
+            ));
+        }
+    }
+    violations
 }
 
 #[cfg(test)]

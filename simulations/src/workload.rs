@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_ledger::{campaigns as ledger_campaigns, tasks};
 use fieldmark_node_core::campaigns::{Enrolment, Request};
+use fieldmark_node_core::committee::CertifiedCommittee;
 use fieldmark_node_core::io::{Command, CommandError, CommandId, DatasetSketch, Reply, SourceBudget};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
@@ -218,10 +219,17 @@ impl Workload {
     /// Whether a company's node knows the task and its data, and has its grants or can no longer get them.
     fn may_join(&self, user: &Host, now: u64) -> Result<bool, StoreError> {
         let Some(posed) = self.posed else { return Ok(false) };
-        let known = match posed.task {
-            Some(task) => tasks::task(user.disk(), &task)?.is_some(),
-            None => ledger_campaigns::campaign(user.disk(), &posed.challenge)?.is_some(),
+        let task = match posed.task {
+            Some(task) => tasks::task(user.disk(), &task)?.map(|view| view.task),
+            None => {
+                ledger_campaigns::campaign(user.disk(), &posed.challenge)?.map(|view| view.campaign.round)
+            }
         };
+        let Some(task) = task else { return Ok(false) };
+        // A real node's HTTP layer waits for the certificates in the same way.
+        let known = CertifiedCommittee::check(user.disk(), &task)?
+            .err()
+            .is_none_or(|error| error.is_permanent());
         let is_decided = self.market.has_access(user, now)? || user.clock(now) >= posed.closes_at_ms;
         Ok(known && is_decided && fieldmark_node_core::datasets::dataset(user.disk(), "field")?.is_some())
     }

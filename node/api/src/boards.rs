@@ -163,6 +163,9 @@ pub struct Publication {
     pub released_at_ms: Option<u64>,
     /// Number of reports at which the window closes early; 0 if it does not.
     pub reports_expected: u32,
+    /// Whether anyone may contribute and the window closes early, so that one party could have filled it. Omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub open_early_close: bool,
     /// Whether a share was signed with a key that is no longer valid, and nobody whom the reader trusts confirms it.
     pub unconfirmed: bool,
 }

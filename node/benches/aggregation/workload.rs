@@ -8,8 +8,11 @@ use std::path::Path;
 use fieldmark_fl::privacy::{Delta, Epsilon, calibrate};
 use fieldmark_fl::schema::{Measurement, Schema};
 use fieldmark_fl::seal;
+use fieldmark_ledger::store::MemoryStore;
+use fieldmark_node_core::committee::CertifiedCommittee;
 use fieldmark_node_core::compute::{self, Job, JobResult, Shape};
 use fieldmark_node_core::context::{Keys, Policy};
+use fieldmark_node_core::paper::Signer;
 use fieldmark_node_core::{NodeOptions, params};
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::aggregation::BatchId;
@@ -50,6 +53,7 @@ pub(crate) fn aggregator(seat: usize) -> NodeOptions {
 #[derive(Debug)]
 pub(crate) struct Workload {
     pub(crate) task: Task,
+    committee: CertifiedCommittee,
     pub(crate) shape: Shape,
     pub(crate) batch: BatchId,
     /// The Task record, then each contributor's certificate.
@@ -97,6 +101,7 @@ impl Workload {
         let certificates = (0..options.reports).map(|number| certificate(number, now));
         Self {
             shape: params::shape(&task),
+            committee: certified(&task),
             task,
             batch,
             records: std::iter::once(record).chain(certificates).collect(),
@@ -238,6 +243,23 @@ fn values(schema: &Schema, number: usize) -> Vec<u64> {
     std::iter::once(records).chain(values).collect()
 }
 
+/// The committee as a contributor sees it, with every aggregator's certificate.
+fn certified(task: &Task) -> CertifiedCommittee {
+    let mut store = MemoryStore::new();
+    for (seat, member) in task.committee.iter().enumerate() {
+        let NodeOptions { keys, roles, .. } = aggregator(seat);
+        let certificate = NodeCertificate::new(member.identity, &keys.node, member.hpke_key, roles);
+        Signer::from_seed(&seed("identity", seat)).say(
+            &mut store,
+            Kind::NodeCertificate,
+            certificate.encode(),
+        );
+    }
+    CertifiedCommittee::check(&store, task)
+        .expect("a readable store")
+        .expect("certified keys")
+}
+
 fn report(workload: &Workload, number: usize, values: Vec<u64>) -> (PublicKey, Vec<u8>) {
     let (identity, node) = contributor(number);
     let metadata = Metadata {
@@ -250,12 +272,7 @@ fn report(workload: &Workload, number: usize, values: Vec<u64>) -> (PublicKey, V
         shape: workload.shape,
         metadata,
         values,
-        recipients: workload
-            .task
-            .committee
-            .iter()
-            .map(|a| *a.hpke_key.as_bytes())
-            .collect(),
+        recipients: workload.committee.clone(),
         seed: seed("shard", number),
     };
     let Some(JobResult::Sharded(Ok((public, sealed)))) = compute::run(&job) else {

@@ -17,6 +17,7 @@ use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, wire};
 use prost::Message;
 
+use crate::committee::CertifiedCommittee;
 use crate::context::{CommandResult, Context, refuse};
 use crate::io::{CommandError, Event, Reply};
 use crate::{blobs, own_log, params};
@@ -120,7 +121,8 @@ pub(crate) fn introduce(ctx: &mut Context<'_>, introduction: &Introduction) -> R
         introduction.roles
     };
     let held = identity::certified_for(&ctx.view, &identity, &ctx.node_key())?;
-    if held.is_none_or(|certified| certified.certificate.roles != roles) {
+    let current = (roles, PublicKey::new(ctx.keys().hpke_public));
+    if held.is_none_or(|held| (held.certificate.roles, held.certificate.hpke_key) != current) {
         certify(ctx, roles)?;
     }
     Ok(())
@@ -234,8 +236,7 @@ pub fn check_challenge(task: &Task, challenge: &Challenge) -> Result<(), String>
     }
     // Read back before the task is signed, which would stand alone without its challenge.
     Challenge::decode(&challenge.encode()).map_err(|error| error.to_string())?;
-    let names: Vec<&String> = challenge.slices.iter().map(|s| &s.name).collect();
-    if names != task.statistics.slices.iter().collect::<Vec<_>>() {
+    if !has_same_slices(task, challenge) {
         return Err("the challenge and its task list different slices".to_owned());
     }
     let measured = task.statistics.extra.score.name();
@@ -246,6 +247,15 @@ pub fn check_challenge(task: &Task, challenge: &Challenge) -> Result<(), String>
         ));
     }
     Ok(())
+}
+
+/// Whether a challenge describes exactly the slices that its task measures.
+pub(crate) fn has_same_slices(task: &Task, challenge: &Challenge) -> bool {
+    challenge
+        .slices
+        .iter()
+        .map(|slice| &slice.name)
+        .eq(&task.statistics.slices)
 }
 
 /// Registers a task and the challenge it measures.
@@ -264,8 +274,8 @@ pub(crate) fn create_challenge(ctx: &mut Context<'_>, task: &Task, challenge: &C
     if let Some(message) = crate::access::earned::challenges::objection(&ctx.view, &ctx.identity(), task)? {
         return refuse("refused", message);
     }
-    if let Some(message) = unfit_committee(ctx, task)? {
-        return refuse("invalid", message);
+    if let Err(error) = CertifiedCommittee::check(&ctx.view, task)? {
+        return refuse("invalid", error.to_string());
     }
     let task_id = match append(ctx, Signer::Identity, Kind::Task, task.encode())? {
         Ok(id) => id,
@@ -277,35 +287,6 @@ pub(crate) fn create_challenge(ctx: &mut Context<'_>, task: &Task, challenge: &C
     };
     let signed = append(ctx, Signer::Identity, Kind::Challenge, challenge.encode())?;
     Ok(signed.map(|id| Reply::Recorded(vec![id, task_id])))
-}
-
-/// Why a committee cannot do the work of a task, if it cannot.
-pub(crate) fn unfit_committee(ctx: &Context<'_>, task: &Task) -> Result<Option<String>, StoreError> {
-    for seat in &task.committee {
-        let Some(certified) = identity::certificate(&ctx.view, &seat.node_key)? else {
-            return Ok(Some(format!(
-                "no certificate found for node {}",
-                seat.node_key.short()
-            )));
-        };
-        let certificate = &certified.certificate;
-        if certified.identity != seat.identity || certificate.hpke_key != seat.hpke_key {
-            return Ok(Some(format!(
-                "node {} is not certified by {} with that HPKE key",
-                seat.node_key.short(),
-                seat.identity.short()
-            )));
-        }
-        if !certificate.roles.has(Roles::AGGREGATOR) {
-            return Ok(Some(format!(
-                "node {} of {} is not an aggregator; its owner must add \"aggregator\" to `roles` in config.toml in the \
-                 data directory and restart the node",
-                seat.node_key.short(),
-                seat.identity.short()
-            )));
-        }
-    }
-    Ok(None)
 }
 
 /// Signs a word on another identity, in the identity's own log.

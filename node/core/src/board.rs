@@ -134,8 +134,15 @@ fn publication(
         closes_at_ms: task.closes_at_ms,
         released_at_ms: released_at_ms(store, &inputs.batch)?,
         reports_expected: task.reports_expected,
+        open_early_close: is_open_early_close(task),
         unconfirmed: !is_confirmed(store, policy, task, &inputs.batch)?,
     })
+}
+
+/// Whether one party could fill a window under made-up identities, and so close it to everyone else.
+#[must_use]
+pub fn is_open_early_close(task: &Task) -> bool {
+    task.eligibility == Eligibility::Open && task.reports_expected != 0
 }
 
 fn abort_reason(batch: &BatchView) -> Option<String> {
@@ -467,6 +474,12 @@ fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Se
         notices.push(format!(
             "The challenge declares the metric '{said}', but its task measures '{measured}', which is the metric shown."
         ));
+    }
+    if !crate::author::has_same_slices(task, &inputs.challenge.challenge) {
+        notices.push(
+            "The challenge describes different slices than its task measures. The task's slices are shown."
+                .to_owned(),
+        );
     }
     notices.extend(origin::notices(&task.statistics));
     notices.extend(seats::notices(seats, inputs));

@@ -17,6 +17,7 @@ use fieldmark_protocol::{PublicKey, RecordId};
 
 use crate::blobs::{FetchFailure, Provider};
 use crate::campaigns::{Finished, Lesson};
+use crate::committee::CertifiedCommittee;
 use crate::datasets::Pinned;
 
 /// What the reports of a task hold.
@@ -170,8 +171,7 @@ pub enum Job {
         /// Whose report.
         metadata: Metadata,
         values: Vec<u64>,
-        /// HPKE keys in committee order.
-        recipients: Vec<[u8; 32]>,
+        recipients: CertifiedCommittee,
         /// Fresh randomness.
         seed: [u8; 32],
     },
@@ -327,7 +327,7 @@ pub fn run(job: &Job) -> Option<JobResult> {
             values,
             recipients,
             seed,
-        } => JobResult::Sharded(shard(shape, metadata, values, recipients, *seed)),
+        } => JobResult::Sharded(shard(shape, metadata, values, &recipients.hpke_keys(), *seed)),
         Job::VerifyInit {
             shape,
             seat,

@@ -302,8 +302,18 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Whether sensitivity, noise and promise of a task belong together, or why not.
+    /// Whether this node can aggregate a task: it is listed under its own identity, and the noise gives the declared ε.
     pub(crate) fn sound(&mut self, task: &TaskView) -> Result<(), String> {
+        // Under another identity, nothing that this node signs would count, not even its abort.
+        let own = (self.identity(), self.node_key());
+        if !task
+            .task
+            .committee
+            .iter()
+            .any(|seat| (seat.identity, seat.node_key) == own)
+        {
+            return Err("the task lists this node under another identity".to_owned());
+        }
         if let Some(known) = self.shared.sound.get(&task.id) {
             return known.clone();
         }

@@ -33,13 +33,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::audit::{self, Cause};
 use crate::blobs::Blobs;
+use crate::committee::CertifiedCommittee;
 use crate::compute::Job;
 use crate::context::{CommandResult, Context, Work};
 use crate::io::{CommandError, Event, Reply};
 use crate::{campaigns, own_log, params};
 
 pub(crate) use admission::{affordable, reportable, suited, unchanged};
-pub use admission::{counts, measurable, supports, target};
+pub use admission::{counts, describes, measurable, supports, target};
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use inclusion::{report_id, report_proof, verified as verified_inclusion};
 pub(crate) use preview::preview;
@@ -497,7 +498,13 @@ impl Contributor {
             State::Charged { .. } if late => Ok(()),
             State::Joined => self.try_models(ctx, blobs, &view, &contribution),
             State::Reserved => measure::evaluate(ctx, &view.task, &contribution),
-            State::Charged { values } => shard(ctx, &view.task, batch, values.clone()),
+            State::Charged { .. } if is_sharding(ctx, batch) => Ok(()),
+            State::Charged { values } => {
+                if let Some(recipients) = self.recipients(ctx, &view.task, batch)? {
+                    shard(ctx, &view.task, batch, recipients, values.clone());
+                }
+                Ok(())
+            }
             State::Outbox => self.upload(ctx, &view.task, batch),
             _ => Ok(()),
         }
@@ -567,12 +574,19 @@ impl Contributor {
     }
 }
 
-/// Splits the measurement for the committee, with fresh randomness and a fresh report id.
-fn shard(ctx: &mut Context<'_>, task: &Task, batch: BatchId, values: Vec<u64>) -> Result<(), StoreError> {
+fn is_sharding(ctx: &Context<'_>, batch: BatchId) -> bool {
     let sharding = |work: &Work| matches!(work, Work::Shard(m) if m.batch == batch);
-    if ctx.shared.jobs.values().any(sharding) {
-        return Ok(());
-    }
+    ctx.shared.jobs.values().any(sharding)
+}
+
+/// Splits the measurement for the committee, with fresh randomness and a fresh report id.
+fn shard(
+    ctx: &mut Context<'_>,
+    task: &Task,
+    batch: BatchId,
+    recipients: CertifiedCommittee,
+    values: Vec<u64>,
+) {
     let metadata = Metadata {
         batch,
         report_id: inclusion::draw_report_id(ctx, batch),
@@ -583,11 +597,10 @@ fn shard(ctx: &mut Context<'_>, task: &Task, batch: BatchId, values: Vec<u64>) -
         shape: params::shape(task),
         metadata,
         values,
-        recipients: task.committee.iter().map(|a| *a.hpke_key.as_bytes()).collect(),
+        recipients,
         seed: ctx.random::<32>(),
     };
     ctx.compute(job, Work::Shard(metadata));
-    Ok(())
 }
 
 #[cfg(test)]

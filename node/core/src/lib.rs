@@ -13,6 +13,7 @@ pub mod board;
 pub mod budgets;
 pub mod campaigns;
 pub mod challenges;
+pub mod committee;
 pub mod company_policy;
 pub mod compute;
 pub mod consent;

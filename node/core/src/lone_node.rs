@@ -2,6 +2,7 @@
 
 use fieldmark_fl::seal;
 use fieldmark_ledger::log::{self, Ingest};
+use fieldmark_ledger::payload::NodeRevocation;
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::machine::Store as _;
@@ -167,6 +168,17 @@ impl Node {
         store.commit(&batch).unwrap();
         self.start_from(store);
         record.id()
+    }
+
+    /// Learns that the second aggregator revoked its node, and restarts.
+    pub(crate) fn revoke_helper(&mut self) {
+        let [_, (identity, node, _)] = committee_keys();
+        let revocation = NodeRevocation {
+            node_key: node.public(),
+            reason: "stolen".into(),
+            records: 0,
+        };
+        self.learn(&identity, Kind::NodeRevocation, revocation.encode());
     }
 
     pub(crate) fn start_from(&mut self, store: MemoryStore) {

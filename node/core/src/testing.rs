@@ -27,7 +27,7 @@ pub(crate) fn release(version: &str) -> Release {
 pub(crate) struct Field {
     pub(crate) store: MemoryStore,
     pub(crate) ada: Signer,
-    operator: Signer,
+    pub(crate) operator: Signer,
     nodes: Vec<Signer>,
     /// What the next challenge names as its previous window.
     previous: Option<RecordId>,

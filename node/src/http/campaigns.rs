@@ -172,7 +172,9 @@ pub(super) async fn join(
     Path(reference): Path<String>,
     Json(join): Json<JoinCampaign>,
 ) -> Result<Json<CampaignDetail>, Failure> {
-    let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
+    let view = super::read(&handle, move |store| find(store, &reference)).await?;
+    super::committee::await_certificates(&handle, &view.campaign.round).await?;
+    let campaign = view.id;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
     let wish = Enrolment {

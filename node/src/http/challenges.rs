@@ -13,6 +13,7 @@ use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::board;
 use fieldmark_node_core::challenges::{Draft, PlanOptions, to_join};
+use fieldmark_node_core::committee::key_error;
 use fieldmark_node_core::io::{Command, phase_name};
 use fieldmark_node_core::lifecycle;
 use fieldmark_node_core::spec_file::Refused;
@@ -26,6 +27,10 @@ use super::extract::{Json, Path, Query};
 use super::failure::Failure;
 use crate::evaluate;
 use crate::handle::NodeHandle;
+
+const OPEN_EARLY_CLOSE: &str = "Anyone may contribute, so one party with made-up identities could fill `reports_expected` and close the \
+    window to others. The leaderboard will carry this warning. To prevent it, set `eligible` or `endorsed_by`; to accept it, set \
+    `allow_open_early_close = true`.";
 
 /// Both records of a challenge and the state of its batch.
 pub(super) struct Found {
@@ -96,6 +101,7 @@ pub(super) async fn create(
 ) -> Result<Json<CreatedChallenge>, Failure> {
     let (now_ms, operator) = (now_ms(), handle.home.identity.public());
     let node = handle.clone();
+    let is_risk_accepted = spec.allow_open_early_close;
     let (task, challenge, plan) = super::read(&handle, move |store| {
         let (spec, unrunnable) = evaluate::runnable(&node, &spec)?;
         let draft = Draft(&spec);
@@ -108,6 +114,9 @@ pub(super) async fn create(
     })
     .await?;
     let mut notes = committee::for_operator(&handle, &task).await?;
+    if board::is_open_early_close(&task) && !is_risk_accepted {
+        notes.push(OPEN_EARLY_CLOSE.to_owned());
+    }
     let forecast = fieldmark_node_core::feedback::forecast(&task, task.statistics.records_max, now_ms);
     notes.extend(
         forecast
@@ -292,6 +301,10 @@ pub(super) fn detail(
         .into_iter();
     for (at, seat) in task.committee.iter().enumerate() {
         let state = found.batch.seats.get(at);
+        let mut faults = faults.next().map(|seat| seat.faults).unwrap_or_default();
+        if found.batch.phase == batch::Phase::Open {
+            faults.extend(key_error(store, seat)?.map(|error| format!("cannot receive reports: {error}")));
+        }
         committee.push(ChallengeSeat {
             identity: seat.identity,
             name: identity::name(store, &seat.identity)?,
@@ -300,7 +313,7 @@ pub(super) fn detail(
             transcript: state.is_some_and(|s| s.transcript.is_some()),
             committed: state.is_some_and(|s| s.commitment.is_some()),
             share: state.is_some_and(|s| s.share.is_some()),
-            faults: faults.next().map(|seat| seat.faults).unwrap_or_default(),
+            faults,
         });
     }
     let slices = &found.challenge.challenge.slices;

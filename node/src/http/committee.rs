@@ -1,4 +1,4 @@
-//! Which aggregators of a challenge cannot be reached, for whoever poses it or takes part.
+//! Which aggregators of a challenge cannot be reached, for whoever poses it or takes part, and the wait for their certificates.
 //!
 //! A node behind a router tells private addresses alone until another one passes connections on to it. Where no node of the
 //! internet is known, all may be in one private network, and nobody is warned.
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use fieldmark_ledger::{addresses, identity};
 use fieldmark_libp2p::{Multiaddr, Scope, is_relayed, scope_of};
+use fieldmark_node_core::committee::{CertifiedCommittee, KeyError};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Aggregator, Task};
@@ -19,7 +20,9 @@ use crate::reach;
 
 /// Longest wait for a connection to a leader.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
-/// Time between two looks for it.
+/// Longest wait for the certificates of a committee.
+const CERTIFICATES_MAX: Duration = Duration::from_secs(10);
+/// Time between two looks for either.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// What an aggregator's node tells of where it is reached.
@@ -58,6 +61,26 @@ impl Seat {
     /// Whether others may be unable to connect to it.
     fn is_hidden(&self) -> bool {
         self.told == Told::Private && self.link != Link::Near
+    }
+}
+
+/// Gives a committee's certificates time to sync: they are in other logs than the task, so a new node can get the task first.
+/// Returns the error that remains. The state machines make their own check.
+pub(super) async fn await_certificates(
+    handle: &NodeHandle,
+    task: &Task,
+) -> Result<Option<KeyError>, Failure> {
+    let end = Instant::now() + CERTIFICATES_MAX;
+    loop {
+        let task = task.clone();
+        let error = super::read(handle, move |store| {
+            Ok(CertifiedCommittee::check(store, &task)?.err())
+        })
+        .await?;
+        if error.as_ref().is_none_or(KeyError::is_permanent) || Instant::now() >= end {
+            return Ok(error);
+        }
+        tokio::time::sleep(LOOK).await;
     }
 }
 

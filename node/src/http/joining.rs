@@ -46,6 +46,8 @@ pub(super) async fn join(
         Ok((found, named))
     })
     .await?;
+    contributor::describes(&found.challenge, &found.task)?;
+    committee::await_certificates(&handle, &found.task.task).await?;
     let (task, name) = (found.task.id, dataset.clone());
     let is_new = own(&handle, &found.task)?.is_none_or(|own| own.state == "failed");
     if let (Some(data), None, true) = (file_of(&handle, &found.task.task, &dataset)?, &scored, is_new) {

@@ -11,7 +11,7 @@ use fieldmark_fl::privacy::Delta;
 use fieldmark_fl::privacy::meaning::Meaning;
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::challenges::statistics;
-use fieldmark_node_core::contributor::Preview;
+use fieldmark_node_core::contributor::{self, Preview};
 use fieldmark_node_core::io::{Command, CommandError, Reply};
 use fieldmark_node_core::params;
 use fieldmark_protocol::machine::Read;
@@ -34,6 +34,8 @@ pub(super) async fn preview(
     Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
 ) -> Result<Json<JoinPreview>, Failure> {
     let found = super::read(&handle, move |store| find_to_join(store, &reference)).await?;
+    contributor::describes(&found.challenge, &found.task)?;
+    let key_error = super::committee::await_certificates(&handle, &found.task.task).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
     let trust = handle.home.trust_now()?;
@@ -42,9 +44,11 @@ pub(super) async fn preview(
         dataset: dataset.clone(),
         mode,
     };
-    let Reply::Previewed(preview) = handle.command(command).await? else {
+    let Reply::Previewed(mut preview) = handle.command(command).await? else {
         return Err(super::models::unexpected());
     };
+    // It voids the guarantee that the preview describes, so no other refusal may hide it.
+    preview.refusal = key_error.map(CommandError::from).or(preview.refusal);
     let node = handle.clone();
     super::read(&handle, move |store| {
         let task = &found.task.task;

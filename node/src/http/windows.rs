@@ -31,10 +31,12 @@ pub(super) async fn enrol(
     let trust = handle.home.trust_now()?;
     let (view, standing) = super::read(&handle, move |store| {
         let found = challenges::find_to_join(store, &reference)?;
+        contributor::describes(&found.challenge, &found.task)?;
         let mode = challenges::detail(store, &found, &trust)?.mode;
         Ok((found.task, mode))
     })
     .await?;
+    super::committee::await_certificates(&handle, &view.task).await?;
     let mut joining = Joining {
         budget: SourceBudget {
             epsilon: asked.epsilon,

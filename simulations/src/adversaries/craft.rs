@@ -43,7 +43,7 @@ impl Order {
                 shape: *shape,
                 metadata: *metadata,
                 values: values.clone(),
-                recipients: recipients.clone(),
+                recipients: recipients.hpke_keys(),
                 seed: *seed,
             }),
             _ => None,

@@ -6,6 +6,7 @@ use fieldmark_node_core::compute::{Job, JobResult};
 use fieldmark_node_core::io::{Input, Output};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::RPC_BYTES_MAX;
+use fieldmark_protocol::report::Report;
 use fieldmark_protocol::wire::rpc_request;
 use fieldmark_protocol::{PublicKey, RecordId, ReportId, decode, wire};
 
@@ -86,6 +87,20 @@ impl World {
         }
     }
 
+    /// Checks that an honest host encrypted each share to the identity that the task names.
+    fn watch_recipients(&mut self, at: HostId, report: &wire::Report) {
+        let host = self.host(at);
+        if host.participant.honest()
+            && let Ok(report) = Report::stored(report.clone())
+            && let Ok(Some(view)) = tasks::task(host.disk(), &report.metadata.batch.task)
+        {
+            let participants = Vec::from_iter(self.hosts.iter().map(|host| &host.participant));
+            for violation in secrecy::misencrypted(&view.task, &report, &participants) {
+                self.violations.push(format!("{} n{at}: {violation}", self.now));
+            }
+        }
+    }
+
     /// Looks at a request that leaves a host: whose reports are uploaded, and whether helpers get shares
     /// that are theirs.
     pub(super) fn watch_request(&mut self, at: HostId, peer: PublicKey, data: &[u8]) {
@@ -109,7 +124,9 @@ impl World {
                     );
                     self.violations.push(violation);
                 }
-                self.uploads.insert(id, contributor);
+                if self.uploads.insert(id, contributor).is_none() {
+                    self.watch_recipients(at, report);
+                }
                 if let Ok(batch) = BatchId::from_wire(&metadata.task, metadata.window) {
                     self.reported.insert((batch, contributor));
                 }

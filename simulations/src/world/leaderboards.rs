@@ -1,11 +1,12 @@
 //! Attacks on leaderboards, scripted in a [`World`] of production nodes.
 //!
 //! Each check passes as the network runs, and fails without its guard. The product has no switches: a guard is removed by leaving
-//! out a setting, or by deleting the records that it relies on from a copy of the reader's store.
+//! out a setting, by deleting the records that it relies on from a copy of the reader's store, or by forging them.
 
 mod aggregator;
 mod entrants;
 mod operator;
+mod substituted_keys;
 
 use std::path::Path;
 
@@ -13,7 +14,7 @@ use fieldmark_ledger::store::MemoryStore;
 use fieldmark_ledger::{log, tasks};
 use fieldmark_node_core::board::{self, Board};
 use fieldmark_node_core::challenges::{ChallengeSpec, Draft, SliceSpec};
-use fieldmark_node_core::io::{Command, DatasetSketch, Input, Output, Reply, SourceBudget};
+use fieldmark_node_core::io::{Command, CommandError, DatasetSketch, Input, Output, Reply, SourceBudget};
 use fieldmark_node_core::spec_file::Spec as _;
 use fieldmark_protocol::machine::{Batch, Column, Read, Store as _};
 use fieldmark_protocol::{Kind, Record, RecordId};
@@ -82,6 +83,11 @@ impl World {
     }
 
     fn advance(&mut self, ms: u64) {
+        self.run_for(ms);
+        assert_eq!(self.violations, Vec::<String>::new());
+    }
+
+    fn run_for(&mut self, ms: u64) {
         let until = self.now + ms;
         while let Some((at, what)) = self.queue.pop() {
             self.now = at;
@@ -91,21 +97,29 @@ impl World {
                 break;
             }
         }
-        assert_eq!(self.violations, Vec::<String>::new());
     }
 
     /// Runs a command that must not be refused, and returns the records that it signed.
     fn command(&mut self, at: HostId, command: Command) -> Vec<RecordId> {
+        self.try_command(at, command).unwrap()
+    }
+
+    fn try_command(&mut self, at: HostId, command: Command) -> Result<Vec<RecordId>, CommandError> {
         self.has_blobs(at, &command);
         let (now, command) = (self.now, Box::new(command));
         self.host_mut(at).inbox.push(Input::Command { id: 1, command });
         let outputs = self.host_mut(at).step(now).unwrap();
-        let mut signed = Vec::new();
+        let mut signed = Ok(Vec::new());
         for output in &outputs {
-            if let Output::Reply { result, .. } = output
-                && let Reply::Recorded(ids) = result.as_ref().unwrap()
-            {
-                signed.extend(ids);
+            match output {
+                Output::Reply {
+                    result: Ok(Reply::Recorded(ids)),
+                    ..
+                } => signed = Ok(ids.clone()),
+                Output::Reply {
+                    result: Err(error), ..
+                } => signed = Err(error.clone()),
+                _ => {}
             }
         }
         self.outputs(at, outputs);

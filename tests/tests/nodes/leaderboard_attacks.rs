@@ -50,7 +50,7 @@ fn a_leaderboard_cannot_be_filled_unnoticed_lose_its_name_or_be_taken_back() -> 
     for company in COMPANIES {
         network.ask(company, "data add sides.csv --name sides --epsilon 8")?;
     }
-    open_and_early_is_refused_or_marked(&network)?;
+    open_and_early_is_warned_of_and_marked(&network)?;
     network.create("tills", KEYS)?;
     let board = released(&network, "tills")?;
     an_aborted_window_is_listed(&network)?;
@@ -58,24 +58,34 @@ fn a_leaderboard_cannot_be_filled_unnoticed_lose_its_name_or_be_taken_back() -> 
     the_result_stays(&mut network, &board)
 }
 
-fn open_and_early_is_refused_or_marked(network: &Consortium) -> Result<()> {
+fn open_and_early_is_warned_of_and_marked(network: &Consortium) -> Result<()> {
     network.draft("open", KEYS)?;
     let file = network.path("open.toml");
     let listed = fs::read_to_string(&file)?;
     let open = Vec::from_iter(listed.lines().filter(|line| !line.starts_with("eligible"))).join("\n");
     fs::write(&file, &open)?;
-    let refused = network.run(OPERATOR, "challenge create open.toml")?;
-    let cause = format!("{}{}", refused.stdout, refused.stderr);
-    ensure!(refused.code != Some(0), "{cause}");
+    let operator = network.people.named(OPERATOR)?;
+    let created = operator.ask_until_found(
+        &["challenge", "create", &file.to_string_lossy()],
+        LIMIT,
+        || Ok(()),
+    )?;
+    let output = at(&created, "/notes").to_string();
     for words in ["reports_expected", "eligible", "allow_open_early_close"] {
-        ensure!(cause.contains(words), "no '{words}' in {cause}");
+        ensure!(output.contains(words), "no '{words}' in {output}");
     }
-    fs::write(&file, format!("allow_open_early_close = true\n{open}"))?;
-    network.create_drafted("open")?;
-    released(network, "open")?;
+    for company in COMPANIES {
+        let company = network.people.named(company)?;
+        company.ask_until_found(&["challenge", "show", "open"], LIMIT, || Ok(()))?;
+    }
+    let board = released(network, "open")?;
+    ensure!(*at(&board, "/publication/open_early_close") == true, "{board}");
     let text = printed(network, "open")?;
     let warning = text.find("one party could have sent every report");
     ensure!(warning.is_some() && warning < text.find("sides@1.0.0"), "{text}");
+    fs::write(&file, format!("allow_open_early_close = true\n{open}"))?;
+    let accepted = network.ask(OPERATOR, "challenge create open.toml")?;
+    ensure!(!accepted.to_string().contains("made-up"), "{accepted}");
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use fieldmark_api::challenges::{
 };
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::failure::Refusal;
+use fieldmark_node_core::committee::UNCERTIFIED;
 use fieldmark_node_core::contributor;
 use serde_json::{Value, json};
 
@@ -38,7 +39,11 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     };
     let answer = joining.preview(name)?;
     let (mut value, mut found) = (serde_json::to_value(&answer)?, answer.into_read());
-    if let Named::File(..) = named {
+    let is_uncertified = found
+        .refused
+        .as_ref()
+        .is_some_and(|refusal| refusal.code == UNCERTIFIED);
+    if matches!(named, Named::File(..)) && !is_uncertified {
         found.refused = contributor::supports(&joining.task, joining.mode)
             .err()
             .map(|error| Refusal {
@@ -60,6 +65,8 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     }
     joining.out.result(&value, || {
         let verdict = match named {
+            // The rest of the preview describes a guarantee that would not hold.
+            _ if is_uncertified => return verdict(&found),
             Named::File(..) if found.refused.is_none() => format!(
                 "Nothing was sent or charged. {} is not registered, so it was not checked against the challenge and your trust \
                  policy; joining would register it as dataset '{name}'. For a complete preview, run \

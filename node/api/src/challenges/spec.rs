@@ -44,7 +44,8 @@ section! {
         /// Number of reports at which the window closes early. Default: close only at the deadline.
         #[serde(default)]
         pub reports_expected: u32,
-        /// Allows `reports_expected` although anyone may contribute, so that one party could send every report. Default: false.
+        /// Silences the warning about `reports_expected` in a challenge that is open to anyone. The leaderboard is still marked.
+        /// Default: false.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub allow_open_early_close: bool,
         /// Identities or published names that are asked to cosign the result; at most 16. Default: none.

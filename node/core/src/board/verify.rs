@@ -272,6 +272,7 @@ fn not_proved(required: &Requirements) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::contributor::describes;
     use crate::testing::Field;
 
     /// Two windows, and the proof of the first.
@@ -328,6 +329,30 @@ mod tests {
             verify(&bytes, &Requirements::default()),
             Err(VerifyError::Borrowed)
         ));
+        let inputs = ledger_board::gather(&field.store, &borrowed).unwrap().unwrap();
+        let refusal = describes(&inputs.challenge, &inputs.task).unwrap_err();
+        assert!(refusal.message.contains("another operator"));
+        let listed = tasks::challenges_of(&field.store, &inputs.task.id).unwrap();
+        assert_eq!(Vec::from_iter(listed.iter().map(|view| view.id)), [first]);
+    }
+
+    #[test]
+    fn a_challenge_that_describes_other_slices_is_marked_and_cannot_be_joined() {
+        let (mut field, [first, _], _) = series();
+        let mut challenge = tasks::challenge(&field.store, &first).unwrap().unwrap().challenge;
+        (challenge.slices[0].name, challenge.clean_slice) = ("night".into(), "night".into());
+        let changed = field.operator.say(
+            &mut field.store,
+            fieldmark_protocol::Kind::Challenge,
+            challenge.encode(),
+        );
+        for (id, differs) in [(first, false), (changed, true)] {
+            let bytes = proof(&field.store, &id, &field.policy()).unwrap();
+            let notices = verify(&bytes, &Requirements::default()).unwrap().board.notices;
+            assert_eq!(notices.concat().contains("different slices"), differs);
+            let inputs = ledger_board::gather(&field.store, &id).unwrap().unwrap();
+            assert_eq!(describes(&inputs.challenge, &inputs.task).is_err(), differs);
+        }
     }
 
     #[test]

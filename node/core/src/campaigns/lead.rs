@@ -15,6 +15,7 @@ use super::cost::mismatch;
 use super::{Cost, PUBLISH_RETRY_MS, Stage, course, finished, progress};
 use crate::access::earned::challenges::untrainable;
 use crate::author::{self, Signer};
+use crate::committee::CertifiedCommittee;
 use crate::compute::Job;
 use crate::context::{CommandResult, Context, Work, refuse};
 use crate::io::Event;
@@ -55,8 +56,8 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
         );
         return refuse("conflict", message);
     }
-    if let Some(message) = author::unfit_committee(ctx, &campaign.round)? {
-        return refuse("invalid", message);
+    if let Err(error) = CertifiedCommittee::check(&ctx.view, &campaign.round)? {
+        return refuse("invalid", error.to_string());
     }
     let signed = author::append(ctx, Signer::Identity, Kind::Campaign, campaign.encode())?;
     Ok(author::recorded(signed))

@@ -271,3 +271,17 @@ fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone()
     assert_eq!(most, 37);
     joined.unwrap();
 }
+
+#[test]
+fn a_company_leaves_a_campaign_with_a_revoked_key_and_cannot_join_again() {
+    let (mut node, campaign, _) = enrolled();
+    let wish = enrolment(node.store(), &campaign).unwrap().unwrap();
+    node.revoke_helper();
+    node.now = OPENS_AT_MS;
+    node.driver.step([(node.now, Input::Timer)]).unwrap();
+    assert_eq!(contributor::contributions(node.store()).unwrap(), []);
+    for request in [Request::Check(wish.clone()), Request::Join(wish)] {
+        let refusal = node.command(Command::Campaign(request)).unwrap_err();
+        assert!(refusal.message.contains("was revoked"), "{refusal:?}");
+    }
+}

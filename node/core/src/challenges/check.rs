@@ -247,12 +247,6 @@ impl Draft<'_> {
             checks.known(key, people.as_deref().unwrap_or_default(), identity)?;
         }
         checks.known("witnesses", &self.witnesses, identity)?;
-        let is_open = self.eligible.is_none() && self.endorsed_by.is_none();
-        checks.need(!is_open || self.reports_expected == 0 || self.allow_open_early_close, "reports_expected", || {
-            "anyone may contribute, so one party with made-up identities could send every report and close the window to \
-             others; set `eligible` or `endorsed_by`, remove `reports_expected`, or set `allow_open_early_close = true`"
-                .to_owned()
-        });
         checks.0.extend(self.taken(store, operator, now_ms)?);
         Ok(checks.0)
     }

@@ -343,3 +343,13 @@ fn a_corrupt_consent_has_ended_and_its_reports_still_count() {
     assert_eq!(series.audited("consent-ended"), 1);
     assert_eq!(series.follow(second, 1.0).unwrap_err().code, "budget");
 }
+
+#[test]
+fn a_later_window_is_skipped_once_a_key_of_its_committee_is_revoked() {
+    let mut series = Series::new();
+    series.follow(series.first, 3.0).unwrap();
+    series.next(&[], |_| ());
+    series.node.revoke_helper();
+    assert!(series.open(1).concat().contains("was revoked"));
+    assert_eq!(series.joined(), [0]);
+}

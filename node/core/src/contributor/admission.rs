@@ -3,16 +3,17 @@
 use fieldmark_api::challenges::Mode;
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::catalogue;
-use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{Eligibility, Extra, Privacy, SKEW_MS, ScoreKind, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{available_ms, contributions, free_at};
+use crate::committee::CertifiedCommittee;
 use crate::context::Context;
 use crate::io::{CommandError, Dataset, phase_name};
-use crate::{campaigns, datasets, feedback, seat};
+use crate::{author, campaigns, datasets, feedback, seat};
 
 type Verdict<T> = Result<T, CommandError>;
 
@@ -124,9 +125,34 @@ pub(crate) fn reportable(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Resu
     }
 }
 
-/// Whether the company policy allows the task, the task admits this identity, and its models can be obtained and run in this mode.
+/// Whether a challenge, which the user reads before joining, describes the task that would get the report.
+///
+/// # Errors
+/// `refused`, with what differs.
+pub fn describes(challenge: &ChallengeView, task: &TaskView) -> Result<(), CommandError> {
+    let why = if challenge.author != task.author {
+        format!(
+            "uses a task that another operator, {}, signed; join that operator's challenge instead",
+            task.author.fingerprint()
+        )
+    } else if !author::has_same_slices(&task.task, &challenge.challenge) {
+        "describes different slices than its task measures; its operator must create it again".to_owned()
+    } else {
+        return Ok(());
+    };
+    no(
+        "refused",
+        format!("the challenge '{}' {why}", challenge.challenge.name),
+    )
+}
+
+/// Whether the committee's keys are certified, the company policy allows the task, the task admits this identity, and its models
+/// can be obtained and run in this mode.
 fn admitted(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()>, StoreError> {
     let task = &view.task;
+    if let Err(error) = CertifiedCommittee::check(&ctx.view, task)? {
+        return Ok(Err(error.into()));
+    }
     if let Err(error) = crate::company_policy::task(ctx, task, mode)? {
         return Ok(Err(error));
     }
@@ -143,7 +169,16 @@ fn admitted(ctx: &Context<'_>, view: &TaskView, mode: Mode) -> Result<Verdict<()
 /// Whether a feedback window can be evaluated in this mode.
 fn supports_window(task: &Task, mode: Mode) -> Verdict<()> {
     let (releases, extra) = (&task.statistics.releases, &task.statistics.extra);
+    let is_pinned = extra
+        .external
+        .iter()
+        .any(|model| !model.digest.is_empty() || !model.quantization.is_empty());
+    let follows = task.recurrence.is_some_and(|series| series.follows_releases);
     let why = match (task.reports_ratings(), releases.len(), extra.external.len()) {
+        (true, ..) if is_pinned || follows => {
+            "ratings belong to the model that was served, so their series can neither pin weights nor follow releases; its \
+             operator must create it again"
+        }
         (true, 1, 0) | (true, 0, 1) if mode == Mode::Isolated => {
             "this series reports ratings, which belong to the responses that were served, so the served model must be trusted; \
              if you trust it, join with --trust-models"
@@ -520,6 +555,7 @@ pub(crate) fn affordable(
 mod tests {
     use super::*;
     use crate::testing::release;
+    use fieldmark_protocol::task::{ExternalModel, Recurrence, SuppliedScore};
 
     #[test]
     fn answers_count_where_the_runtime_or_the_trust_in_an_author_says_so() {
@@ -538,6 +574,36 @@ mod tests {
                 .unwrap_err()
                 .contains("'mlx', which is not supported in private tasks")
         );
+    }
+
+    #[test]
+    fn a_series_of_ratings_neither_pins_weights_nor_follows_releases() {
+        for (digest, follows_releases, is_supported) in
+            [("", false, true), ("abc", false, false), ("", true, false)]
+        {
+            let mut task = Task::example().with_statistics(&[], &["field"], 50);
+            task.recurrence = Some(Recurrence {
+                period_ms: 60_000,
+                windows: 3,
+                rate_ppm: 1,
+                label_delay_ms: 0,
+                follows_releases,
+            });
+            let (extra, model) = (
+                &mut task.statistics.extra,
+                ExternalModel::parse("ollama:qwen3").unwrap(),
+            );
+            extra.supplied = Some(SuppliedScore {
+                worst_micro: 0,
+                best_micro: 1,
+                description: String::new(),
+            });
+            extra.external = vec![ExternalModel {
+                digest: digest.into(),
+                ..model
+            }];
+            assert_eq!(supports_window(&task, Mode::Trusted).is_ok(), is_supported);
+        }
     }
 
     #[test]

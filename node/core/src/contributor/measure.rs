@@ -14,6 +14,7 @@ use fieldmark_protocol::task::{SKEW_MS, Task};
 use super::{Contribution, Contributor, Schedule, State, admission, because, charge_id, free_at};
 use crate::blobs::{self, Blobs};
 use crate::campaigns::{self, Lesson};
+use crate::committee::CertifiedCommittee;
 use crate::compute::Job;
 use crate::context::{CommandResult, Context, Work};
 use crate::datasets::{self, Pinned};
@@ -244,7 +245,7 @@ impl Contributor {
     }
 
     /// Ends a contribution of which nothing has left, and gives its charge back.
-    fn withhold(
+    pub(super) fn withhold(
         &mut self,
         ctx: &mut Context<'_>,
         contribution: &Contribution,
@@ -282,6 +283,9 @@ fn charge(
 ) -> Result<Result<Batch, CommandError>, StoreError> {
     if let Err(error) = datasets::pinned(&ctx.view, &contribution.pinned())? {
         return Ok(Err(error));
+    }
+    if let Err(error) = CertifiedCommittee::check(&ctx.view, &view.task)? {
+        return Ok(Err(error.into()));
     }
     // Several steps of a campaign may have been joined at once, and its owner may have left it.
     let allowed = (

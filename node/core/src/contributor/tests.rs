@@ -10,6 +10,8 @@ use crate::datasets::{self, Pinned};
 use crate::io::{Command, Dataset, DatasetSketch, Input, Output, RequestId, SourceBudget};
 use crate::lone_node::{Node, committee};
 
+mod keys;
+
 const OPENS_AT_MS: u64 = 100_000;
 const CLOSES_AT_MS: u64 = 160_000;
 /// What the models' samples say that the work takes at most.

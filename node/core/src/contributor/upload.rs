@@ -10,6 +10,7 @@ use fieldmark_protocol::wire::{rpc_request, rpc_response};
 use prost::Message;
 
 use super::{Contribution, Contributor, OUTBOX, RETRY_MS, State, inclusion, key, uploaded_id};
+use crate::committee::{Cause, CertifiedCommittee};
 use crate::context::{Context, Purpose};
 use crate::rpc::RefusalCode;
 
@@ -39,9 +40,6 @@ impl Contributor {
             .unwrap_or(0)
             .max(task.opens_at_ms)
             .max(leaves_at_ms);
-        let Some(leader) = task.leader().map(|l| l.node_key) else {
-            return Ok(());
-        };
         if waiting {
             return Ok(());
         }
@@ -50,6 +48,12 @@ impl Contributor {
             return Ok(());
         }
         self.upload_at.insert(batch, ctx.now + RETRY_MS);
+        let Some(leader) = self
+            .recipients(ctx, task, batch)?
+            .and_then(|committee| committee.leader())
+        else {
+            return Ok(());
+        };
         if !ctx.reach(&leader)? {
             return self.not_reached(ctx, task, batch);
         }
@@ -62,6 +66,28 @@ impl Contributor {
         self.leaves(ctx, batch);
         ctx.send(leader, rpc_request::Body::Upload(report), Purpose::Upload(batch));
         Ok(())
+    }
+
+    /// The committee, if its keys are still valid. Otherwise a report that never left is dropped and refunded, and one that may
+    /// have arrived stays charged. A missing certificate can still sync, so the report waits for it.
+    pub(super) fn recipients(
+        &mut self,
+        ctx: &mut Context<'_>,
+        task: &Task,
+        batch: BatchId,
+    ) -> Result<Option<CertifiedCommittee>, StoreError> {
+        let error = match CertifiedCommittee::check(&ctx.view, task)? {
+            Ok(committee) => return Ok(Some(committee)),
+            Err(error) => error,
+        };
+        match self.active.get(&batch).cloned() {
+            Some(held) if held.schedule.held_back && error.cause != Cause::NoCertificate => {
+                let detail = format!("the report was not sent, so the charge was refunded: {error}");
+                self.withhold(ctx, &held, detail, true)?;
+            }
+            _ => self.hindered(ctx, batch, format!("uploading is suspended ({error})")),
+        }
+        Ok(None)
     }
 
     /// The leader is not connected. That is told once it is no matter of a moment.
@@ -77,7 +103,7 @@ impl Contributor {
 
     /// Keeps what is in a report's way, for people.
     fn hindered(&mut self, ctx: &mut Context<'_>, batch: BatchId, obstacle: String) {
-        let waits = |held: &&Contribution| held.state == State::Outbox && held.obstacle != obstacle;
+        let waits = |held: &&Contribution| held.waits() && held.obstacle != obstacle;
         if let Some(held) = self.active.get(&batch).filter(waits).cloned() {
             self.save(ctx, Contribution { obstacle, ..held }, Batch::new());
         }

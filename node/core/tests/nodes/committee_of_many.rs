@@ -15,12 +15,14 @@ use fieldmark_fl::seal;
 use fieldmark_ledger::batch::{self, Ending};
 use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::store::MemoryStore;
+use fieldmark_node_core::committee::CertifiedCommittee;
 use fieldmark_node_core::compute::{self, Job, JobResult};
 use fieldmark_node_core::context::{Keys, Policy};
 use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Command, Input, Output};
 use fieldmark_node_core::leader::{CHUNK, CHUNKS_MAX};
 use fieldmark_node_core::limits::Traffic;
+use fieldmark_node_core::paper::Signer;
 use fieldmark_node_core::{NodeCore, NodeOptions, params, reveal};
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::aggregation::BatchId;
@@ -94,6 +96,7 @@ fn contributor(number: usize) -> (SecretKey, SecretKey) {
 /// The committee, its stores, and the messages and jobs on their way.
 struct World {
     task: Task,
+    committee: CertifiedCommittee,
     batch: BatchId,
     nodes: Vec<Driver<MemoryStore>>,
     lives: Vec<u64>,
@@ -128,6 +131,7 @@ impl World {
             );
         }
         let mut world = Self {
+            committee: certified(&task),
             task,
             batch,
             nodes: Vec::new(),
@@ -274,6 +278,21 @@ fn values(number: usize) -> Vec<u64> {
     vec![3, (number % 4) as u64]
 }
 
+/// The committee as a contributor sees it, with every aggregator's certificate.
+fn certified(task: &Task) -> CertifiedCommittee {
+    let mut store = MemoryStore::new();
+    for (seat, member) in task.committee.iter().enumerate() {
+        let NodeOptions { keys, roles, .. } = options(seat, 0);
+        let certificate = NodeCertificate::new(member.identity, &keys.node, member.hpke_key, roles);
+        Signer::from_seed(&seed("identity", seat)).say(
+            &mut store,
+            Kind::NodeCertificate,
+            certificate.encode(),
+        );
+    }
+    CertifiedCommittee::check(&store, task).unwrap().unwrap()
+}
+
 fn report(world: &World, number: usize) -> (PublicKey, Report) {
     let (identity, node) = contributor(number);
     let metadata = Metadata {
@@ -286,12 +305,7 @@ fn report(world: &World, number: usize) -> (PublicKey, Report) {
         shape: params::shape(&world.task),
         metadata,
         values: values(number),
-        recipients: world
-            .task
-            .committee
-            .iter()
-            .map(|a| *a.hpke_key.as_bytes())
-            .collect(),
+        recipients: world.committee.clone(),
         seed: seed("shard", number),
     };
     let Some(JobResult::Sharded(Ok((public, sealed)))) = compute::run(&job) else {

@@ -252,6 +252,7 @@ fn publication() -> Publication {
         closes_at_ms: MARCH + 7_200_000,
         released_at_ms: Some(MARCH + 7_260_000),
         reports_expected: 12,
+        open_early_close: false,
         unconfirmed: false,
     }
 }

@@ -234,3 +234,21 @@ fn a_node_that_has_left_reports_nothing_more() {
         "not-found"
     );
 }
+
+#[test]
+fn a_series_with_a_revoked_key_gets_no_report_and_cannot_be_joined() {
+    let mut node = enrolled();
+    node.revoke_helper();
+    assert_eq!(pass(&mut node, 131_000), []);
+    let first = window(&node, 0);
+    assert!(
+        skipped(node.store(), first.batch())
+            .unwrap()
+            .unwrap()
+            .contains("was revoked")
+    );
+    let refusal = node
+        .command(enrol(first.id, SourceBudget::default()))
+        .unwrap_err();
+    assert!(refusal.message.contains("was revoked"), "{refusal:?}");
+}
