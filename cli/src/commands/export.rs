@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use fieldmark_compress::{Converter, ONNX_RUNTIME};
+use fieldmark_compress::Converter;
 use fieldmark_export::site::{self, Libraries, PHONE_BYTES, Site};
 use fieldmark_export::tokens::Tokens;
 use fieldmark_export::trial::{self, Tried};
@@ -209,8 +209,15 @@ impl Work<'_> {
     fn mobile(&self, onnx: &Path, description: &Description, draft: &Draft) -> anyhow::Result<PathBuf> {
         self.spinner.set_message("converting to the mobile format");
         let folder = draft.folder();
-        let written = block_on(Box::pin(self.converter()?.to_ort(onnx, &folder)))??;
-        mobile::write_beside(self.package, self.release, description, ONNX_RUNTIME, &folder)?;
+        let converter = self.converter()?;
+        let written = block_on(Box::pin(converter.to_ort(onnx, &folder)))??;
+        mobile::write_beside(
+            self.package,
+            self.release,
+            description,
+            converter.onnx_runtime(),
+            &folder,
+        )?;
         Ok(written.model)
     }
 }
@@ -288,8 +295,8 @@ impl Exported {
         let first = format!("exported {} to {folder}: {all} (model: {own})", self.model);
         if self.target == Target::Ort {
             return format!(
-                "{first}\n  model.ort, and required_operators.config for a minimal build of ONNX Runtime \
-                 {ONNX_RUNTIME}\n  README.md explains how to add it to an Android or iOS project and how to preprocess \
+                "{first}\n  model.ort, and required_operators.config for a minimal build of ONNX Runtime\n  \
+                 README.md explains how to add it to an Android or iOS project and how to preprocess \
                  inputs"
             );
         }

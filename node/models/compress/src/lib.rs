@@ -16,6 +16,7 @@ pub mod variant;
 use std::path::{Path, PathBuf};
 
 use fieldmark_package::inspect::gguf;
+use fieldmark_package::python::Interpreter;
 use fieldmark_package::{Package, RunnerBuilder};
 use fieldmark_supervisor::LlamaServer;
 use fieldmark_tensors::Tensor;
@@ -31,7 +32,9 @@ use job::Job;
 use script::ONNX_TOOLS;
 
 /// The version of ONNX Runtime that writes the files, which is that of the runner.
-pub const ONNX_RUNTIME: &str = "1.23.2";
+const ONNX_RUNTIME: &str = "1.23.2";
+/// Its replacement on Python 3.14, for which it has no wheel.
+const ONNX_RUNTIME_PYTHON_314: &str = "1.24.4";
 
 const QUANTIZE: &str = "llama-quantize";
 /// A result must be smaller than the original by this fraction, as in `tools/applicability.py`.
@@ -58,6 +61,15 @@ impl Converter {
     pub fn new(builder: &RunnerBuilder) -> Self {
         Self {
             builder: builder.clone(),
+        }
+    }
+
+    /// The version of ONNX Runtime that writes the files, which depends on the Python interpreter.
+    #[must_use]
+    pub fn onnx_runtime(&self) -> &'static str {
+        match Interpreter::find(&self.builder.python) {
+            Ok(python) if python.fits(Some("3.14")).is_ok() => ONNX_RUNTIME_PYTHON_314,
+            _ => ONNX_RUNTIME,
         }
     }
 

@@ -12,7 +12,7 @@ use crate::ConvertError;
 use crate::job::{Job, option};
 
 /// Versions of Python for which every locked package has a wheel.
-const PYTHONS: [&str; 4] = ["3.10", "3.11", "3.12", "3.13"];
+const PYTHONS: [&str; 5] = ["3.10", "3.11", "3.12", "3.13", "3.14"];
 
 /// Prefix of the reason with which `applicability.py` exits.
 const NOT_APPLICABLE: &str = "not applicable: ";
@@ -52,7 +52,7 @@ impl Script {
         {
             let (path, found) = (interpreter.executable.display(), &interpreter.version);
             return Err(ConvertError::Missing {
-                program: "Python 3.10 to 3.13",
+                program: "Python 3.10 to 3.14",
                 fix: format!(
                     "it is needed to run {}, but {path} is {found}; specify an interpreter with --python",
                     self.title
@@ -145,6 +145,11 @@ mod tests {
             .filter_map(|file| std::fs::read_to_string(file.path()).ok())
             .collect();
         assert_eq!(version(&ONNX_TOOLS, "onnxruntime"), crate::ONNX_RUNTIME);
+        let newer = format!(
+            "onnxruntime=={} ; python_full_version >= '3.14'",
+            crate::ONNX_RUNTIME_PYTHON_314
+        );
+        assert!(ONNX_TOOLS.lock.contains(&newer));
         assert!(pinned.contains(&format!("onnxruntime-{}", crate::ONNX_RUNTIME)));
         assert!(pinned.contains(&format!("torch=={}", version(&TORCH_EXPORT, "torch"))));
     }

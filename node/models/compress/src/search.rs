@@ -258,11 +258,11 @@ impl<'a> Maker<'a> {
             original: Some(self.subject.original.clone()),
             calibrated_on: self.calibrated_on(method),
         };
-        let file = variant::lay_out(package, (method, &made), self.subject.id, &folder)?;
+        let converter = Converter::new(&builder);
+        let file = variant::lay_out(&converter, package, (method, &made), self.subject.id, &folder)?;
         if let Some(tensor) = &self.hidden_layer {
             variant::set_hidden_layer(&folder, tensor)?;
         }
-        let converter = Converter::new(&builder);
         let making = converter.compress(
             (package, &self.weights, self.hidden_layer.as_deref()),
             method,

@@ -10,7 +10,7 @@ use fieldmark_protocol::manifest::{CARD_FILE, MANIFEST_FILE};
 use fieldmark_protocol::{RecordId, Runtime};
 use toml_edit::{DocumentMut, TableLike, value};
 
-use crate::{ConvertError, Method};
+use crate::{ConvertError, Converter, Method};
 
 /// The files of a package that hold the weights which are compressed.
 #[must_use]
@@ -27,6 +27,7 @@ pub fn weights(package: &Package) -> Vec<String> {
 /// # Errors
 /// [`ConvertError::Io`], [`ConvertError::Manifest`].
 pub fn lay_out(
+    converter: &Converter,
     original: &Package,
     (method, made): (Method, &Compressed),
     parent: Option<RecordId>,
@@ -56,7 +57,7 @@ pub fn lay_out(
     let card = format!(
         "{}\n\n{}",
         card.trim_end(),
-        section(original, method, made.calibrated_on)
+        section(converter, original, method, made.calibrated_on)
     );
     fs::write(&path, card).map_err(ConvertError::io(&path))?;
     let path = folder.join(COMPRESSED_FILE);
@@ -130,10 +131,15 @@ fn copy(from: &Path, to: &Path) -> Result<(), ConvertError> {
 }
 
 /// What the card says of the compression. Scores on the user's data are private, and stay out of it.
-fn section(original: &Package, method: Method, calibrated_on: Option<CalibratedOn>) -> String {
+fn section(
+    converter: &Converter,
+    original: &Package,
+    method: Method,
+    calibrated_on: Option<CalibratedOn>,
+) -> String {
     let tool = match method.gguf_type() {
         Some(_) => "llama-quantize".to_owned(),
-        None => format!("ONNX Runtime {}", crate::ONNX_RUNTIME),
+        None => format!("ONNX Runtime {}", converter.onnx_runtime()),
     };
     let calibrated = match calibrated_on {
         None => "",
