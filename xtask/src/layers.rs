@@ -83,6 +83,7 @@ const EVAL: &str = "fieldmark-eval";
 const HTTP: &str = "fieldmark-http";
 const SKIP: &str = "fieldmark-skip";
 const CLI: &str = "fieldmark-cli";
+const VERSION: &str = "fieldmark-version";
 const SIMULATIONS: &str = "fieldmark-simulations";
 const FUZZ: &str = "fieldmark-fuzz";
 const DEMO: &str = "fieldmark-demo";
@@ -122,7 +123,16 @@ const LIBRARIES: &[&[&str]] = &[
     MODELS,
     EVALUATION,
     SHELLS,
-    &[EXPORT, SANDBOX, ACCOUNTING, NODE, SIMULATIONS, DEMO, SKIP],
+    &[
+        EXPORT,
+        SANDBOX,
+        ACCOUNTING,
+        NODE,
+        SIMULATIONS,
+        DEMO,
+        SKIP,
+        VERSION,
+    ],
 ];
 
 /// Every package of the workspace. One that is not built yet is no violation; one that is not listed is.
@@ -229,6 +239,7 @@ const LAYERS: &[Layer] = &[
     layer(SIMULATIONS, "simulations", &[BASE, PURE_NODE, &[TABLES, PAGES]]),
     layer(DEMO, "demo", &[]),
     layer(CLI, "cli", LIBRARIES),
+    layer(VERSION, "cli/version", &[]),
     layer(FUZZ, "fuzz", LIBRARIES),
     layer(SKIP, "tests/skip", &[]),
     layer(TESTS, "tests", LIBRARIES),

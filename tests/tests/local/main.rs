@@ -22,3 +22,4 @@ mod resume;
 mod server;
 mod side_by_side;
 mod simulate;
+mod version;

@@ -4,15 +4,13 @@
 //! `identity`, `audit`, `import`, `check`, `run`, `dataset views`, `challenge plan`, `campaign plan`, `doctor`, `simulate`, `privacy`,
 //! `verify`, `webhook verify` and `completions` work without one.
 //! No command asks a question, but `join` for a line and `identity` for a passphrase. Everything is written through
-//! [`output::Output`]; every error says what, where, why and what to do, and has a documented exit code
-//! ([`failure::Exit`]).
+//! `output::Output`; every error says what, where, why and what to do, and has a documented exit code
+//! (`failure::Exit`).
 
-mod allocator;
 mod answer;
 mod args;
 mod client;
 mod commands;
-mod entropy;
 mod failure;
 mod output;
 mod table;
@@ -26,8 +24,11 @@ use args::{Cli, Command, Global, Model, ModelAction, NodeAction, NodeView};
 use failure::Exit;
 use output::Output;
 
-fn main() -> ExitCode {
+/// Runs the command that the process was started with. `--version` prints `version`.
+#[must_use]
+pub fn run(version: &'static str) -> ExitCode {
     let parsed = args::command()
+        .version(version)
         .try_get_matches()
         .and_then(|found| Cli::from_arg_matches(&found));
     let cli = match parsed {

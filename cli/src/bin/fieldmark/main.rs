@@ -1,0 +1,8 @@
+//! The `fieldmark` binary. Every commit recompiles it, so the commands are in the library.
+
+mod allocator;
+mod entropy;
+
+fn main() -> std::process::ExitCode {
+    fieldmark_cli::run(fieldmark_version::version!())
+}
