@@ -99,6 +99,11 @@ impl Facts {
         // The words of the loader, before any of a model.
         let is_unloaded = self.end == Some(End::Exited(LOADER_FAILED));
         match last {
+            Some(line) if is_unloaded && line.contains("fieldmark-runner: symbol lookup error") => {
+                "TorchScript models need PyTorch 2.11, but another version is installed; run `pip install torch==2.11.0`, or \
+                 export the model to ONNX"
+                    .to_owned()
+            }
             Some(line) if is_unloaded && line.contains("libtorch") => {
                 "TorchScript models need libtorch, which was not found; run `pip install torch==2.11.0`"
                     .to_owned()
@@ -339,6 +344,18 @@ mod tests {
         assert!(facts.cause().contains("pip install torch==2.11.0"));
         facts.end = Some(End::Exited(1));
         assert!(facts.cause().contains("last output: error while loading"));
+    }
+
+    #[test]
+    fn a_runner_with_another_libtorch_names_the_required_version() {
+        let facts = Facts {
+            end: Some(End::Exited(LOADER_FAILED)),
+            last_words:
+                "bin/fieldmark-runner: symbol lookup error: bin/fieldmark-runner: undefined symbol: _ZN2at\n"
+                    .to_owned(),
+            ..Facts::default()
+        };
+        assert!(facts.cause().contains("need PyTorch 2.11, but another version"));
     }
 
     #[tokio::test]

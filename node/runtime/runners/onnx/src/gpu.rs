@@ -144,8 +144,8 @@ fn cuda_libraries(folder: &Path) -> [PathBuf; 8] {
     })
 }
 
-#[expect(unsafe_code, reason = "setting a variable before ROCm reads it")]
-fn set(name: &str, value: &str) {
+#[expect(unsafe_code, reason = "setting a variable before a library reads it")]
+pub(crate) fn set(name: &str, value: &str) {
     // SAFETY: before the layers this process has one thread, which they verify.
     unsafe { std::env::set_var(name, value) };
 }

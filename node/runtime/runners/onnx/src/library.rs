@@ -9,8 +9,8 @@ const NAME: &str = "libonnxruntime.so";
 const TESTED: &str = "libonnxruntime.so.1.23.2";
 /// The oldest release 1.N that has the interface which the runner asks for.
 const MINOR_MIN: u32 = 23;
-/// From the folder of the binaries: beside it, there in the Python package, and in the Python package that is installed with
-/// that of the binaries.
+/// Relative to the binaries: the wheel's own copy, a Python package added after `cargo install`, and the user's Python package,
+/// which provides GPU support.
 const INSTALLED: [&str; 3] = [
     "../lib/fieldmark",
     "../lib/fieldmark/onnxruntime/capi",
@@ -56,6 +56,14 @@ pub(crate) fn find(given: Option<&Path>, provider: Option<&str>) -> Result<PathB
             target.display()
         )
     })
+}
+
+/// The error for a library that was found but does not work.
+pub(crate) fn unusable(library: &Path, cause: &str) -> String {
+    format!(
+        "cannot use ONNX Runtime at {}: {cause}; docs/operations.md lists the supported versions",
+        library.display()
+    )
 }
 
 /// The newest library in a folder, of those that are new enough.

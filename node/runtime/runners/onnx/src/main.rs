@@ -48,11 +48,16 @@ impl Runtime for Onnx {
         let broken = |cause: String| Failure::new(FailureCode::Device, cause);
         let library =
             library::find(options.libraries.as_deref(), gpu::provider(options.device)).map_err(broken)?;
-        self.environment = Some(warm_up::open(&library).map_err(broken)?);
+        // Version 1.30 and later otherwise start a thread for telemetry, before their API can turn it off.
+        gpu::set("ORT_DISABLE_TELEMETRY", "1");
+        let unusable = |cause: String| broken(library::unusable(&library, &cause));
+        self.environment = Some(warm_up::open(&library).map_err(unusable)?);
         self.settings.threads = 1;
         self.settings.forks = options.private;
         locale::hold();
-        self.try_out().map_err(broken)?;
+        self.try_out()
+            .and_then(|()| warm_up::require_one_thread())
+            .map_err(unusable)?;
         self.reach = gpu::open(options, &library)?;
         self.settings.is_isolated = options.isolation == IsolationMode::Required;
         self.settings.device = options.device;

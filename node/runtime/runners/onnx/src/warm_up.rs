@@ -66,6 +66,14 @@ fn unopened(library: &Path, error: &str) -> String {
     }
 }
 
+/// Rejects a library that has started threads. The sandbox checks this too, but cannot name the cause.
+pub(crate) fn require_one_thread() -> Result<(), String> {
+    match std::fs::read_dir("/proc/self/task").map(Iterator::count) {
+        Ok(2..) => Err("it starts background threads, which the sandbox cannot confine".to_owned()),
+        _ => Ok(()),
+    }
+}
+
 /// Runs the product once.
 pub(crate) fn run(environment: &Environment, settings: &Settings) -> Result<(), String> {
     let told = |error: ort::Error| error.message().to_owned();

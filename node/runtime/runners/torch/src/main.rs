@@ -45,6 +45,7 @@ impl Runtime for Torch {
     }
 
     fn warm_up(&mut self, options: &Options) -> Result<(), Failure> {
+        module::check_version().map_err(|cause| Failure::new(FailureCode::Device, cause))?;
         self.forks = options.private;
         if let Device::Cuda(number) = options.device {
             self.device = tch::Device::Cuda(usize::try_from(number).unwrap_or(usize::MAX));

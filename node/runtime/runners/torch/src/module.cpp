@@ -1,10 +1,16 @@
 // Operations on a TorchScript module that `tch` does not offer; `module.rs` calls them.
 #include <cstddef>
 #include <exception>
+#include <torch/csrc/inductor/aoti_torch/c/shim.h>
 #include <torch/csrc/jit/api/module.h>
 #include <torch/csrc/jit/passes/freeze_module.h>
+#include <torch/version.h>
 
 extern "C" {
+
+/// The versions of the loaded libtorch and of the headers. The two highest bytes are the major and minor version.
+uint64_t fieldmark_loaded_version() { return aoti_torch_abi_version(); }
+uint64_t fieldmark_compiled_version() { return TORCH_ABI_VERSION; }
 
 /// Puts the frozen module in its place. If that cannot be done, it stays as it is, and the answer is false.
 bool fieldmark_freeze(torch::jit::Module *module) {

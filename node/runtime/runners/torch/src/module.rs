@@ -12,6 +12,8 @@ type Visit = unsafe extern "C" fn(*mut c_void, *const u8, usize, bool, bool);
 
 // SAFETY: these are the functions of `module.cpp`, with their signatures.
 unsafe extern "C" {
+    safe fn fieldmark_loaded_version() -> u64;
+    safe fn fieldmark_compiled_version() -> u64;
     fn fieldmark_freeze(module: *mut c_void) -> bool;
     fn fieldmark_arguments(module: *const c_void, context: *mut c_void, visit: Visit) -> bool;
 }
@@ -23,6 +25,21 @@ pub(crate) struct Argument {
     /// Whether it is a `List[str]`.
     pub(crate) is_texts: bool,
     pub(crate) has_default: bool,
+}
+
+/// Rejects a libtorch of another minor version: its C++ types may have other layouts, even if all symbols resolve.
+pub(crate) fn check_version() -> Result<(), String> {
+    let [loaded, compiled] = [fieldmark_loaded_version(), fieldmark_compiled_version()].map(|version| {
+        let [major, minor, ..] = version.to_be_bytes();
+        format!("{major}.{minor}")
+    });
+    if loaded == compiled {
+        return Ok(());
+    }
+    Err(format!(
+        "TorchScript models need PyTorch {compiled}, but {loaded} is installed; run `pip install torch==2.11.0`, or export the \
+         model to ONNX"
+    ))
 }
 
 /// Makes the weights of a module constants, so that whatever follows from them alone is computed once, and not in each fork.
