@@ -44,8 +44,7 @@ impl Cache {
         Ok(Self { root })
     }
 
-    /// The cache at `root`, for tests.
-    #[cfg(test)]
+    /// The cache at `root`.
     pub(crate) fn at(root: &Path) -> Self {
         Self {
             root: root.to_path_buf(),

@@ -1,7 +1,7 @@
 //! `cargo xtask package`: a Python wheel with all programs in it.
 //!
-//! `pip install` makes the command `fieldmark` of it. The runners find libtorch and ONNX Runtime in the packages `torch` and
-//! `onnxruntime`, which pip puts beside this one.
+//! `pip install` makes the command `fieldmark` of it. It includes the library of ONNX Runtime, so it does not constrain the user's
+//! `onnxruntime`. The TorchScript runner finds libtorch in the optional package `torch`.
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;
@@ -41,6 +41,26 @@ const SYMBOLS: [(&str, [u32; 3]); 3] = [
     ("CXXABI_", [1, 3, 13]),
 ];
 
+/// The dependencies, as lines of the wheel's metadata. Only TorchScript needs the PyTorch that its runner was compiled against.
+const REQUIREMENTS: &str = "\
+Requires-Python: >=3.10
+Requires-Dist: numpy
+Provides-Extra: torch
+Requires-Dist: torch==2.11.*; extra == 'torch'
+Provides-Extra: sklearn
+Requires-Dist: scikit-learn; extra == 'sklearn'
+Requires-Dist: skl2onnx; extra == 'sklearn'
+Requires-Dist: onnxmltools; extra == 'sklearn'
+Requires-Dist: pandas; extra == 'sklearn'
+Provides-Extra: transformers
+Requires-Dist: transformers~=5.27.1; extra == 'transformers'
+Requires-Dist: torch>=2.6; extra == 'transformers'
+Requires-Dist: torchvision; extra == 'transformers'
+Requires-Dist: timm>=1.0.32; extra == 'transformers'
+Requires-Dist: sentencepiece; extra == 'transformers'
+Requires-Dist: protobuf; extra == 'transformers'
+";
+
 /// Shells, and where each looks for completions.
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "bash-completion/completions/fieldmark"),
@@ -54,6 +74,9 @@ pub(crate) struct Options {
     /// Folder to write the wheel to
     #[arg(long, value_name = "DIR", default_value = "target/package")]
     out: PathBuf,
+    /// Package the binaries in this directory instead of building them. For testing: they may depend on this machine
+    #[arg(long, value_name = "DIR")]
+    binaries: Option<PathBuf>,
 }
 
 /// Builds the wheel and prints its path.
@@ -62,28 +85,35 @@ pub(crate) struct Options {
 /// When something does not build, a program would not run on other machines, or a file cannot be written.
 pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     setup::ensure(workspace)?;
-    let folders = Folders::of(workspace)?;
-    let binaries = folders.build(workspace, &PROGRAMS)?;
-    let out = workspace.root().join(&options.out);
-    let mut wheel = Wheel::create(&out)?;
+    // The build comes last, so that everything else fails early.
+    let mut wheel = Wheel::create(&workspace.root().join(&options.out))?;
+    wheel.add_onnx_runtime(&setup::onnx_runtime_for_wheel()?)?;
+    wheel.add_licences("", workspace.root(), ["LICENSE-APACHE", "LICENSE-MIT"])?;
     let python = workspace.root().join("python");
     for module in files(&python.join("fieldmark"))? {
         let name = module.file_name().unwrap_or_default().to_string_lossy();
         wheel.add(&format!("fieldmark/{name}"), &read(&module)?, 0o644)?;
     }
+    let binaries = options.binaries.clone().map_or_else(|| build(workspace), Ok)?;
     for name in PROGRAMS {
-        let program = binaries.path(name)?;
-        let content = read(program)?;
-        folders
-            .check(&content)
-            .with_context(|| format!("{name} cannot be distributed"))?;
-        check_symbols(program)?;
-        wheel.add(&format!("fieldmark/bin/{name}"), &content, 0o755)?;
+        wheel.add_binary(&format!("fieldmark/bin/{name}"), &binaries.join(name))?;
     }
-    wheel.add_shared(binaries.path("fieldmark")?)?;
+    wheel.add_shared(&binaries.join("fieldmark"))?;
     let path = wheel.finish(&String::from_utf8(read(&python.join("README.md"))?)?)?;
     println!("{}", path.display());
     Ok(ExitCode::SUCCESS)
+}
+
+/// Builds the binaries for other machines, and returns their directory.
+fn build(workspace: &Workspace) -> Result<PathBuf> {
+    let folders = Folders::of(workspace)?;
+    let binaries = folders.build(workspace, &PROGRAMS)?;
+    for name in PROGRAMS {
+        folders
+            .check(&read(binaries.path(name)?)?)
+            .with_context(|| format!("{name} cannot be distributed"))?;
+    }
+    Ok(binaries.path("fieldmark")?.with_file_name(""))
 }
 
 /// The files in a folder, by name.
@@ -160,6 +190,29 @@ impl Wheel {
         Ok(())
     }
 
+    fn add_binary(&mut self, name: &str, path: &Path) -> Result<()> {
+        check_symbols(path)?;
+        self.add(name, &read(path)?, 0o755)
+    }
+
+    /// Adds the library where the runner looks first, with its licence and third-party notices.
+    fn add_onnx_runtime(&mut self, download: &Path) -> Result<()> {
+        for name in ["libonnxruntime.so", "libonnxruntime_providers_shared.so"] {
+            self.add_binary(
+                &format!("fieldmark/lib/fieldmark/{name}"),
+                &download.join("lib").join(name),
+            )?;
+        }
+        self.add_licences("onnxruntime/", download, ["LICENSE", "ThirdPartyNotices.txt"])
+    }
+
+    fn add_licences(&mut self, prefix: &str, folder: &Path, names: [&str; 2]) -> Result<()> {
+        names.into_iter().try_for_each(|name| {
+            let path = format!("fieldmark-{VERSION}.dist-info/licenses/{prefix}{name}");
+            self.add(&path, &read(&folder.join(name))?, 0o644)
+        })
+    }
+
     /// Adds completions for shells and manual pages, which pip puts where the environment keeps them.
     fn add_shared(&mut self, fieldmark: &Path) -> Result<()> {
         let shared = format!("fieldmark-{VERSION}.data/data/share");
@@ -181,14 +234,7 @@ impl Wheel {
         let folder = format!("fieldmark-{VERSION}.dist-info");
         let metadata = format!(
             "Metadata-Version: 2.1\nName: fieldmark\nVersion: {VERSION}\nSummary: Evaluate and improve models on private data that never \
-             leaves its owners\nLicense: Apache-2.0 OR MIT\nRequires-Python: >=3.10\nRequires-Dist: onnxruntime==1.23.2\n\
-             Provides-Extra: torch\nRequires-Dist: torch==2.11.0; extra == 'torch'\nProvides-Extra: \
-             sklearn\nRequires-Dist: scikit-learn; extra == 'sklearn'\nRequires-Dist: skl2onnx; extra == 'sklearn'\nRequires-Dist: \
-             onnxmltools; extra == 'sklearn'\nRequires-Dist: pandas; extra == 'sklearn'\nProvides-Extra: transformers\n\
-             Requires-Dist: transformers~=5.27.1; extra == 'transformers'\nRequires-Dist: torch>=2.11; extra == 'transformers'\n\
-             Requires-Dist: torchvision; extra == 'transformers'\nRequires-Dist: timm>=1.0.32; extra == 'transformers'\n\
-             Requires-Dist: sentencepiece; extra == 'transformers'\nRequires-Dist: protobuf; extra == 'transformers'\n\
-             Description-Content-Type: text/markdown\n\n{readme}"
+             leaves its owners\nLicense: Apache-2.0 OR MIT\n{REQUIREMENTS}Description-Content-Type: text/markdown\n\n{readme}"
         );
         let kind = format!("Wheel-Version: 1.0\nGenerator: xtask\nRoot-Is-Purelib: false\nTag: {TAG}\n");
         let command = "[console_scripts]\nfieldmark = fieldmark.program:main\n";
@@ -224,6 +270,31 @@ mod tests {
         for name in PROGRAMS {
             check_symbols(&programs.path(name)).unwrap();
         }
+    }
+
+    #[test]
+    fn a_wheel_includes_onnx_runtime_with_its_notices_instead_of_requiring_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut wheel = Wheel::create(folder.path()).unwrap();
+        wheel
+            .add_onnx_runtime(&setup::onnx_runtime_for_wheel().unwrap())
+            .unwrap();
+        let file = fs::File::open(wheel.finish("").unwrap()).unwrap();
+        let mut archive = zip::ZipArchive::new(file).unwrap();
+        assert!(
+            archive
+                .by_name("fieldmark/lib/fieldmark/libonnxruntime.so")
+                .unwrap()
+                .size()
+                > 1 << 20
+        );
+        let mut text = |name: &str| {
+            let path = format!("fieldmark-{VERSION}.dist-info/{name}");
+            std::io::read_to_string(archive.by_name(&path).unwrap()).unwrap()
+        };
+        assert!(text("licenses/onnxruntime/LICENSE").contains("MIT License"));
+        assert!(text("RECORD").contains("onnxruntime/ThirdPartyNotices.txt,sha256="));
+        assert!(!text("METADATA").contains("Requires-Dist: onnxruntime"));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! so that every other command starts with it.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context, Result};
@@ -76,6 +76,22 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
 /// As [`run`].
 pub(crate) fn ensure(workspace: &Workspace) -> Result<()> {
     fill(workspace, &Options::default()).map(|_| ())
+}
+
+/// The directory of ONNX Runtime's CPU build. It is a separate download only if `setup --gpu` has replaced the usual one.
+///
+/// # Errors
+/// When the download fails.
+pub(crate) fn onnx_runtime_for_wheel() -> Result<PathBuf> {
+    let mut cache = Cache::locate()?;
+    let [cpu, gpu] = [false, true].map(|gpu| onnxruntime::OnnxRuntime { gpu });
+    if gpu.ready(&cache) {
+        cache = Cache::at(&cache.root().join("wheel"));
+    }
+    if !cpu.ready(&cache) {
+        install(&cache, &cache.lock()?, &cpu)?;
+    }
+    Ok(cache.root().join(cpu.path()))
 }
 
 fn fill(workspace: &Workspace, options: &Options) -> Result<Cache> {
