@@ -1,16 +1,18 @@
 //! Data folders of released versions open, and tell what they told.
 //!
-//! `tests/fixtures/released` has the folders of the first and third version, and of the second one company's. Where all that the versions left
-//! lies beside the project (`../shared/released`), that is tried too.
+//! `tests/fixtures/released` has at least one company's directory of each version. The complete archives and the lists of
+//! released interfaces are in `../shared/released`, and are tested where that exists.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fieldmark_tests::{Node, NodeOptions, Participant, Programs};
+use fieldmark_tests::{Node, NodeOptions, Participant, Programs, python3};
 use serde_json::Value;
 
+use crate::hosts::released::shared;
 use crate::proofs;
 
 /// What a version left in an archive of its name.
@@ -26,7 +28,7 @@ struct Release {
     asked: &'static [(&'static str, &'static str)],
 }
 
-const RELEASES: [Release; 3] = [
+const RELEASES: [Release; 4] = [
     Release {
         name: "bbcf12a",
         folders: ["released", ""],
@@ -34,6 +36,7 @@ const RELEASES: [Release; 3] = [
         table: ("till-9.csv", "--source till-7"),
         asked: &[
             ("challenge receipt digits-on-tills", "acme-receipt"),
+            ("search --sort newest", "acme-search"),
             ("leaderboard digits-on-tills", "board"),
         ],
     },
@@ -44,6 +47,7 @@ const RELEASES: [Release; 3] = [
         table: ("private/atlas.clean.csv", r#""source":"digits""#),
         asked: &[
             ("challenge receipt digits-in-the-field", "atlas-receipt"),
+            ("search --sort newest", "atlas-search"),
             ("leaderboard digits-in-the-field", "board"),
             ("trust list", "atlas-trust"),
             ("campaign show digits-under-bad-light", "campaign"),
@@ -58,7 +62,25 @@ const RELEASES: [Release; 3] = [
         table: ("private/atlas.clean.csv", r#""source":"digits""#),
         asked: &[
             ("challenge receipt digits-in-the-field", "atlas-receipt"),
+            ("search --sort newest", "atlas-search"),
             ("leaderboard digits-in-the-field", "board"),
+            ("trust list", "atlas-trust"),
+            ("list", "atlas-held"),
+        ],
+    },
+    Release {
+        name: "b2defcdf",
+        folders: ["b2defcdf", "nodes"],
+        company: "atlas",
+        table: ("private/atlas.clean.csv", r#""source":"digits""#),
+        asked: &[
+            ("audit --verify", "atlas-audit"),
+            ("access list", "atlas-access"),
+            ("campaign show digits-under-bad-light", "atlas-campaign"),
+            ("challenge show digits-in-the-field-w1", "atlas-challenge"),
+            ("feedback windows", "atlas-windows"),
+            ("leaderboard digits-in-the-field", "board"),
+            ("leaderboard digits-in-the-field-w1", "board-w1"),
             ("trust list", "atlas-trust"),
             ("list", "atlas-held"),
         ],
@@ -66,13 +88,12 @@ const RELEASES: [Release; 3] = [
 ];
 
 /// What every company was asked, and how its file with the answer ends.
-const ASKED: [(&str, &str); 6] = [
+const ASKED: [(&str, &str); 5] = [
     ("budget", "budget"),
     ("dataset list", "datasets"),
     ("feedback show", "feedback"),
     ("issue list digits-cnn", "issues"),
     ("subscriptions", "subscriptions"),
-    ("search --sort newest", "search"),
 ];
 
 /// Sentences for people inside JSON, as released versions wrote them and as they read now.
@@ -108,11 +129,11 @@ impl Release {
             "{} cannot be unpacked",
             archive.display()
         );
-        // Any folder's owner has the commands; whose data is opened is told by the folder.
-        let programs = Programs::beside_this_test()?;
-        let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
         let [root, nodes] = self.folders;
         let root = folder.path().join(root);
+        // Any folder's owner has the commands; whose data is opened is told by the folder.
+        let programs = Programs::beside_this_test()?.with_env("LD_PRELOAD", clock_of(&root)?);
+        let someone = Participant::init(&programs, folder.path(), "someone", &["contributor"])?;
         let names = names(&root.join(nodes))?;
         ensure!(names.iter().any(|name| name == self.company), "{names:?}");
         for name in names {
@@ -127,8 +148,19 @@ impl Release {
             if person.name == self.company {
                 self.tells_the_same(&person, &root)?;
             }
+            if self.name == "b2defcdf" && person.name == "ada" {
+                still_told(
+                    &expected(&root, "ada-access")?,
+                    &person.ask(&["access", "list"])?,
+                    "ada-access",
+                )?;
+            }
             node.stop()?;
             ensure!(kept(&home)? == before, "{} has other keys", person.name);
+        }
+        if self.name == "b2defcdf" {
+            let proof = root.join("site/digits-in-the-field/board.proof");
+            proofs::both_accept(&programs, &proof, &expected(&root, "board")?)?;
         }
         Ok(())
     }
@@ -138,7 +170,7 @@ impl Release {
         let own = self.asked.iter().map(|(words, file)| (*words, file.to_string()));
         for (words, file) in common.into_iter().chain(own) {
             let words: Vec<&str> = words.split(' ').collect();
-            let before = serde_json::from_slice(&fs::read(root.join(format!("expected/{file}.json")))?)?;
+            let before = expected(root, &file)?;
             still_told(&before, &company.ask(&words)?, &file)?;
             if let ["leaderboard", name] = words[..] {
                 self.proves(company, name, &before, &root.join(format!("{name}.proof")))?;
@@ -165,6 +197,26 @@ impl Release {
         }
         Ok(())
     }
+}
+
+fn expected(root: &Path, name: &str) -> Result<Value> {
+    Ok(serde_json::from_slice(&fs::read(
+        root.join(format!("expected/{name}.json")),
+    )?)?)
+}
+
+/// Compiles a library that sets the clock back to an hour after the archive was made. On a later date a node would correctly
+/// delete served requests and the models of closed challenges, and skip open windows.
+fn clock_of(root: &Path) -> Result<PathBuf> {
+    let made = root.join("expected/board.json").metadata()?.modified()?;
+    let age = (made + Duration::from_hours(1)).elapsed().unwrap_or_default();
+    let (library, mut gcc) = (root.join("clock.so"), Command::new("gcc"));
+    gcc.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/released/clock.c"))
+        .arg(format!("-DAGE_SECONDS={}", age.as_secs()))
+        .args(["-shared", "-fPIC", "-o"])
+        .arg(&library);
+    ensure!(gcc.status()?.success(), "cannot compile clock.c");
+    Ok(library)
 }
 
 /// Whose data folders are in a folder.
@@ -212,10 +264,25 @@ fn folders_of_released_versions_open_and_tell_what_they_told() -> Result<()> {
 
 #[test]
 fn everything_that_released_versions_left_opens() -> Result<()> {
-    let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released");
-    if !archives.is_dir() {
-        fieldmark_tests::skip(&format!("{} not found", archives.display()));
+    let Some(archives) = shared("") else {
         return Ok(());
-    }
+    };
     RELEASES.iter().try_for_each(|release| release.opens(&archives))
+}
+
+#[test]
+fn released_commands_flags_routes_and_fields_still_exist() -> Result<()> {
+    let Some(script) = shared("interface.py") else {
+        return Ok(());
+    };
+    let programs = Programs::beside_this_test()?;
+    // The first build has no list.
+    for release in RELEASES.iter().skip(1) {
+        let list = script.with_file_name(format!("interface-{}.json", release.name));
+        let mut python = python3(&programs)?;
+        python.arg(&script).arg("check").arg(programs.path("fieldmark"));
+        let output = python.arg(list).output()?;
+        ensure!(output.status.success(), "{}: {output:?}", release.name);
+    }
+    Ok(())
 }

@@ -22,20 +22,35 @@ const RELEASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../shared/releas
 const SECOND: &str = "844cc1d";
 /// The last release without tasks of version 6.
 pub(crate) const THIRD: &str = "1143b00";
+/// The last release whose contributors do not check a committee's keys.
+const FOURTH: &str = "b2defcdf";
 /// Publishing loads the model, on a machine that runs other tests as well.
 const PUBLISH_MAX: Duration = Duration::from_secs(600);
 
-/// The wheel of a release; `None` where it is not there.
+/// A path in `../shared/released`; `None` skips the test. CI recognises such skips by `../shared` in the reason.
+pub(crate) fn shared(name: &str) -> Option<PathBuf> {
+    let path = Path::new(RELEASES).join(name);
+    if !path.exists() {
+        fieldmark_tests::skip(&format!("../shared/released/{name} not found"));
+        return None;
+    }
+    Some(path)
+}
+
+/// The wheel of a release; `None` skips the test.
 pub(crate) fn wheel(release: &str) -> Result<Option<PathBuf>> {
-    let Ok(files) = fs::read_dir(Path::new(RELEASES).join(release)) else {
-        fieldmark_tests::skip(&format!("{RELEASES}/{release} not found"));
+    let Some(folder) = shared(release) else {
         return Ok(None);
     };
-    let files: Vec<_> = files
+    let files: Vec<_> = fs::read_dir(folder)?
         .map(|file| Ok(file?.path()))
         .collect::<std::io::Result<_>>()?;
     let is_wheel = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "whl");
-    Ok(files.into_iter().find(is_wheel))
+    files
+        .into_iter()
+        .find(is_wheel)
+        .map(Some)
+        .with_context(|| format!("{release} has no wheel"))
 }
 
 /// The programs of a wheel, unpacked into a folder.
@@ -142,6 +157,16 @@ fn a_new_node_leads_a_challenge_with_released_ones() -> Result<()> {
 #[test]
 fn a_released_node_leads_a_challenge_with_new_ones() -> Result<()> {
     finished_together(SECOND, false)
+}
+
+#[test]
+fn a_new_node_leads_a_challenge_with_the_fourth_release() -> Result<()> {
+    finished_together(FOURTH, true)
+}
+
+#[test]
+fn the_fourth_release_leads_a_challenge_with_new_nodes() -> Result<()> {
+    finished_together(FOURTH, false)
 }
 
 /// The names that `search` lists.
