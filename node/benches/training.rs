@@ -70,9 +70,16 @@ impl Printer {
         }
         self.gains(runs, goal.map(|_| GAIN_GOAL));
         self.line("one-hostile", hostile, "percent", Some((joint, "all honest")));
-        if runs.iter().all(|run| run.test.is_some()) {
-            let test = mean(runs.iter().filter_map(|run| run.test));
-            self.line("test/joint", test, "percent", Some((joint, "held-out rows")));
+        if runs.iter().all(|run| !run.test.is_empty()) {
+            let test = means(runs.iter().flat_map(|run| run.test.iter().copied()));
+            for ((head, value), held_out) in HEADS.into_iter().zip(test).zip(all) {
+                self.line(
+                    &format!("test/{head}"),
+                    value,
+                    "percent",
+                    Some((held_out, "held-out rows")),
+                );
+            }
         }
         if !forecasts.is_empty() {
             self.forecast("all", forecasts.iter().map(|forecast| &forecast.all), all);

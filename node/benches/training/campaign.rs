@@ -35,8 +35,8 @@ pub(crate) struct Outcome {
     pub(crate) all: Vec<Accuracies>,
     /// The joint head on the latter, if one company is hostile.
     pub(crate) hostile: f64,
-    /// The joint head on the test split.
-    pub(crate) test: Option<f64>,
+    /// Of each company, on the test split; empty without one.
+    pub(crate) test: Vec<Accuracies>,
 }
 
 /// Every company trains on four fifths of `records`. All its other rows are held out, so that small campaigns are scored as
@@ -77,11 +77,13 @@ pub(crate) fn simulate(corpus: &Corpus, public: Public, records: u32, seed: u64)
         .map(|own| refit(Objective::Classes, base, &joint, own))
         .collect();
     let own = heads.iter().zip(&held_out);
+    let test = project(projection, &corpus.test);
+    let tested = heads.iter().filter(|_| !test.is_empty());
     Ok(Outcome {
         own: own.map(|(heads, own)| accuracies(heads, own)).collect(),
         all: heads.iter().map(|heads| accuracies(heads, &everyone)).collect(),
         hostile: percent(&train(1)?, &everyone),
-        test: (!corpus.test.is_empty()).then(|| percent(&joint, &project(projection, &corpus.test))),
+        test: tested.map(|heads| accuracies(heads, &test)).collect(),
         plan_seconds,
         plan,
     })

@@ -38,7 +38,7 @@ pub(crate) struct Options {
     /// CSV file with the columns `text` and `category` [default: ../shared/data/banking77/train.csv]
     #[arg(long, value_name = "FILE")]
     train: Option<PathBuf>,
-    /// Also score the joint heads on this CSV file, which has the same columns
+    /// Also score the heads on this CSV file, which has the same columns
     #[arg(long, value_name = "FILE")]
     test: Option<PathBuf>,
 }
