@@ -33,6 +33,7 @@ def load_transformers(settings, hidden_layer):
     global numpy, torch, transformers
     import gc
     import tempfile
+    import types
     import warnings
 
     sys.addaudithook(_deny)
@@ -47,6 +48,9 @@ def load_transformers(settings, hidden_layer):
         import torch
         import transformers
 
+        # In older versions, importing this RPC module writes generated code to disk. Inference does not use it.
+        if torch.__version__ < (2, 11):
+            sys.modules["torch.distributed.nn.api.remote_module"] = types.SimpleNamespace(RemoteModule=None)
         # With `backbone_kwargs`, transformers asks the hub whether the name of a timm backbone is a repository.
         huggingface_hub.HfApi.repo_exists = lambda *arguments, **options: False
         # The restricted unpickler of torch raises no audit event.
