@@ -1,7 +1,7 @@
 //! HTTP of a node: the private API for the command line and programs of this machine, and the public
 //! pages.
 //!
-//! The API listens on loopback only, wants the data folder's token with every request, and refuses
+//! The API listens on loopback only, wants the data folder's token or a [`scope`]'s with every request, and refuses
 //! requests whose `Host` or `Origin` is not this machine (see [`guard`]). The pages need no token, change
 //! nothing and may be bound elsewhere. Handlers translate between JSON, commands and views, and decide
 //! nothing. What they read from the store they read on a blocking thread.
@@ -19,6 +19,7 @@ pub mod identities;
 pub mod invites;
 pub mod issues;
 pub mod models;
+pub mod scope;
 pub mod subscriptions;
 
 mod access;
@@ -198,7 +199,6 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
 
 /// The private API.
 pub fn api(handle: NodeHandle) -> Router {
-    let guard = Guard::new(Some(handle.home.token()), true);
     let (routes, _) = routes().split_for_parts();
     let routes = routes
         .fallback(|| async { Failure::not_found("API endpoint not found") })
@@ -210,8 +210,8 @@ pub fn api(handle: NodeHandle) -> Router {
         .fallback(|| async { Failure::not_found("the API is under /api/v1") })
         .layer(middleware::from_fn_with_state(handle.clone(), boards::bind_name))
         .layer(middleware::from_fn(audit::attribute))
-        .layer(middleware::from_fn_with_state(guard.clone(), guard::check));
-    // The page holds no data: it asks the API with the token that only its owner gives it.
+        .layer(middleware::from_fn_with_state(handle.clone(), guard::authorize));
+    // The page holds no data: it calls the API with the labelling token in its URL.
     let page = Router::new()
         .route("/label", get(served::page))
         .merge(health::routes())

@@ -14,6 +14,7 @@ use fieldmark_api::feedback::{
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::core_thread::now_ms;
 use fieldmark_node::home::{Endpoint, Home};
+use fieldmark_node::http::scope::Scope;
 use fieldmark_node::traffic::dataset;
 use fieldmark_node_core::feedback::offers;
 use fieldmark_node_core::served::text::is_right;
@@ -36,12 +37,13 @@ const SHOWN_MAX: usize = 400;
 pub(crate) fn label(global: &Global, args: &Label, out: &Output) -> anyhow::Result<()> {
     if !args.list {
         let endpoint = Endpoint::find(&data_dir(global)?)?;
+        let token = Scope::LABELLING.token(&endpoint.token);
         // The token stands behind the '#', which no browser sends to a server.
-        let url = format!("http://{}/label#token={}", endpoint.address, endpoint.token);
+        let url = format!("http://{}/label#token={token}", endpoint.address);
         let answer = json!({ "url": url });
         return out.result(&answer, || {
             format!(
-                "Open this URL in a browser on this machine. Anyone who has the URL can use your node:\n  {url}\n"
+                "Open this URL in a browser on this machine. Anyone who has the URL can see recorded requests and label them:\n  {url}\n"
             )
         });
     }

@@ -9,6 +9,28 @@ use fieldmark_http::guard::Denial;
 pub use fieldmark_http::guard::Guard;
 
 use super::failure::Failure;
+use super::scope::Scope;
+use crate::handle::NodeHandle;
+
+/// Middleware that admits the node's API token to every route, and a scoped token only to the routes of its scope.
+pub(super) async fn authorize(State(handle): State<NodeHandle>, request: Request, next: Next) -> Response {
+    let token = handle.home.token();
+    let is_presented = |scope: &Scope| {
+        let guard = Guard::new(Some(&scope.token(token)), true);
+        guard.check(request.uri(), request.headers(), false).is_ok()
+    };
+    let scope = Scope::ALL.into_iter().find(is_presented);
+    match scope {
+        None => check(State(Guard::new(Some(token), true)), request, next).await,
+        Some(scope) if scope.allows(request.method(), request.uri().path()) => next.run(request).await,
+        Some(Scope { name, .. }) => {
+            let message = format!(
+                "this token is limited to {name}; other requests need api-token from the data directory"
+            );
+            Failure::new(StatusCode::FORBIDDEN, "forbidden", message).into_response()
+        }
+    }
+}
 
 /// Middleware that passes a request on or rejects it.
 pub async fn check(State(guard): State<Guard>, request: Request, next: Next) -> Response {
