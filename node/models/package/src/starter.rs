@@ -2,11 +2,12 @@
 //!
 //! What the artifact and the files beside it say is written into `fieldmark.toml`; what they do not say is found by
 //! running it once in isolation ([`crate::guess`]) or left as -1 under a comment that says what to fill in. Nothing that exists is
-//! overwritten; a model card that is there already is checked instead.
+//! overwritten; files that are there already are checked instead (`destination.rs`).
 
 mod beside;
 mod columns;
 mod describe;
+mod destination;
 mod files;
 mod language;
 mod picture;
@@ -120,11 +121,11 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
     let folder = start.into.clone().unwrap_or_else(|| artifact.folder());
     refuse_started(&folder)?;
     check_card(&folder, start.license.as_deref())?;
-    let mut draft = match &artifact {
+    let (mut draft, placed) = match &artifact {
         Artifact::Folder(from) => {
             let found = Folder::read(from)?.finding;
             let draft = unseen(PYTHON_ENTRY.to_owned(), found, None);
-            described(draft, start, Beside::read(&[])?)?
+            (described(draft, start, Beside::read(&[])?)?, None)
         }
         Artifact::File { path, .. } => {
             let (mut found, mut mend) = inspect::look(path)?;
@@ -136,8 +137,7 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
             let mut draft = from_file(&placed, (found, beside), config, start).await?;
             draft.facts.extend(mend.facts());
             draft.notes.extend(artifact.helps());
-            placed.keep()?;
-            draft
+            (draft, Some(placed))
         }
     };
     draft.name = match &start.into {
@@ -145,7 +145,21 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
         None => artifact.name(),
     };
     draft.license.clone_from(&start.license);
-    artifact.copy(&folder, &draft)?;
+    let copies = artifact.files(&draft)?;
+    let all: Vec<_> = copies
+        .iter()
+        .cloned()
+        .chain(placed.as_ref().map(Placed::file))
+        .collect();
+    draft
+        .notes
+        .extend(destination::check(&start.from, &folder, &draft.runtime, &all)?);
+    if let Some(placed) = placed {
+        draft.notes.extend(placed.keep()?);
+    }
+    for (source, name) in &copies {
+        files::copy(source, &folder.join(name))?;
+    }
     finish(&artifact, folder, draft)
 }
 

@@ -115,19 +115,17 @@ impl Artifact {
         Card::parse(&text).is_ok().then_some(text)
     }
 
-    /// Copies what goes into the package beside a single artifact, and files in place of links.
-    pub(super) fn copy(&self, folder: &Path, draft: &Draft) -> Result<(), PackageError> {
-        fs::create_dir_all(folder).map_err(PackageError::io(folder))?;
-        for (source, name) in &draft.files {
-            copy(source, &folder.join(name))?;
+    /// The files that go into the package besides a single artifact, with their names there.
+    pub(super) fn files(&self, draft: &Draft) -> Result<Vec<(PathBuf, String)>, PackageError> {
+        let mut files = draft.files.clone();
+        if let Self::Folder(from) = self {
+            files.extend(
+                list(from, Links::Followed)?
+                    .into_iter()
+                    .map(|name| (from.join(&name), name)),
+            );
         }
-        let Self::Folder(from) = self else {
-            return Ok(());
-        };
-        for file in list(from, Links::Followed)? {
-            copy(&from.join(&file), &folder.join(&file))?;
-        }
-        Ok(())
+        Ok(files)
     }
 }
 
@@ -148,7 +146,7 @@ fn same(one: &Path, other: &Path) -> bool {
 }
 
 /// Copies a file to where none is yet, or in place of a link.
-fn copy(source: &Path, target: &Path) -> Result<(), PackageError> {
+pub(super) fn copy(source: &Path, target: &Path) -> Result<(), PackageError> {
     if target.exists() && !target.is_symlink() {
         return Ok(());
     }
@@ -214,13 +212,39 @@ impl Placed {
         self.part.as_ref().unwrap_or(&self.source)
     }
 
-    /// Puts it into the package.
-    pub(super) fn keep(mut self) -> Result<(), PackageError> {
+    /// Whether a rewritten graph takes the place of the file that it was made from.
+    fn replaces_source(&self) -> bool {
+        self.part.is_some() && same(&self.source, &self.target)
+    }
+
+    /// Its name in the package, and the content that a file of that name may already have.
+    pub(super) fn file(&self) -> (PathBuf, String) {
+        let content = if self.replaces_source() {
+            &self.source
+        } else {
+            self.path()
+        };
+        (content.to_owned(), self.name.clone())
+    }
+
+    /// Puts it into the package. Returns a note if that moves the original aside.
+    pub(super) fn keep(mut self) -> Result<Option<String>, PackageError> {
         self.made = None;
-        match self.part.take() {
-            Some(part) => fs::rename(&part, &self.target).map_err(PackageError::io(&self.target)),
-            None => copy(&self.source, &self.target),
+        let mut note = None;
+        if self.replaces_source() && !self.target.is_symlink() {
+            let original = self.target.with_file_name(format!(".{}.original", self.name));
+            crate::place::share(&self.source, &original).map_err(PackageError::write(&original))?;
+            note = Some(format!(
+                "{} was rewritten; the original is now {}",
+                self.name,
+                original.display()
+            ));
         }
+        match self.part.take() {
+            Some(part) => fs::rename(&part, &self.target).map_err(PackageError::io(&self.target))?,
+            None => copy(&self.source, &self.target)?,
+        }
+        Ok(note)
     }
 }
 

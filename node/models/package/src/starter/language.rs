@@ -56,6 +56,12 @@ pub(super) fn start(start: &Start, path: &Path) -> Result<Started, PackageError>
     let path = path.to_owned();
     let artifact = Artifact::File { path, within };
     super::check_card(&folder, start.license.as_deref())?;
+    draft.notes.extend(super::destination::check(
+        &start.from,
+        &folder,
+        &draft.runtime,
+        &weights,
+    )?);
     fs::create_dir_all(&folder).map_err(PackageError::write(&folder))?;
     for (source, name) in &weights {
         put(source, &folder.join(name))?;
@@ -209,20 +215,10 @@ fn check(
 
 /// Puts weights into the package, unless they are there.
 fn put(source: &Path, target: &Path) -> Result<(), PackageError> {
-    if !target.exists() || target.is_symlink() && place::is_same(source, target) {
-        return place::share(source, target).map_err(PackageError::write(target));
-    }
-    let hash = |path: &Path| {
-        let mut hasher = blake3::Hasher::new();
-        let read = fs::File::open(path).and_then(|file| hasher.update_reader(file).map(drop));
-        read.map(|()| hasher.finalize()).map_err(PackageError::io(path))
-    };
-    if !target.is_symlink() && (place::is_same(source, target) || hash(source)? == hash(target)?) {
+    if target.exists() && !target.is_symlink() {
         return Ok(());
     }
-    Err(PackageError::Exists {
-        path: target.to_owned(),
-    })
+    place::share(source, target).map_err(PackageError::write(target))
 }
 
 #[cfg(test)]

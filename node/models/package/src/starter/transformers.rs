@@ -82,9 +82,14 @@ pub(super) fn start(start: &Start, download: &Download) -> Result<Started, Packa
         .into
         .as_deref()
         .map_or_else(|| artifact.name(), name_of_folder);
-    for file in download.files.iter().filter(|file| *file != CARD_FILE) {
-        let target = folder.join(file);
-        put(&from.join(file), &target).map_err(PackageError::write(&target))?;
+    let names = download.files.iter().filter(|name| *name != CARD_FILE);
+    let copies: Vec<_> = names.map(|name| (from.join(name), name.clone())).collect();
+    draft
+        .notes
+        .extend(super::destination::check(from, &folder, &draft.runtime, &copies)?);
+    for (source, name) in &copies {
+        let target = folder.join(name);
+        put(source, &target).map_err(PackageError::write(&target))?;
     }
     finish(&artifact, folder, draft)
 }
