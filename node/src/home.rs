@@ -13,6 +13,7 @@
 //! users.lock    locked by programs that a node runs for (`node run --exit-when-unused`)
 //! ledger/       RocksDB       blobs/   blob store
 //! features/     cached features of private datasets, mode 0700 (see `features/cache.rs`)
+//! heads/        fingerprints of the rows that base heads were fitted on (see `fingerprint.rs`)
 //! network.toml, peers.toml, ports.toml   how it is reached (see `home/network.rs`)
 //! ```
 //!

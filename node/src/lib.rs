@@ -13,6 +13,7 @@ pub mod evaluate;
 mod explain;
 pub mod export;
 pub mod features;
+pub mod fingerprint;
 pub mod handle;
 pub mod home;
 pub mod http;

@@ -97,6 +97,9 @@ pub(crate) struct Create {
     /// Confirm that the licence allows you to redistribute the base model, as with `publish`
     #[arg(long)]
     pub(crate) confirm_redistribution: bool,
+    /// Publish a base model that was fitted on private records, although it may reveal them
+    #[arg(long)]
+    pub(crate) allow_private_data: bool,
 }
 
 #[derive(Debug, Args)]

@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use crate::modes::{at, refused, row};
 
 mod planning;
+mod private_base;
 mod relayed;
 mod released;
 

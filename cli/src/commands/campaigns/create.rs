@@ -32,7 +32,7 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
             dir: directory,
             dry_run: false,
             confirm_redistribution: args.confirm_redistribution,
-            allow_private_data: false,
+            allow_private_data: args.allow_private_data,
             access: None,
             mirrors: Vec::new(),
             no_mirrors: false,

@@ -96,6 +96,17 @@ pub(super) fn owner(
     }
 }
 
+/// A source that shares records with the sketched data, by the criterion that makes datasets share a budget.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn overlapping_source(store: &dyn Read, sketch: &DatasetSketch) -> Result<Option<String>, StoreError> {
+    Ok(compared(store, sketch, None)?
+        .into_iter()
+        .find(Common::is_same)
+        .map(|common| common.source))
+}
+
 fn shared(asked: &str, is_known: bool, with: &[&Common]) -> CommandError {
     let list: Vec<String> = with.iter().map(|other| other.words()).collect();
     let own = if is_known {

@@ -22,6 +22,9 @@ pub use write::{NewHead, attach, refitted};
 
 use crate::{Package, PackageError, Source};
 
+/// The hidden file that identifies the rows on which a base head was fitted. It is never published.
+pub const FINGERPRINT_FILE: &str = ".fieldmark-fitted-on.json";
+
 /// The warning about a refitted head.
 pub(crate) const NOT_PRIVATE: &str = "the model is not private: its head was refitted on private records without noise and \
     outside any privacy budget, so anyone who has the package can learn about those records";

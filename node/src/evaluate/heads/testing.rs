@@ -82,6 +82,7 @@ async fn publish(
     };
     let name = format!("head-{}", labels.len());
     let new = NewHead {
+        fingerprint: None,
         name: &name,
         version,
         head: &head,

@@ -1,6 +1,7 @@
 //! The terms on which a package is published, settled before any of its files enters the blob store.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use fieldmark_api::releases::Publish;
 use fieldmark_node_core::io::Command;
@@ -20,7 +21,7 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Refuses a relative path, a model with restricted redistribution or a refitted head unless that is confirmed, and one
+    /// Refuses a relative path, a model with restricted redistribution or a head fitted on private data unless that is confirmed, and one
     /// whose access its publisher has to choose.
     pub(super) async fn new(handle: &NodeHandle, request: Publish) -> Result<Self, Failure> {
         if !request.package.is_absolute() {
@@ -35,17 +36,14 @@ impl Plan {
                 "a release can name at most {MIRRORS_MAX} mirrors"
             )));
         }
-        let me = handle.home.identity.public();
+        let (me, home) = (handle.home.identity.public(), Arc::clone(&handle.home));
         read(handle, move |store| {
             let package = Package::read(&request.package)?;
             if let Some(message) = package.unconfirmed().filter(|_| !request.confirm_redistribution) {
                 return Err(Failure::refused(message));
             }
-            if let Some(message) = package
-                .private_data_refusal()
-                .filter(|_| !request.allow_private_data)
-            {
-                return Err(Failure::refused(message));
+            if !request.allow_private_data {
+                crate::fingerprint::check_publishable(store, &home, &package)?;
             }
             let model = &package.manifest().model;
             let original = package.compressed().ok().flatten().and_then(|it| it.original);

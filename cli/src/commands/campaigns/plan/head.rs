@@ -8,6 +8,8 @@ use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_fl::head::plan::{Forecast, Plan, Scenario};
 use fieldmark_fl::head::{self, Example, Label, Objective};
 use fieldmark_node::features::{self, Row};
+use fieldmark_node::fingerprint;
+use fieldmark_node::home::Home;
 use fieldmark_package::head::{NewHead, attach};
 use fieldmark_pipeline::Context;
 use fieldmark_pipeline::models::Models;
@@ -16,6 +18,7 @@ use super::data::{self, Data};
 use super::report::Report;
 use super::{Args, file, least_epsilon};
 use crate::args::Global;
+use crate::client::data_dir;
 use crate::commands::campaigns::metric::Metric;
 use crate::commands::campaigns::{invalid, refused, size};
 use crate::commands::{absolute, host, releases};
@@ -69,11 +72,17 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
     let chosen = choose(&plans, metric).context("no ε was given")?;
     let spec = with_settings(spec, chosen, package.as_deref());
     if let (Some(file), Some(package)) = (&args.out, &package) {
+        let home = data_dir(global)
+            .ok()
+            .and_then(|directory| Home::open(&directory).ok());
+        let record = |rows| fingerprint::record(rows, &chosen.head, home.as_ref());
+        let fingerprint = data.file().map(record).transpose()?;
         let new = NewHead {
             name: &spec.name,
             version: VERSIONS.0,
             head: &chosen.head,
             labels: &data.classes,
+            fingerprint: fingerprint.as_deref(),
         };
         write(&backbone.directory, &new, &spec, (file, package))?;
     }

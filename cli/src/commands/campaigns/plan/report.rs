@@ -194,7 +194,7 @@ impl Report<'_> {
         if self.rows > 0 {
             remarks.push(
                 "The projection and the base head are computed from your rows without privacy, and the campaign publishes \
-                 them: the rows must be fit to publish."
+                 them: the rows must be fit to publish. Rows of a registered dataset need --allow-private-data when you create the campaign."
                     .to_owned(),
             );
         }

@@ -11,7 +11,7 @@ use toml_edit::{Array, DocumentMut, Value, value};
 
 use super::backbone::{self, Vector};
 use super::card::{self, BACKBONE_CARD};
-use super::encode;
+use super::{FINGERPRINT_FILE, encode};
 use crate::origin::is_weights;
 use crate::{COMPRESSED_FILE, Compressed, Package, PackageError, files, place};
 
@@ -29,6 +29,8 @@ pub struct NewHead<'a> {
     pub head: &'a Head,
     /// Its classes; empty for regression.
     pub labels: &'a [String],
+    /// The content of [`FINGERPRINT_FILE`], if it was fitted on rows.
+    pub fingerprint: Option<&'a [u8]>,
 }
 
 /// Writes the package `backbone` with a head into `out`, which must be new or empty. The head reads the vector of
@@ -61,6 +63,7 @@ pub fn attach(backbone: &Path, out: &Path, new: &NewHead<'_>) -> Result<(), Pack
         (CARD_FILE, card::with_head(&package, new).into_bytes()),
         (HEAD_FILE, encode(new.head)),
     ];
+    written.extend(new.fingerprint.map(|bytes| (FINGERPRINT_FILE, bytes.to_vec())));
     if package.manifest.head.is_none() {
         written.push((BACKBONE_CARD, package.card.clone().into_bytes()));
     }

@@ -43,6 +43,7 @@ fn head(inputs: usize, bias: f32) -> Head {
 fn attach(backbone: &Path, out: &Path, head: &Head) -> Result<(), PackageError> {
     let labels = ["low", "mid \"range\"", "high"].map(str::to_owned);
     let new = NewHead {
+        fingerprint: None,
         name: "levels",
         version: "1.0.0",
         head,
