@@ -82,6 +82,8 @@ impl CsvTable {
             (SEPARATORS.as_slice(), HEADER_ROWS)
         };
         let (mut best, mut open): (Option<(Fit, char, bool)>, _) = (None, None);
+        // The earliest header wins, so a record that resembles one under another delimiter changes nothing.
+        let mut found: Option<Self> = None;
         let manners = separators
             .iter()
             .flat_map(|separator| [(*separator, false), (*separator, true)]);
@@ -90,8 +92,11 @@ impl CsvTable {
             let mut first = Vec::new();
             for _ in 0..rows {
                 match table.next_names() {
-                    Ok(true) => {}
-                    Ok(false) => break,
+                    Ok(true)
+                        if found
+                            .as_ref()
+                            .is_none_or(|found| table.records.line < found.records.line) => {}
+                    Ok(_) => break,
                     // A quote that stands inside a value seems to open one where another sign separates them.
                     Err(quote @ Broken::Quote(_)) => {
                         open.get_or_insert(table.broken(quote));
@@ -105,12 +110,19 @@ impl CsvTable {
                     break;
                 }
                 if is_header(&table.names) {
-                    return Ok(table);
+                    if first.len() == 1 {
+                        return Ok(table);
+                    }
+                    found = Some(table);
+                    break;
                 }
             }
             if let Some(fit) = Fit::of(&first).filter(|fit| best.is_none_or(|(best, ..)| *fit > best)) {
                 best = Some((fit, separator, spaced && fit.is_regular));
             }
+        }
+        if let Some(table) = found {
+            return Ok(table);
         }
         let Some((fit, separator, spaced)) = best else {
             let path = path.to_owned();

@@ -225,7 +225,7 @@ fn find(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Opened, 
 }
 
 /// The rows of a file; `header` says whether names of columns are those of its header.
-fn file(
+pub(crate) fn file(
     path: &Path,
     options: &ReadOptions,
     purpose: Purpose,

@@ -14,7 +14,7 @@ use crate::format::{self, Purpose};
 use crate::header::{self, SAMPLE_ROWS};
 use crate::options::ReadOptions;
 use crate::roles::{alike, is_total, position};
-use crate::table::Cell;
+use crate::table::{Cell, Table};
 use crate::value::{Shape, is_gap, shape, trimmed};
 
 /// Most rows that are held in memory.
@@ -86,6 +86,35 @@ pub fn raw_table(path: &Path, options: &ReadOptions) -> Result<RawTable, DataErr
 pub fn located_table(path: &Path, options: &ReadOptions) -> Result<(RawTable, Vec<Location>), DataError> {
     read(path, options, Keep::Records).map(|located| (located.table, located.locations))
 }
+
+/// Reads a file so that no row affects another: no row or column is dropped, and the header and the delimiter are the first that
+/// `is_header` accepts. The caller must refuse a table whose names it does not accept. JSON has no header, so its objects are
+/// returned as one table for each set of keys.
+///
+/// # Errors
+/// As [`raw_table`].
+pub fn literal_tables(
+    path: &Path,
+    options: &ReadOptions,
+    is_header: impl Fn(&[String]) -> bool,
+) -> Result<Vec<RawTable>, DataError> {
+    if is_json(path) {
+        let mut groups: BTreeMap<Vec<String>, Vec<Object>> = BTreeMap::new();
+        for mut object in objects(path)?.0 {
+            object.sort_keys();
+            groups
+                .entry(object.keys().cloned().collect())
+                .or_default()
+                .push(object);
+        }
+        return Ok(groups.into_values().map(of_objects).collect());
+    }
+    let (mut table, _) = all_rows(path, &mut *format::file(path, options, Purpose::Raw, is_header)?)?;
+    table.rename_duplicates(path, options)?;
+    Ok(vec![table])
+}
+
+type Object = Map<String, Value>;
 
 /// Which rows of a file are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,6 +205,31 @@ fn of_table(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, D
         .chain(PROMPT_PARTS);
     let is_chosen = options.label.is_some() && options.text.is_some();
     format::check_read(path, &*table, stated(options).chain(usual.filter(|_| !is_chosen)))?;
+    let (mut found, mut locations) = all_rows(path, &mut *table)?;
+    let classes = found
+        .names
+        .iter()
+        .enumerate()
+        .map(|(at, name)| (name.clone(), table.classes(at).to_vec()));
+    found.classes = classes.filter(|(_, classes)| !classes.is_empty()).collect();
+    found.remove_blank_columns();
+    if keep == Keep::Records {
+        found.remove_non_records(&mut locations, options);
+    }
+    if table.has_header_row() && stated(options).next().is_none() {
+        let texts = |row: &Vec<Value>| row.iter().map(|value| text(value).into_owned()).collect();
+        let sample: Vec<Vec<String>> = found.rows.iter().take(SAMPLE_ROWS).map(texts).collect();
+        header::check_present(path, &found.names, &sample)?;
+    }
+    found.rename_duplicates(path, options)?;
+    Ok(Located {
+        table: found,
+        locations,
+        version: table.version()?,
+    })
+}
+
+fn all_rows(path: &Path, table: &mut dyn Table) -> Result<(RawTable, Vec<Location>), DataError> {
     let mut found = RawTable {
         names: table.names().to_vec(),
         unread: table.left_out().to_vec(),
@@ -191,27 +245,7 @@ fn of_table(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, D
         let value = |column| table.json(column).unwrap_or_else(|| value(table.cell(column)));
         found.rows.push(columns.clone().map(value).collect());
     }
-    let classes = found
-        .names
-        .iter()
-        .enumerate()
-        .map(|(at, name)| (name.clone(), table.classes(at).to_vec()));
-    found.classes = classes.filter(|(_, classes)| !classes.is_empty()).collect();
-    found.remove_blank_columns();
-    if keep == Keep::Records {
-        found.remove_non_records(&mut locations);
-    }
-    if table.has_header_row() && stated(options).next().is_none() {
-        let texts = |row: &Vec<Value>| row.iter().map(|value| text(value).into_owned()).collect();
-        let sample: Vec<Vec<String>> = found.rows.iter().take(SAMPLE_ROWS).map(texts).collect();
-        header::check_present(path, &found.names, &sample)?;
-    }
-    found.rename_duplicates(path, options)?;
-    Ok(Located {
-        table: found,
-        locations,
-        version: table.version()?,
-    })
+    Ok((found, locations))
 }
 
 impl RawTable {
@@ -235,8 +269,15 @@ impl RawTable {
     }
 
     /// Removes repeated headers, units and totals rows, with a note for each.
-    fn remove_non_records(&mut self, locations: &mut Vec<Location>) {
-        let kinds: Vec<Option<&str>> = (0..self.rows.len()).map(|at| self.non_record(at)).collect();
+    fn remove_non_records(&mut self, locations: &mut Vec<Location>, options: &ReadOptions) {
+        let mut ids = options
+            .id
+            .as_deref()
+            .into_iter()
+            .chain(IDS)
+            .chain(["question_id"]);
+        let id = ids.find_map(|name| position(&self.names, name));
+        let kinds: Vec<Option<&str>> = (0..self.rows.len()).map(|at| self.non_record(at, id)).collect();
         let removed = locations.iter().zip(&kinds);
         let note = |(location, kind): (&Location, &Option<&str>)| {
             Some(format!("{location} {} and was skipped", (*kind)?))
@@ -250,7 +291,8 @@ impl RawTable {
 
     /// What a row is if it is not a record. In a totals row, a word such as "Total" is followed by nothing but numbers; since
     /// "average" may also be a label, the row must have empty cells, have the word as its id, or be the last and the only one.
-    fn non_record(&self, at: usize) -> Option<&'static str> {
+    /// A row with a value in the `id` column is judged by itself, never by its position or by other rows.
+    fn non_record(&self, at: usize, id: Option<usize>) -> Option<&'static str> {
         let row = self.rows.get(at)?;
         if self
             .names
@@ -260,7 +302,8 @@ impl RawTable {
         {
             return Some("repeats the header");
         }
-        if at == 0 && self.starts_with_units() {
+        let has_id = id.and_then(|id| row.get(id)).is_some_and(|id| !is_gap(&text(id)));
+        if !has_id && at == 0 && self.starts_with_units() {
             return Some("contains units");
         }
         let mut filled = row.iter().map(text).enumerate().filter(|(_, text)| !is_gap(text));
@@ -276,7 +319,8 @@ impl RawTable {
             .names
             .get(column)
             .is_some_and(|name| IDS.iter().any(|id| alike(name, id)));
-        (row.iter().any(|value| is_gap(&text(value))) || is_id || is_last()).then_some("is a totals row")
+        (row.iter().any(|value| is_gap(&text(value))) || is_id || id == Some(column) || !has_id && is_last())
+            .then_some("is a totals row")
     }
 
     /// Whether the first row has an empty first cell, and otherwise only words above columns of numbers.
@@ -367,6 +411,16 @@ impl Read for Hashed<'_> {
 }
 
 fn of_json(path: &Path) -> Result<Located, DataError> {
+    let (records, locations, version) = objects(path)?;
+    Ok(Located {
+        table: of_objects(records),
+        locations,
+        version,
+    })
+}
+
+/// The objects of a JSON file, their locations, and the hash of the file.
+fn objects(path: &Path) -> Result<(Vec<Object>, Vec<Location>, String), DataError> {
     let file = File::open(path).map_err(|error| io_error(path, "open", error))?;
     let bytes = file
         .metadata()
@@ -421,11 +475,7 @@ fn of_json(path: &Path) -> Result<Located, DataError> {
         let detail = "the file is a single JSON object, not a table; expected one object per line or an array of objects";
         return Err(DataError::options(path, detail.to_owned()));
     }
-    Ok(Located {
-        table: of_objects(records),
-        locations,
-        version: hasher.finalize().to_hex().to_string(),
-    })
+    Ok((records, locations, hasher.finalize().to_hex().to_string()))
 }
 
 fn of_objects(records: Vec<Map<String, Value>>) -> RawTable {

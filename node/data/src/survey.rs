@@ -51,6 +51,8 @@ pub(crate) struct Seen {
     comma: u64,
     comma_example: Example,
     open: Example,
+    /// Whether there is a number such as `1.234`.
+    has_open_point: bool,
     /// The last number and whether none was below the one before it, for a column that may hold row numbers.
     last: Option<f64>,
     falls: bool,
@@ -180,6 +182,7 @@ impl Seen {
                 }
             }
             Shape::Open => {
+                self.has_open_point |= text.contains('.');
                 // Of the two signs, the comma leaves more to ask.
                 if self
                     .open
@@ -523,7 +526,10 @@ pub(crate) fn sign(
     if point > comma.saturating_mul(CLEAR) {
         return Ok(Some(Decimal::Point));
     }
-    if comma > point.saturating_mul(CLEAR) {
+    // With this delimiter `1.234` has decimals by default, and one record's `1,5` must not turn it into 1234.
+    let has_default_points =
+        separator.is_none_or(|sign| sign == ',') && columns().any(|(_, seen)| seen.has_open_point);
+    if comma > point.saturating_mul(CLEAR) && !has_default_points {
         return Ok(Some(Decimal::Comma));
     }
     let example = |of: fn(&Seen) -> &Example| {

@@ -129,9 +129,7 @@ impl Records {
                 if state == State::Quoted {
                     return Err(Broken::Quote(quote));
                 }
-                if started {
-                    self.ends.push(text.len());
-                }
+                self.ends.extend(started.then_some(text.len()));
                 return Ok(started);
             }
             if std::mem::take(&mut self.after_return) && self.buffer[self.at] == b'\n' {
@@ -143,10 +141,7 @@ impl Records {
             }
             let rest = &self.buffer[self.at..self.held];
             match state {
-                State::Start if self.spaced && rest[0] == b' ' => {
-                    started = true;
-                    self.at += 1;
-                }
+                State::Start if self.spaced && rest[0] == b' ' => (started, self.at) = (true, self.at + 1),
                 State::Start if rest[0] == b'"' => {
                     (state, started, quote) = (State::Quoted, true, self.next_line);
                     self.at += 1;
@@ -155,6 +150,10 @@ impl Records {
                     text.push(b'"');
                     state = State::Quoted;
                     self.at += 1;
+                }
+                // A stray quote has swallowed the rows up to the next quoted value.
+                State::Quote if self.next_line > quote && !self.ends_value(rest[0]) => {
+                    return Err(Broken::Quote(quote));
                 }
                 State::Start | State::Plain | State::Quote => {
                     let length = memchr3(self.separator, b'\n', b'\r', rest).unwrap_or(rest.len());
@@ -189,6 +188,11 @@ impl Records {
                 return Err(Broken::Quote(if quote > 0 { quote } else { self.line }));
             }
         }
+    }
+
+    /// Whether a byte may follow a closing quote.
+    fn ends_value(&self, byte: u8) -> bool {
+        byte == self.separator || byte.is_ascii_whitespace()
     }
 
     /// Takes a row without quotes, if the buffer holds one to its end.
