@@ -426,6 +426,8 @@ class Node:
         delta: float | None = None,
         trust_models: bool = False,
         scores: StrPath | None = None,
+        metric: str | None = None,
+        label: str | None = None,
     ) -> None:
         """Joins a network with an invite from `fieldmark invite`, or joins a challenge with a dataset.
 
@@ -435,6 +437,7 @@ class Node:
 
         With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a
         file of per-record scores from another tool. Both assume that a model scores each record from that record alone.
+        `metric` selects the scores in that file, and `label` names its ground-truth column if it holds predictions.
 
         >>> fieldmark.join("digits-by-night", "till-9.csv", epsilon=8)
         """
@@ -447,6 +450,7 @@ class Node:
             raise FieldmarkError("data must be a file because the node rereads it later; save it with to_csv first", "usage")
         dataset = os.fspath(data)
         mode = (["--trust-models"] if trust_models else []) + ([] if scores is None else ["--scores", os.fspath(scores)])
+        mode += _option("metric", metric) + _option("label", label)
         if mode and delta is None:
             # The command knows which columns the challenge's prompt needs.
             mode += _option("budget", epsilon)

@@ -172,7 +172,10 @@ pub(crate) struct Join {
     /// incorrect. This makes the same assumption as --trust-models.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) scores: Vec<PathBuf>,
-    /// Metric to read from the --scores files
+    /// Column of the --scores files that holds the ground truth; the model columns are then read as predictions
+    #[arg(long, value_name = "COLUMN", requires = "scores", hide_short_help = true)]
+    pub(crate) label: Option<String>,
+    /// Metric to read from the --scores files; for predictions, accuracy or `absolute_error`
     #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true)]
     pub(crate) metric: Option<String>,
     /// Column or field of the --scores files that holds the record ids [default: id or record_id]

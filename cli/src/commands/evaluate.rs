@@ -95,6 +95,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         metric: options.metric.clone(),
         scale: options.scale,
         reading: reading.clone(),
+        comparison: None,
     };
     Ok(Request {
         models: args.references.clone(),

@@ -87,7 +87,7 @@ pub use matrix::{Matrix, matrix};
 pub use npy::holds_pickle;
 pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, SliceRule};
 pub use profile::{ColumnProfile, Profile, Spread};
-pub use raw::{RawTable, literal_tables, located_table, raw_table};
+pub use raw::{RawTable, is_json, literal_tables, located_table, raw_table};
 pub use request::{RequestRows, request_rows};
 pub use roles::{alike, is_total};
 pub use sample::{SampleColumn, sample_columns};

@@ -135,7 +135,8 @@ pub(crate) struct Located {
 }
 
 /// Whether a file is read as JSON records.
-pub(crate) fn is_json(path: &Path) -> bool {
+#[must_use]
+pub fn is_json(path: &Path) -> bool {
     let ending = path.extension().unwrap_or_default();
     ["jsonl", "ndjson", "json"]
         .iter()

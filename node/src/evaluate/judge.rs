@@ -321,11 +321,15 @@ fn of_text(correct: bool) -> ViewOutcome {
 
 /// Whether `name` means the model of a title, with or without its version or the prefix of an external model.
 pub(super) fn is_called(title: &str, name: &str) -> bool {
-    let plain = match ExternalModel::parse(title) {
+    name == title || name == plain_name(title)
+}
+
+/// A title without its version or the prefix of an external model.
+pub(super) fn plain_name(title: &str) -> String {
+    match ExternalModel::parse(title) {
         Some(model) => model.name,
         None => title.split('@').next().unwrap_or(title).to_owned(),
-    };
-    name == title || name == plain
+    }
 }
 
 /// The tables of right answers and confidences alone.

@@ -1,16 +1,16 @@
 //! `challenge join --scores`: the scores of another tool, matched with the dataset's records by their ids.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::PathBuf;
 
 use fieldmark_fl::schema::ViewOutcome;
-use fieldmark_imports::{Options, RawScores, read_raw};
+use fieldmark_imports::{Comparison, Options, RawScores, read_raw};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{DatasetFile, whole_number};
 use fieldmark_protocol::task::{ScoreKind, SuppliedScore};
 
 use super::invalid;
-use super::judge::is_called;
+use super::judge::{is_called, plain_name};
 use super::sums::Sums;
 use super::trusted::Trusted;
 
@@ -28,7 +28,8 @@ pub(super) fn sums(
             models instead, with or without --trust-models";
         return Err(CommandError::new("refused", message).into());
     }
-    let raw = read_raw(files, options, job.titles)?;
+    let (worst, best) = extra.supplied.as_ref().map_or((0.0, 1.0), SuppliedScore::ends);
+    let raw = read(files, options, job.titles, (worst, best))?;
     let columns = columns(job.titles, &raw)?;
     let mut scores: HashMap<(&str, Option<&str>, usize), f64> = HashMap::with_capacity(raw.scores.len());
     scores.extend(
@@ -44,7 +45,6 @@ pub(super) fn sums(
         .iter()
         .map(|rule| rule.slice.clone())
         .collect();
-    let (worst, best) = extra.supplied.as_ref().map_or((0.0, 1.0), SuppliedScore::ends);
     let (mut sums, mut clamped, mut rounded) = (Sums::new(statistics, job.titles)?, 0_u64, 0_u64);
     for source in file.records_with(secret).map_err(invalid)? {
         let source = source.map_err(invalid)?;
@@ -94,32 +94,75 @@ pub(super) fn sums(
     Ok((sums, notes))
 }
 
+/// Reads the files with what the task states: its models, and its range of scores, which implies how predictions are scored.
+fn read(
+    files: &[PathBuf],
+    options: &Options,
+    titles: &[String],
+    range: (f64, f64),
+) -> anyhow::Result<RawScores> {
+    let comparison = match range {
+        (0.0, 1.0) => Some(Comparison::Equality),
+        (worst, best) => (worst > best).then_some(Comparison::AbsoluteError),
+    };
+    let names: BTreeSet<String> = titles
+        .iter()
+        .flat_map(|title| [title.clone(), plain_name(title)])
+        .collect();
+    Ok(read_raw(
+        files,
+        &Options {
+            comparison,
+            ..options.clone()
+        },
+        &Vec::from_iter(names),
+    )?)
+}
+
 /// An id without what a data frame adds to whole numbers.
 fn key(id: &str) -> &str {
     whole_number(id.trim()).unwrap_or(id.trim())
 }
 
-/// The file's model for each of the task's.
+/// The file's model for each of the task's, by name. In a task with one model, a record's only score counts whatever its name.
 fn columns(titles: &[String], raw: &RawScores) -> Result<Vec<usize>, CommandError> {
     if let ([_], [_]) = (titles, raw.models.as_slice()) {
         return Ok(vec![0]);
     }
     let column = |title: &String| {
-        let exact = raw.models.iter().position(|name| name == title);
         // A name without its version must not stand for two releases.
         let is_only = |name: &String| titles.iter().filter(|other| is_called(other, name)).count() == 1;
-        let plain = || {
-            raw.models
-                .iter()
-                .position(|name| is_called(title, name) && is_only(name))
-        };
-        exact.or_else(plain).ok_or_else(|| {
-            invalid(format!(
+        let mut found = raw
+            .models
+            .iter()
+            .enumerate()
+            .filter(|(_, name)| *name == title || is_called(title, name) && is_only(name));
+        match (found.next(), found.next()) {
+            (Some((column, _)), None) => Ok(column),
+            (Some((_, one)), Some((_, other))) => Err(invalid(format!(
+                "the scores call model '{title}' both '{one}' and '{other}'; use one name"
+            ))),
+            (None, _) => Err(invalid(format!(
                 "the scores have no model '{title}', only {:?}; name the models as the challenge does: {}",
                 raw.models,
                 titles.join(", ")
-            ))
-        })
+            ))),
+        }
     };
-    titles.iter().map(column).collect()
+    let columns: Vec<usize> = titles.iter().map(column).collect::<Result<_, _>>()?;
+    if let ([title], [column]) = (titles, columns.as_slice()) {
+        // Such a record would count in a file of its own, so the names in other records must not exclude it.
+        let scored = || raw.scores.iter().map(|one| (key(&one.id), one.model));
+        let rows = scored().chain(raw.unscored.iter().map(|(id, model)| (key(id), *model)));
+        let named: HashSet<&str> = rows
+            .filter(|(_, model)| model == column)
+            .map(|(id, _)| id)
+            .collect();
+        if let Some((id, _)) = scored().find(|(id, _)| !named.contains(id)) {
+            return Err(invalid(format!(
+                "record '{id}' has scores only for other models than '{title}'; remove the scores of the other models"
+            )));
+        }
+    }
+    Ok(columns)
 }

@@ -175,6 +175,7 @@ impl<'a> Joining<'a> {
         let (args, servers) = (self.args, &self.args.servers);
         let mut options = fieldmark_imports::Options::default();
         (options.metric, options.reading.id) = (args.metric.clone(), args.id.clone());
+        options.reading.label.clone_from(&args.label);
         let request = Request {
             limit,
             ignores_cache: servers.no_cache,

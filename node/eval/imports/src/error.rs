@@ -87,6 +87,14 @@ pub enum ScoresError {
     },
     #[error("{path} has no record ids, so its scores cannot be matched with the dataset: {fix}")]
     NoIds { path: PathBuf, fix: &'static str },
+    #[error(
+        "{path}: {problem}. A private report cannot guess from the records, because one could change the scores of all: {fix}"
+    )]
+    Ambiguous {
+        path: PathBuf,
+        problem: String,
+        fix: &'static str,
+    },
     #[error("{path} has no per-record scores{reason}")]
     NoScores {
         path: PathBuf,
@@ -183,6 +191,14 @@ pub enum ScoresError {
 }
 
 impl ScoresError {
+    pub(crate) fn ambiguous(path: &Path, problem: impl Into<String>, fix: &'static str) -> Self {
+        Self::Ambiguous {
+            path: path.to_owned(),
+            problem: problem.into(),
+            fix,
+        }
+    }
+
     /// A problem with the content of a table.
     pub(crate) fn table(path: &Path, problem: TableProblem) -> Self {
         Self::Content {

@@ -1,5 +1,6 @@
 //! Samples of Every Eval Ever 0.3: a line for each sample and metric.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use fieldmark_eval::Answer;
@@ -77,14 +78,32 @@ struct Performance {
     generation_time_ms: Option<f32>,
 }
 
+/// The metrics of each record in the order of its lines, by model, evaluation and id.
+type RecordMetrics = BTreeMap<[String; 3], Vec<String>>;
+
 /// Reads a file, which may be about several models and tasks.
 pub(crate) fn read<'o>(path: &Path, wanted: impl Into<Wanted<'o>>) -> Result<FileRuns, ScoresError> {
     let wanted = wanted.into();
     // By model, task, metric and evaluation.
     let mut runs: Vec<Run> = Vec::new();
+    let mut records = RecordMetrics::new();
     let torn = lines::each(path, Format::EveryEvalEver, |line| {
         let sample: Sample<'_> = serde_json::from_slice(line)?;
         let (task, metric) = (sample.task(), &*sample.evaluation_result_id.0);
+        if wanted.is_raw {
+            // Ids get their task as a prefix if there are several, which one record must not decide.
+            if runs.first().is_some_and(|run| run.task != task) {
+                return Err(ScoresError::ambiguous(
+                    path,
+                    "it has several tasks",
+                    "pass one file for each task",
+                )
+                .into());
+            }
+            let key =
+                [&sample.model_id, &sample.evaluation_id, &sample.sample_id].map(|part| part.0.to_string());
+            records.entry(key).or_default().push(metric.to_owned());
+        }
         let is_same = |run: &Run| {
             run.model == sample.model_id.0
                 && run.task == task
@@ -109,13 +128,14 @@ pub(crate) fn read<'o>(path: &Path, wanted: impl Into<Wanted<'o>>) -> Result<Fil
         }
         Ok(())
     })?;
-    chosen(path, runs, wanted, torn)
+    chosen(path, runs, &records, wanted, torn)
 }
 
 /// Leaves one metric of each model and task.
 fn chosen(
     path: &Path,
     mut runs: Vec<Run>,
+    records: &RecordMetrics,
     wanted: Wanted<'_>,
     torn: Option<String>,
 ) -> Result<FileRuns, ScoresError> {
@@ -128,7 +148,11 @@ fn chosen(
         });
         let mut same: Vec<Run> = same.collect();
         let mut choice = Choice::new(wanted);
-        choice.of(path, same.iter().map(|run| run.metric.as_str()))?;
+        let own = records
+            .iter()
+            .filter(|([of, evaluation, _], _)| *of == model && *evaluation == made);
+        let own = own.map(|(_, metrics)| metrics.iter().map(String::as_str));
+        choice.of_file(path, same.iter().map(|run| run.metric.as_str()), own)?;
         notes.extend(choice.note().filter(|note| !notes.contains(note)));
         let is_only = same.len() == 1;
         same.retain(|run| Some(&run.metric) == choice.chosen.as_ref());

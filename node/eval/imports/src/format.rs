@@ -9,8 +9,8 @@ use std::path::Path;
 use serde::de::{self, DeserializeSeed, Deserializer as _, IgnoredAny, MapAccess, Visitor};
 
 use crate::error::ScoresError;
-use crate::inspect;
-use crate::json::{Words, without_mark};
+use crate::json::{self, Fields, Words, without_mark};
+use crate::{inspect, lines, predictions};
 
 /// A way in which scores are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,9 +83,7 @@ pub(crate) fn of(path: &Path) -> Result<Format, ScoresError> {
     }
     let text = without_mark(start);
     let marked = start.len() - text.len();
-    let is_samples = path
-        .file_name()
-        .is_some_and(|name| name.to_string_lossy().starts_with("samples_"));
+    let is_samples = is_samples(path);
     match text.trim_ascii_start() {
         [b'{', ..] => file.consume(marked),
         // Until 0.4.2, lm-eval wrote its samples as one array.
@@ -105,6 +103,39 @@ pub(crate) fn of(path: &Path) -> Result<Format, ScoresError> {
         Some(Told::Is(format)) => Ok(format),
         None => Ok(Format::Table),
     }
+}
+
+/// Refuses JSON records that would not all be recognised as the same format, since the first of them decides for the file.
+pub(crate) fn check_uniform(path: &Path, format: Format) -> Result<(), ScoresError> {
+    let has_json_records = match format {
+        Format::LmEval | Format::EveryEvalEver | Format::PromptfooLines => true,
+        Format::Table | Format::Predictions => fieldmark_node_data::is_json(path),
+        Format::Inspect | Format::InspectJson | Format::Promptfoo => false,
+    };
+    if !has_json_records {
+        return Ok(());
+    }
+    let mut first = None;
+    let checked = lines::each_object(path, format, |object| {
+        let Fields::<IgnoredAny>(fields) = json::line(object)?;
+        let own = match told(object, is_samples(path)) {
+            Some(Told::Is(format)) => format,
+            _ if predictions::is_header(fields.iter().map(|(name, _)| &**name)) => Format::Predictions,
+            _ => Format::Table,
+        };
+        let first = *first.get_or_insert(own);
+        if first == own {
+            return Ok(());
+        }
+        let problem = format!("some records have the fields of {first}, others those of {own}");
+        Err(ScoresError::ambiguous(path, problem, "write all records in one format").into())
+    });
+    checked.map(drop)
+}
+
+fn is_samples(path: &Path) -> bool {
+    path.file_name()
+        .is_some_and(|name| name.to_string_lossy().starts_with("samples_"))
 }
 
 /// Reads the names of the first object's fields until one tells. `is_samples`: whether the file is named as lm-eval

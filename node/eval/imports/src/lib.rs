@@ -39,7 +39,7 @@ use fieldmark_node_data::ReadOptions;
 pub use error::ScoresError;
 pub use format::Format;
 pub use predictions::PredictionsWriter;
-pub use raw::{RawScore, RawScores, read_raw};
+pub use raw::{Comparison, RawScore, RawScores, read_raw};
 pub use scale::{InvalidScale, Scale};
 pub use table::TableProblem;
 
@@ -56,6 +56,8 @@ pub struct Options {
     pub scale: Option<Scale>,
     /// How tables are read: `label`, `id`, `encoding` and `sheet`. `id` may name several columns, separated by commas.
     pub reading: ReadOptions,
+    /// For [`read_raw`]: how the task scores predictions, unless `metric` states it.
+    pub comparison: Option<Comparison>,
 }
 
 /// Reads the files of one tool and joins their answers by record. Texts longer than 4000 bytes lose their middle, except

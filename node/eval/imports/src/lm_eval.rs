@@ -3,7 +3,7 @@
 //! Old versions do not name the filter: the n-th line of a record belongs to the n-th filter of the task.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::path::Path;
 
@@ -43,6 +43,7 @@ pub(crate) fn read<'o>(
         asked: metric.unwrap_or_default(),
         choice: Choice::new(Wanted { metric, ..wanted }),
         wanted,
+        seen: (wanted.is_raw && filter.is_none()).then(HashSet::new),
         filter,
         other_filters: Vec::new(),
         results: Results::beside(path, &FileName::of(path)),
@@ -61,6 +62,8 @@ struct Reading<'p> {
     choice: Choice<'p>,
     wanted: Wanted<'p>,
     filter: Option<String>,
+    /// The records so far, if all of them must start with the same filter.
+    seen: Option<HashSet<String>>,
     other_filters: Vec<String>,
     results: Results<'p>,
     /// How many lines without a filter each record has had.
@@ -80,7 +83,23 @@ impl Reading<'_> {
             line.filter = name.unwrap_or_else(|| count.to_string()).into();
         }
         let filter = self.filter.get_or_insert_with(|| line.filter.to_string());
+        let is_first = self
+            .seen
+            .as_mut()
+            .is_some_and(|seen| seen.insert(line.id.to_string()));
         if **filter != *line.filter {
+            if is_first {
+                let problem = format!(
+                    "some records start with the filter `{filter}`, others with `{}`",
+                    line.filter
+                );
+                return Err(ScoresError::ambiguous(
+                    self.path,
+                    problem,
+                    "select one with `--metric METRIC,FILTER`",
+                )
+                .into());
+            }
             if !self.other_filters.iter().any(|other| **other == *line.filter) {
                 self.other_filters.push(line.filter.into_owned());
             }

@@ -108,7 +108,7 @@ impl<'o> Choice<'o> {
     }
 
     /// The chosen metric; the first call chooses from `metrics`, which are in the order of the tool. Nothing where there are
-    /// none yet.
+    /// none yet. For raw scores it is called with the metrics of each record, and all records must lead to the same choice.
     ///
     /// # Errors
     /// Where the metric asked for is not there, or all are better the lower they are.
@@ -117,12 +117,41 @@ impl<'o> Choice<'o> {
         path: &Path,
         metrics: impl Iterator<Item = &'n str>,
     ) -> Result<Option<&str>, ScoresError> {
-        if self.chosen.is_none() {
+        if let (true, None, Some(chosen)) = (self.is_raw, self.asked, &self.chosen) {
+            let own = Self {
+                chosen: None,
+                known: metrics.map(str::to_owned).collect(),
+                ..*self
+            };
+            if !own.known.is_empty() && own.choose(path)? != *chosen {
+                let problem = format!(
+                    "some records are scored by `{chosen}`, others by `{}`",
+                    own.choose(path)?
+                );
+                return Err(ScoresError::ambiguous(path, problem, "select one with --metric"));
+            }
+        } else if self.chosen.is_none() {
             self.known = metrics.map(str::to_owned).collect();
             if self.known.is_empty() {
                 return Ok(None);
             }
             self.chosen = Some(self.choose(path)?);
+        }
+        Ok(self.chosen.as_deref())
+    }
+
+    /// Chooses among `all` metrics of a file. For raw scores without `--metric`, each of its `records` chooses among its own.
+    pub(crate) fn of_file<'n>(
+        &mut self,
+        path: &Path,
+        all: impl Iterator<Item = &'n str>,
+        records: impl Iterator<Item = impl Iterator<Item = &'n str>>,
+    ) -> Result<Option<&str>, ScoresError> {
+        if !self.is_raw || self.asked.is_some() {
+            return self.of(path, all);
+        }
+        for metrics in records {
+            self.of(path, metrics)?;
         }
         Ok(self.chosen.as_deref())
     }

@@ -11,7 +11,7 @@ use fieldmark_tables::FORMULA_STARTS;
 mod reader;
 mod writer;
 
-pub(crate) use reader::{read, read_resaved};
+pub(crate) use reader::{is_header, read, read_resaved};
 pub use writer::PredictionsWriter;
 
 /// The columns, in the order in which they are written.

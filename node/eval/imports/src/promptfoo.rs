@@ -181,6 +181,13 @@ pub(crate) fn read<'o>(
     };
     let mut tests = std::mem::take(&mut file.results);
     if tests.iter().any(|tested| tested.test_idx.is_none()) || tests.is_empty() {
+        if wanted.is_raw && tests.iter().any(|tested| tested.test_idx.is_some()) {
+            return Err(ScoresError::ambiguous(
+                path,
+                "only some results have a `testIdx`",
+                "export the results again",
+            ));
+        }
         tests = legacy::numbered(tests, file.table);
     }
     let mut choice = Choice::new(wanted);
@@ -190,10 +197,19 @@ pub(crate) fn read<'o>(
             names.push(name);
         }
     }
-    choice.of(path, names.into_iter())?;
+    let scored = tests.iter().filter(|tested| !tested.has_failed()).map(|tested| {
+        [PASS, SCORE]
+            .into_iter()
+            .chain(tested.named_scores.0.iter().map(|(name, _)| &**name))
+    });
+    choice.of_file(path, names.into_iter(), scored)?;
     notes.extend(choice.note());
-    let (records, repeats) = identity::records(path, &tests);
-    notes.extend(repeats);
+    let (mut records, repeats) = identity::records(path, &tests);
+    match wanted.is_raw {
+        // Repetitions are inferred from all tests, so here only a shared id makes one.
+        true => records.iter_mut().for_each(|(index, record)| record.id = *index),
+        false => notes.extend(repeats),
+    }
     let metric = choice.chosen.unwrap_or_default();
     let runs = runs(path, format, &tests, &records, &metric, wanted);
     notes.extend(file.warnings(path, &tests, &runs, &metric));
@@ -300,7 +316,7 @@ fn runs(
     let mut columns: BTreeMap<(usize, &str, &str), (&Tested<'_>, Run)> = BTreeMap::new();
     for tested in tests {
         let key = match tested.prompt_idx {
-            Some(column) if format == Format::Promptfoo => (column, "", ""),
+            Some(column) if format == Format::Promptfoo && !wanted.is_raw => (column, "", ""),
             // Lines may come from several runs, which each number their columns from 0.
             column => (
                 column.unwrap_or_default(),

@@ -1,4 +1,7 @@
 //! Scores as the files state them, for private reports: no score is rescaled, and no record is excluded because of another.
+//!
+//! A record's score follows from the file's header, the options and that record's own rows. Where a format has no header, each
+//! record implies its own format and metric, and a file whose records disagree is refused.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -14,6 +17,15 @@ use crate::{Options, flattened, formats, join, read_results, table};
 
 /// Names of the field with a record's id, in order of preference.
 const IDS: [&str; 5] = ["record_id", "id", "sample_id", "doc_id", "question_id"];
+
+/// How a prediction is scored against the ground truth in its row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Comparison {
+    /// 1 if they are equal apart from case and notation, otherwise 0.
+    Equality,
+    /// The distance between two numbers.
+    AbsoluteError,
+}
 
 /// The score of one model on one view of a record.
 #[derive(Debug, Clone, PartialEq)]
@@ -35,6 +47,8 @@ pub struct RawScores {
     pub models: Vec<String>,
     /// In no particular order.
     pub scores: Vec<RawScore>,
+    /// The id and the model of each row that has no readable score.
+    pub unscored: Vec<(String, usize)>,
     /// What was chosen or excluded.
     pub notes: Vec<String>,
 }
@@ -45,25 +59,28 @@ pub struct RawScores {
 ///   read by itself: `85` is 85, `85%` is 0.85, `3/4` is 0.75, and a comma is a decimal separator.
 /// - Repetitions are averaged. Inspect's reducer is applied; `pass_at_k` and `pass_k_k` draw at most the epochs that a sample has.
 /// - Empty and unreadable cells and failed requests are excluded, and counted in a note.
-/// - lm-eval and promptfoo number their records. The id in a record's own fields (`doc`; `vars` or `metadata`) is used if there
-///   is one, and otherwise that number, with a note.
+/// - lm-eval and promptfoo number their records. The id in a record's own fields (`doc`; `vars` or `metadata`) is used, and
+///   that number only if `--id` names it.
 ///
 /// Columns that are named after one of `models`, apart from case, punctuation and a metric, get that model's name.
 ///
 /// # Errors
-/// As [`crate::read`], and [`ScoresError::NoIds`].
+/// As [`crate::read`], [`ScoresError::NoIds`] and [`ScoresError::Ambiguous`].
 pub fn read_raw(files: &[PathBuf], options: &Options, models: &[String]) -> Result<RawScores, ScoresError> {
     let (format, formats) = formats(files)?;
+    for (path, format) in files.iter().zip(&formats) {
+        crate::format::check_uniform(path, *format)?;
+    }
     let wanted = Wanted {
         metric: options.metric.as_deref(),
         is_raw: true,
         id: options.reading.id.as_deref(),
     };
-    let (mut runs, notes) = flattened(match format {
+    let (runs, notes) = flattened(match format {
         Format::Table | Format::Predictions => table::raw::read(files, options, wanted, models)?,
         _ => read_results(files, &formats, wanted)?,
     });
-    join::tell_apart(&mut runs);
+    check_distinct(&runs)?;
     join::metric(&runs)?;
     let position = match format {
         Format::LmEval => Some("doc_id"),
@@ -98,7 +115,7 @@ pub fn read_raw(files: &[PathBuf], options: &Options, models: &[String]) -> Resu
         }
         _ => {}
     }
-    found.add(runs, has_own_ids);
+    found.add(runs, position.is_some() && position != wanted.id);
     if found.scores.is_empty() {
         return Err(ScoresError::NoScores {
             path: files.first().cloned().unwrap_or_default(),
@@ -108,8 +125,25 @@ pub fn read_raw(files: &[PathBuf], options: &Options, models: &[String]) -> Resu
     Ok(found)
 }
 
+/// Refuses two sets of scores for one model and task.
+fn check_distinct(runs: &[Run]) -> Result<(), ScoresError> {
+    let mut seen = BTreeSet::new();
+    let Some(run) = runs.iter().find(|run| !seen.insert((&run.model, &run.task))) else {
+        return Ok(());
+    };
+    let problem = match run.model.as_str() {
+        "" => "the records have different metrics or columns of scores".to_owned(),
+        model => format!("`{model}` has scores of several runs, metrics or columns"),
+    };
+    Err(ScoresError::ambiguous(
+        &run.file,
+        problem,
+        "select one with --metric, or remove the others",
+    ))
+}
+
 impl RawScores {
-    fn add(&mut self, runs: Vec<Run>, has_own_ids: bool) {
+    fn add(&mut self, runs: Vec<Run>, needs_own_ids: bool) {
         let has_tasks = runs.iter().map(|run| &run.task).collect::<BTreeSet<_>>().len() > 1;
         // The place of each score, and how many repetitions it is the mean of.
         let mut places: HashMap<_, (usize, f64)> = HashMap::new();
@@ -122,16 +156,15 @@ impl RawScores {
             });
             total += run.answers.len();
             for found in run.answers {
-                let id = match (has_own_ids, has_tasks) {
-                    (true, _) => found.own_id.map(String::from),
-                    (false, true) => Some(format!("{}/{}", run.task, found.id)),
-                    (false, false) => Some(found.id.into()),
+                let id = match found.own_id {
+                    Some(id) => id.into(),
+                    None if needs_own_ids => String::new(),
+                    None if has_tasks => format!("{}/{}", run.task, found.id),
+                    None => found.id.into(),
                 };
-                let (Some(id), Some(score)) = (
-                    id.filter(|id| !id.is_empty()),
-                    found.stated.filter(|score| score.is_finite()),
-                ) else {
+                let Some(score) = found.stated.filter(|score| score.is_finite() && !id.is_empty()) else {
                     excluded += 1;
+                    self.unscored.push((id, model));
                     continue;
                 };
                 let view = found.view.and_then(|view| view.slice).map(String::from);

@@ -16,7 +16,7 @@ use fieldmark_node_data::{ReadOptions, raw_table};
 use serde_json::Value;
 
 use crate::error::{ScoresError, list};
-use crate::metric::{Wanted, lower_is_better};
+use crate::metric::lower_is_better;
 use crate::run::FileRuns;
 use crate::{Format, Options, parallel, predictions};
 
@@ -39,23 +39,11 @@ use runs::Content;
 /// Reads tables together, because what identifies a record may depend on all of them. Also returns whether they are
 /// [`Format::Table`] or [`Format::Predictions`].
 pub(crate) fn read(files: &[PathBuf], options: &Options) -> Result<(Format, Vec<FileRuns>), ScoresError> {
-    let wanted = options.metric.as_deref().into();
-    let load = |path: &Path| {
-        load(path, options, wanted, |names, rows| {
-            Table::new(path, names, rows, options)
-        })
-    };
-    read_with(files, load, |tables| interpret(tables, options))
-}
-
-/// Loads the files, and interprets them unless they are predictions files.
-fn read_with(
-    files: &[PathBuf],
-    load: impl Fn(&Path) -> Result<Loaded, ScoresError> + Sync,
-    interpret: impl FnOnce(&[Table]) -> Result<Vec<FileRuns>, ScoresError>,
-) -> Result<(Format, Vec<FileRuns>), ScoresError> {
     let (mut tables, mut predictions) = (Vec::new(), Vec::new());
-    for (path, loaded) in files.iter().zip(parallel::each(files, |_, path| load(path))?) {
+    for (path, loaded) in files
+        .iter()
+        .zip(parallel::each(files, |_, path| load(path, options))?)
+    {
         match loaded {
             Loaded::Table(table) => tables.push(table),
             Loaded::Predictions(runs) => predictions.push((path, runs)),
@@ -68,7 +56,7 @@ fn read_with(
             second: (*path).clone(),
             second_format: Format::Predictions,
         }),
-        (Some(_), None) => Ok((Format::Table, interpret(&tables)?)),
+        (Some(_), None) => Ok((Format::Table, interpret(&tables, options)?)),
         (None, _) => Ok((
             Format::Predictions,
             predictions.into_iter().map(|(_, runs)| runs).collect(),
@@ -81,12 +69,8 @@ enum Loaded {
     Predictions(FileRuns),
 }
 
-fn load(
-    path: &Path,
-    options: &Options,
-    wanted: Wanted<'_>,
-    table: impl FnOnce(&[String], Vec<Vec<String>>) -> Result<Table, ScoresError>,
-) -> Result<Loaded, ScoresError> {
+fn load(path: &Path, options: &Options) -> Result<Loaded, ScoresError> {
+    let wanted = options.metric.as_deref().into();
     if let Some(runs) = predictions::read(path, wanted)? {
         return Ok(Loaded::Predictions(runs));
     }
@@ -109,7 +93,7 @@ fn load(
         runs.notes.splice(0..0, raw.notes);
         return Ok(Loaded::Predictions(runs));
     }
-    let mut table = table(&raw.names, rows)?;
+    let mut table = Table::new(path, &raw.names, rows, options)?;
     let unread = raw.unread.iter().map(|column| {
         format!(
             "{}: cannot read the column {column}; it was skipped",

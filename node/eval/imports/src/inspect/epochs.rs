@@ -111,7 +111,15 @@ impl Log<'_> {
         }
         known.retain(|metric| all().any(|other| other.name == metric.name && other.score.is_some()));
         let mut choice = Choice::new(wanted);
-        let chosen = choice.of(self.path, known.iter().map(|metric| metric.name.as_str()))?;
+        let records = self.samples.iter().map(|sample| {
+            let scored = sample.metrics.iter().filter(|metric| metric.score.is_some());
+            scored.map(|metric| metric.name.as_str())
+        });
+        let chosen = choice.of_file(
+            self.path,
+            known.iter().map(|metric| metric.name.as_str()),
+            records,
+        )?;
         let status = self.header.status.as_deref().unwrap_or("started");
         let Some(metric) = known.iter().find(|metric| Some(metric.name.as_str()) == chosen) else {
             return Err(ScoresError::NoScores {
@@ -121,6 +129,20 @@ impl Log<'_> {
                 ),
             });
         };
+        let is_homonym = |other: &Metric| {
+            other.name == metric.name && (&other.scorer, &other.part) != (&metric.scorer, &metric.part)
+        };
+        if wanted.is_raw && all().any(is_homonym) {
+            let problem = format!(
+                "`{}` comes from different scorers in different samples",
+                metric.name
+            );
+            return Err(ScoresError::ambiguous(
+                self.path,
+                problem,
+                "give their values different names",
+            ));
+        }
         let mut notes: Vec<String> = choice.note().into_iter().collect();
         if status != "success" {
             notes.push(format!(

@@ -57,6 +57,11 @@ pub(crate) fn read_resaved(
     runs.finish(wanted.metric).map(Some)
 }
 
+/// Whether these are the columns of a predictions file.
+pub(crate) fn is_header<'n>(names: impl Iterator<Item = &'n str> + Clone) -> bool {
+    Places::of(names).is_some()
+}
+
 /// Where each of the [`COLUMNS`] is in a file.
 struct Places([Option<usize>; COLUMNS.len()]);
 

@@ -61,7 +61,11 @@ fn tables_give_the_numbers_that_they_state() {
             "x:a@clean=3 x:a@noisy=1",
         ),
         ("id,model,metric,value\na,x,f1,0.5\na,x,accuracy,1\n", "x:a=1"),
-        ("id,label,big\na,cat,Cat\nb,dog,cat\n", "big:a=1 big:b=0"),
+        (
+            "id,system,score\na,big,1\na,reference,0\n",
+            "big:a=1 reference:a=0",
+        ),
+        ("Scores of May\nid;score\na;0,5\n", ":a=0.5"),
         ("call_id,score\n7,1\n,0.5\n", ":7=1"),
     ] {
         let found = read("scores.csv", content, None, &["big", "small-model", "reference"]);
@@ -185,5 +189,42 @@ fn the_files_of_tools_have_the_scores_that_are_compared() {
                 "{file}"
             );
         }
+    }
+}
+
+#[test]
+fn flags_decide_what_the_header_leaves_open() {
+    let classes = "id,label,big\na,cat,Cat\nb,dog,cat\n";
+    assert!(
+        read("s.csv", classes, None, &["big"])
+            .unwrap_err()
+            .contains("--label label")
+    );
+    let file = tempfile::NamedTempFile::with_suffix(".csv").unwrap();
+    std::fs::write(&file, classes).unwrap();
+    let mut options = Options {
+        comparison: Some(Comparison::Equality),
+        ..Options::default()
+    };
+    options.reading.label = Some("label".to_owned());
+    let found = read_raw(&[file.path().to_owned()], &options, &["big".to_owned()]).unwrap();
+    assert_eq!(listed(&found), "big:a=1 big:b=0");
+
+    let numbers = "id,label,prediction\na,2.5,4\nb,3,3.0\nc,>30,24\n";
+    assert!(
+        read("s.csv", numbers, None, &[])
+            .unwrap_err()
+            .contains("--metric absolute_error")
+    );
+    for (content, metric, expected) in [
+        (numbers, "absolute_error", ":a=1.5 :b=0"),
+        (numbers, "accuracy", ":a=0 :b=1 :c=0"),
+        ("id,label,big\na,0,1\n", "score", "big:a=1"),
+        ("id,metric,value\na,f1,0.5\nb,accuracy,1\n", "f1", ":a=0.5"),
+    ] {
+        assert_eq!(
+            listed(&read("s.csv", content, Some(metric), &["big"]).unwrap()),
+            expected
+        );
     }
 }
