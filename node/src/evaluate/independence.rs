@@ -1,8 +1,13 @@
 //! A property test of the real path from a dataset's file to a report, in both modes: without noise,
 //! report(D + r) − report(D) = report({r}), and the trial, which alone decides whether and when a report is sent, knows the same
 //! of D + r as of D. The records r are unusual on purpose.
+//!
+//! This file varies the models and tasks; `datasets` and `scores` vary the format and the bytes of the files.
 
+mod datasets;
+mod formats;
 mod heads;
+mod scores;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
