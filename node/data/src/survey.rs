@@ -371,10 +371,11 @@ impl Survey {
             None => {
                 let counts = |at: usize| at != roles.label || options.target == TargetKind::Value;
                 let columns = looked.iter().copied().zip(seen).filter(|(at, _)| counts(*at));
-                match sign(path, names, &columns.collect::<Vec<_>>(), separator, STATE_SIGN) {
+                let columns: Vec<_> = columns.collect();
+                match sign(path, names, &columns, separator, STATE_SIGN) {
                     // Models get the cells of such a table as they are written.
-                    Err(_) if options.target.is_free_form() => None,
-                    found => found?,
+                    found if options.target.is_free_form() => found.ok().flatten(),
+                    found => unambiguous(path, found?, &columns, separator)?,
                 }
             }
         };
@@ -511,6 +512,31 @@ fn attributes(names: &[String], options: &ReadOptions, known: &Layout) -> Vec<St
     attributes
 }
 
+/// Refuses a decimal comma where `1.234` has decimals by default: one record's `1,5` must not turn it into 1234 in all others.
+fn unambiguous(
+    path: &Path,
+    found: Option<Decimal>,
+    seen: &[(usize, &Seen)],
+    separator: Option<char>,
+) -> Result<Option<Decimal>, DataError> {
+    let has_points = seen
+        .iter()
+        .any(|(_, seen)| seen.is_numbers() && seen.has_open_point);
+    let comma = seen
+        .iter()
+        .filter(|(_, seen)| seen.is_numbers())
+        .find_map(|(_, seen)| seen.comma_example.as_deref());
+    match (found, separator, comma) {
+        (Some(Decimal::Comma), None | Some(','), Some((location, value))) if has_points => {
+            let detail = format!(
+                "{location}: '{value}' has a decimal comma, but other numbers are written like 1.234; {STATE_SIGN}"
+            );
+            Err(DataError::options(path, detail))
+        }
+        _ => Ok(found),
+    }
+}
+
 /// The sign before decimals, as all numbers of the file have it; `None`: none of them tells. `fix` is what to do where
 /// they contradict each other.
 pub(crate) fn sign(
@@ -526,10 +552,7 @@ pub(crate) fn sign(
     if point > comma.saturating_mul(CLEAR) {
         return Ok(Some(Decimal::Point));
     }
-    // With this delimiter `1.234` has decimals by default, and one record's `1,5` must not turn it into 1234.
-    let has_default_points =
-        separator.is_none_or(|sign| sign == ',') && columns().any(|(_, seen)| seen.has_open_point);
-    if comma > point.saturating_mul(CLEAR) && !has_default_points {
+    if comma > point.saturating_mul(CLEAR) {
         return Ok(Some(Decimal::Comma));
     }
     let example = |of: fn(&Seen) -> &Example| {
