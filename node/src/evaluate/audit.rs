@@ -15,16 +15,17 @@ use fieldmark_node_data::{DataKind, Source, Target, View};
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
 use fieldmark_pipeline::{Candidate, Predicted};
 use fieldmark_prediction::{DatasetSchema, Signature};
-use fieldmark_protocol::task::Extra;
+use fieldmark_protocol::task::{Extra, Task};
 use fieldmark_serving::{Model, Servable};
 use fieldmark_supervisor::{RunnerSpec, SupervisorConfig};
 use fieldmark_tensors::Tensor;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
-use super::answers;
 use super::judge::Question;
 use super::private::Alone;
+use super::{answers, pace};
+use crate::core_thread::now_ms;
 
 /// What the task promises.
 const EPSILON: f64 = 4.0;
@@ -192,7 +193,15 @@ impl Curious {
         let config = SupervisorConfig::beside_current_exe().unwrap();
         let builder = RunnerBuilder::new(folder.join("home"), config);
         let spec = builder.prepare(&release, Files::Folder(folder)).await.unwrap();
-        let servable = builder.answered_by(RunnerSpec { private, ..spec }, &release);
+        let mut task = Task::example().with_window(now_ms(), now_ms() + 3_600_000);
+        task.statistics.records_max = RECORDS + 1;
+        let record_room = pace::room(&task, 1);
+        let spec = RunnerSpec {
+            private,
+            record_room,
+            ..spec
+        };
+        let servable = builder.answered_by(spec, &release);
         (Signature::new(&release, Some(package.manifest())), servable)
     }
 
@@ -287,14 +296,7 @@ async fn vector(curious: &Curious, world: World, way: Way) -> Option<Vec<i128>> 
         };
         for source in &sources {
             let source = Arc::new(source.clone());
-            let mut judged = alone.judge(&source, &question).await.unwrap();
-            // On a busy machine a fork can miss its time limit by chance. A failure that the record causes is repeated.
-            for _ in 0..4 {
-                if way == Way::Forks && judged.iter().flatten().any(|view| view.failed) {
-                    judged = alone.judge(&source, &question).await.unwrap();
-                }
-            }
-            views.extend(judged);
+            views.extend(alone.judge(&source, &question).await.unwrap());
         }
         views
     };

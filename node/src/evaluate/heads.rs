@@ -12,7 +12,6 @@ pub(super) mod testing;
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use fieldmark_api::challenges::{LocalCounts, Mode};
 use fieldmark_fl::head::{Example, Head};
@@ -93,7 +92,7 @@ impl Step {
         if self.has_cache(node).await? {
             return Ok(from_cache);
         }
-        let prepared = self.prepare(node, Duration::ZERO).await?;
+        let prepared = self.prepare(node).await?;
         let work_ms = prepared.work_ms.saturating_add(pace::features(&self.base));
         node.tried.keep(self.batch, prepared);
         Ok(work_ms.saturating_add(from_cache))
@@ -157,8 +156,8 @@ impl Step {
         .await
     }
 
-    /// Loads and times the backbone, for all records that a company may have. Where there is `room`, a record may take longer.
-    async fn prepare(&self, node: &NodeHandle, room: Duration) -> Result<Prepared, CommandError> {
+    /// Loads and times the backbone, for all records that a company may have.
+    async fn prepare(&self, node: &NodeHandle) -> Result<Prepared, CommandError> {
         if self.mode == Mode::Trusted {
             let contribution = contributor::kept(&node.store, self.batch).map_err(storage)?;
             let limit = contribution.and_then(|contribution| contribution.epsilon_max);
@@ -183,7 +182,7 @@ impl Step {
             statistics: self.base.statistics.clone(),
             ..self.task.clone()
         };
-        Box::pin(prepare_backbone(node, &task, &Declared::of(&self.data), room)).await
+        Box::pin(prepare_backbone(node, &task, &Declared::of(&self.data))).await
     }
 
     /// All records of the dataset, from the cache or else computed into it.
@@ -197,7 +196,7 @@ impl Step {
         // After a restart of this node, the trial is repeated.
         let prepared = match node.tried.take(&self.batch) {
             Some(prepared) => prepared,
-            None => self.prepare(node, Duration::ZERO).await?,
+            None => self.prepare(node).await?,
         };
         self.compute(node, &prepared).await
     }

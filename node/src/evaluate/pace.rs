@@ -53,10 +53,25 @@ mod nanos {
 /// likely: some work longer on some records.
 const PATIENCE: u32 = 50;
 
-/// How long each of so many steps may take for one record within that part.
+/// The time limit that even the fastest model should have for a record. The kernel charges a process for interrupts and for a
+/// hypervisor's page faults, so a prediction of under a millisecond occasionally costs many milliseconds of CPU time.
+const RECORD_TIME_MIN: Duration = Duration::from_millis(50);
+/// Reports wait for at most one in so many parts of the window to allow for that.
+const RECORD_TIME_MIN_PATIENCE: u32 = 10;
+
+/// How long each of so many steps may take for one record within the [`PATIENCE`], and at least [`room_min`].
 pub(super) fn room(task: &Task, steps: usize) -> Duration {
+    (left_per_step(task, steps) / PATIENCE).max(room_min(task, steps))
+}
+
+/// [`RECORD_TIME_MIN`], or as much of it as the window allows.
+pub(super) fn room_min(task: &Task, steps: usize) -> Duration {
+    (left_per_step(task, steps) / RECORD_TIME_MIN_PATIENCE).min(RECORD_TIME_MIN)
+}
+
+fn left_per_step(task: &Task, steps: usize) -> Duration {
     let steps = u32::try_from(steps).unwrap_or(u32::MAX);
-    left(task) / PATIENCE / task.statistics.records_max.saturating_mul(steps).max(1)
+    left(task) / task.statistics.records_max.saturating_mul(steps).max(1)
 }
 
 fn left(task: &Task) -> Duration {
@@ -293,4 +308,22 @@ fn all_views(base: &Base, records: u32) -> u64 {
 
 fn planned_ms(nanoseconds: u64) -> u64 {
     u64::try_from((START + Duration::from_nanos(nanoseconds)).as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_gets_the_minimum_time_if_a_tenth_of_the_window_allows_it() {
+        let opens_at_ms = now_ms() + 3_600_000;
+        for (window_ms, expected_ms) in [(100_000, [5, 5]), (2_000_000, [50, 50]), (20_000_000, [50, 200])] {
+            let mut task = Task::example().with_window(opens_at_ms, opens_at_ms + window_ms);
+            task.statistics.records_max = 1_000;
+            assert_eq!(
+                [room_min(&task, 2), room(&task, 2)],
+                expected_ms.map(Duration::from_millis)
+            );
+        }
+    }
 }

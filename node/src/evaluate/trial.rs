@@ -210,13 +210,11 @@ pub(super) async fn prepare(
     })
 }
 
-/// The same for the features of a head campaign: the task's first release outputs its backbone's vector. Where there is `room`, a
-/// record may take longer than the ordinary margin allows.
+/// The same for the features of a head campaign: the task's first release outputs its backbone's vector.
 pub(super) async fn prepare_backbone(
     node: &NodeHandle,
     task: &Task,
     data: &Declared,
-    room: Duration,
 ) -> Result<Prepared, CommandError> {
     let (statistics, schema) = (&task.statistics, data.schema.as_ref());
     let id = statistics.releases.first().copied();
@@ -225,6 +223,7 @@ pub(super) async fn prepare_backbone(
     let signature = Arc::new(Signature::new(&backbone.release, Some(&backbone.manifest)));
     let fit = schema.map(|schema| features::fit(&signature, (&data.name, schema)));
     let preparation = fit.transpose()?.map(|fit| fit.inputs.preparation.clone());
+    let room = pace::room_min(task, 1 + usize::from(data.images.is_some()));
     let images = match data.images.clone() {
         Some(options) => Some(Images::timed(options, Some(task), room).await?),
         None => None,

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::head::{Head, Linear, Objective, Projection, Start};
@@ -207,10 +206,10 @@ impl HeadCampaign {
         }
     }
 
-    /// The backbone as a trial prepares it, with enough time for each fork on a busy machine.
+    /// The backbone as a trial prepares it.
     pub(in crate::evaluate) async fn forking(&self, data: &Dataset) -> Prepared {
         let step = self.step(data, Mode::Isolated);
-        step.prepare(&self.node, Duration::from_secs(1)).await.unwrap()
+        step.prepare(&self.node).await.unwrap()
     }
 
     /// The backbone in one process that has seen no record.

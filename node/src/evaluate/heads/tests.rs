@@ -72,6 +72,22 @@ async fn each_mode_uses_only_its_own_cache_and_plans_from_public_sizes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_fast_backbone_is_allowed_the_minimum_time_for_each_record() {
+    let lone = Lone::start();
+    let campaign = campaign(&lone, Objective::Classes).await;
+    let data = table(&lone, TargetKind::Class, &[("yes", 1.0, false)]);
+    let planned_ms = campaign
+        .step(&data, Mode::Isolated)
+        .trial(&lone.node)
+        .await
+        .unwrap();
+    assert!(
+        planned_ms >= 50 * u64::from(campaign.base.statistics.records_max),
+        "{planned_ms}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn features_are_not_computed_for_more_records_than_their_time_is_planned_for() {
     let lone = Lone::start();
     let campaign = campaign(&lone, Objective::Classes).await;

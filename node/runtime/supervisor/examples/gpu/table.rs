@@ -18,8 +18,6 @@ const ANSWER_TOKENS: u32 = 64;
 const RECORD_TOKENS: u32 = 2;
 /// Requests are repeated for so long.
 const MEASURED: Duration = Duration::from_secs(3);
-/// On a busy machine a private record may take too long.
-const RECORD_TRIES: usize = 5;
 
 /// Prints the rows of one runtime; says whether it reached the GPU.
 pub(crate) async fn rows(runtime: &Runtime, gpu: Option<&Gpu>) -> bool {
@@ -185,15 +183,12 @@ async fn private(mut spec: RunnerSpec, runtime: &Runtime, device: Device) -> Str
             *tokens_max = RECORD_TOKENS;
         }
     }
+    spec.record_room = Duration::from_secs(10);
     let runner = try_start(spec.private(input(runtime)), on(device)).await.unwrap();
     assert_eq!(runner.status().device, "cpu");
-    for _ in 0..RECORD_TRIES {
-        let started = Instant::now();
-        if runner.infer(input(runtime)).await.is_ok() {
-            let time = started.elapsed();
-            runner.shutdown().await;
-            return format!("{:.0} ms", time.as_secs_f64() * 1e3);
-        }
-    }
-    panic!("{runtime}: no private record was answered");
+    let started = Instant::now();
+    runner.infer(input(runtime)).await.unwrap();
+    let time = started.elapsed();
+    runner.shutdown().await;
+    format!("{:.0} ms", time.as_secs_f64() * 1e3)
 }

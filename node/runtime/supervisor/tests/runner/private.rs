@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Starts a release that answers private records.
 async fn load(config: &SupervisorConfig, path: &Path, sample: Vec<Tensor>) -> Result<Runner, StartError> {
-    Runner::start(config, spec(path).private(sample)).await
+    Runner::start(config, private(spec(path), sample)).await
 }
 
 fn spec(path: &Path) -> RunnerSpec {
@@ -22,13 +22,14 @@ fn spec(path: &Path) -> RunnerSpec {
     RunnerSpec::new(NAME, runtime, path)
 }
 
-/// The answer about one record. On a busy machine one may take too long, so it is asked for again.
+/// A spec for private records, with the time limit that a node sets in a long window.
+pub(crate) fn private(mut spec: RunnerSpec, sample: Vec<Tensor>) -> RunnerSpec {
+    spec.record_room = Duration::from_millis(100);
+    spec.private(sample)
+}
+
+/// The prediction for one record.
 pub(crate) async fn answer(runner: &Runner, inputs: &[Tensor]) -> Vec<f64> {
-    for _ in 0..10 {
-        if let Ok(outputs) = runner.infer(inputs.to_vec()).await {
-            return outputs[0].numbers();
-        }
-    }
     runner.infer(inputs.to_vec()).await.unwrap()[0].numbers()
 }
 
@@ -106,7 +107,7 @@ async fn python(folder: &Path, predict: &str) -> Runner {
         interpreter: String::from_utf8(found.stdout).unwrap().trim().into(),
     };
     let spec = RunnerSpec::python(NAME, release).inputs(["x"]).outputs(["y"]);
-    Runner::start(&config(), spec.private(x(&[1.0]))).await.unwrap()
+    Runner::start(&config(), private(spec, x(&[1.0]))).await.unwrap()
 }
 
 #[tokio::test]

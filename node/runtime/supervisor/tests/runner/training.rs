@@ -1,6 +1,6 @@
 //! Gradients for private records: those that PyTorch computes, of each record alone.
 
-use super::private::answer;
+use super::private::{answer, private};
 use super::{NAME, config, traced_network};
 use fieldmark_supervisor::{InferError, Loss, Runner, RunnerSpec, Runtime, StartError, Training};
 use fieldmark_tensors::{Datatype, Elements, Tensor};
@@ -141,7 +141,7 @@ async fn a_private_record_has_the_same_gradient_alone_and_after_others() {
     let ask = |class| vec![images(1), weights(&own), classes(&[class])];
     let spec = RunnerSpec::new(NAME, Runtime::TorchScript, fixture("classes.pt"))
         .training(training(&HEAD, Loss::CrossEntropy));
-    let runner = Runner::start(&config(), spec.private(ask(0))).await.unwrap();
+    let runner = Runner::start(&config(), private(spec, ask(0))).await.unwrap();
     let first = answer(&runner, &ask(1)).await;
     for class in (0..300).map(|at| at % 4) {
         // The last class is unknown.
