@@ -298,6 +298,18 @@ fn transformers_loads_a_model_whose_provider_is_killed_in_the_middle() -> Result
     network.spawn("printed", printed)?.succeeds()
 }
 
+/// Compiles the library that makes `llama-server` write its log before it exits.
+fn log_flushing_library(folder: &Path) -> Result<PathBuf> {
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/flush_llama_log.c");
+    let library = folder.join("flush.so");
+    let compiled = Command::new("cc")
+        .args(["-shared", "-fPIC", source, "-o"])
+        .arg(&library)
+        .status()?;
+    ensure!(compiled.success(), "cannot compile {source}");
+    Ok(library)
+}
+
 #[test]
 fn llama_server_resumes_after_it_and_the_hub_are_killed() -> Result<()> {
     let (Some(folder), Some(weights)) = (prepared(LANGUAGE_MODELS), gguf(TINY)) else {
@@ -333,14 +345,15 @@ fn llama_server_resumes_after_it_and_the_hub_are_killed() -> Result<()> {
     drop(server);
     network.restart_hub_with_token()?;
 
+    let flush = log_flushing_library(network.to.folder())?;
     for (name, token, reason) in [
         ("ada/other", "", "token is missing"),
         (AMBIGUOUS, TOKEN, "several authors"),
         ("ada/tinny", TOKEN, "did you mean"),
     ] {
-        // llama-server logs from a thread, and on a busy machine may exit before that has written anything.
-        let attempt = || network.fails(llama(&network, name, token), reason);
-        (1..20).fold(attempt(), |done, _| done.or_else(|_| attempt()))?;
+        let mut command = llama(&network, name, token);
+        command.env("LD_PRELOAD", &flush);
+        network.fails(command, reason)?;
     }
     let mut server = network.spawn("llama", llama(&network, "ada/tiny", TOKEN))?;
     let request = json!({"prompt": "Hello", "n_predict": 8, "temperature": 0});

@@ -4,7 +4,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use fieldmark_package::{Package, RunnerBuilder, Source};
@@ -133,18 +136,37 @@ async fn a_file_that_lies_about_its_sizes_ends_one_process() {
         weights[at + key.len() + 4..][..4].copy_from_slice(&(9_u32 << 20).to_le_bytes());
     };
     let Some(folder) = package("", lie) else { return };
-    let builder = builder(&folder);
-    // llama-server logs on a thread that it does not wait for at exit, so a busy machine can lose its reason.
-    for _ in 0..20 {
-        let error = Runner::start(&builder.config, spec(&folder, &builder).await)
-            .await
-            .unwrap_err();
-        assert!(matches!(error, StartError::Crashed { .. }), "{error}");
-        if error.to_string().contains("wrong shape") {
-            return;
-        }
-    }
-    panic!("the server's reason was never reported");
+    let mut builder = builder(&folder);
+    let mut spec = spec(&folder, &builder).await;
+    let error = Runner::start(&builder.config, spec.clone()).await.unwrap_err();
+    assert!(matches!(error, StartError::Crashed { .. }), "{error}");
+
+    // The server reliably prints its reason only through a wrapper script, which the sandbox would not execute.
+    builder.config.isolation = Isolation::Off;
+    let server = &mut Arc::make_mut(spec.language.as_mut().unwrap()).server;
+    server.program = with_flushed_log(&server.program, folder.path());
+    let error = Runner::start(&builder.config, spec).await.unwrap_err();
+    assert!(matches!(error, StartError::Crashed { .. }), "{error}");
+    assert!(error.to_string().contains("wrong shape"), "{error}");
+}
+
+/// Writes a script that runs `server` with `tests/fixtures/flush_llama_log.c` preloaded.
+fn with_flushed_log(server: &Path, folder: &Path) -> PathBuf {
+    let source = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../../tests/fixtures/flush_llama_log.c"
+    );
+    let (library, script) = (folder.join("flush.so"), folder.join("llama-server"));
+    let compiled = Command::new("cc")
+        .args(["-shared", "-fPIC", source, "-o"])
+        .arg(&library)
+        .status();
+    assert!(compiled.expect("a C compiler").success());
+    let (library, server) = (library.display(), server.display());
+    let text = format!("#!/bin/sh\nLD_PRELOAD='{library}' exec '{server}' \"$@\"\n");
+    fs::write(&script, text).expect("a file");
+    fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).expect("its own file");
+    script
 }
 
 #[tokio::test]
