@@ -464,7 +464,8 @@ class Node:
         """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.
 
         >>> board = fieldmark.leaderboard("digits-in-the-field", wait=60).to_pandas()
-        >>> board.loc[board["slice:clean"].idxmax(), "model"]
+        >>> drop = board["slice:clean"] - board["score"]
+        >>> board.loc[drop.idxmax(), "model"]  # loses the most accuracy in the field
         'digits-cnn@1.0.0'
         """
         return _leaderboard(self._ask("leaderboard", challenge, *_option("wait", wait)))

@@ -81,7 +81,7 @@ impl Widths {
         })
     }
 
-    /// Fails when they are too wide.
+    /// Fails when they are too wide. The limits are twice the usual widths, which noise reaches with probability below 1e-9.
     pub(super) fn check(&self) -> Result<()> {
         let Self { field, slice } = self;
         if *field > FIELD_POINTS_MAX || *slice > SLICE_POINTS_MAX {

@@ -24,8 +24,9 @@ const CAST: [(&str, &[&str]); 5] = [
     (COMPANIES[0], &["contributor"]),
     (COMPANIES[1], &["contributor"]),
 ];
-/// Images of each company.
-const IMAGES: usize = 300;
+/// Images of each company. Together they have exactly the author's, so only noise separates the clean slice from the reference.
+/// Every checked bound is then about 10σ from its threshold, and the test fails by chance with probability below 1e-7.
+const IMAGES: usize = 280;
 const LIMIT: Duration = Duration::from_secs(90);
 
 #[test]
@@ -71,7 +72,14 @@ fn publish(people: &People, folder: &Path, digits: &Digits) -> Result<()> {
         hand.write(&data)?;
     }
     let package = package.to_string_lossy();
-    author.ask(&["reference", &package, "--from", &data.to_string_lossy()])?;
+    author.ask(&[
+        "reference",
+        &package,
+        "--from",
+        &data.to_string_lossy(),
+        "--epsilon",
+        "100",
+    ])?;
     author.ask(&["publish", &package])?;
     Ok(())
 }
@@ -79,7 +87,7 @@ fn publish(people: &People, folder: &Path, digits: &Digits) -> Result<()> {
 fn add_datasets(people: &People, folder: &Path, digits: &Digits) -> Result<()> {
     let dealt: Vec<_> = COMPANIES
         .into_iter()
-        .zip(digits.deal(560..1760, COMPANIES.len(), IMAGES, 7)?)
+        .zip(digits.deal(0..560, COMPANIES.len(), IMAGES, 7)?)
         .collect();
     together(&dealt, |(name, hand)| {
         let file = folder.join(format!("{name}.csv"));

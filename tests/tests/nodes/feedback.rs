@@ -240,7 +240,7 @@ fn wait_until_counted(company: &Participant, number: usize, records: usize) -> R
 /// Checks a cell of a leaderboard against the exact score of the records that were reported.
 ///
 /// Only noise separates the two, so the interval is widened by the width of its noise interval. It then reaches about six standard
-/// deviations of the noise on each side, and a correct result misses with negligible probability instead of one time in twenty.
+/// deviations of the noise on each side, and a correct result misses with probability below 3e-7 in each test.
 fn ensure_contains(cell: &Value, truth: f64) -> Result<()> {
     let margin = number(cell, "/noise_hi")? - number(cell, "/noise_lo")?;
     let (low, high) = (number(cell, "/lo")?, number(cell, "/hi")?);

@@ -498,7 +498,7 @@ fn a_challenge_on_free_text_is_released_and_a_subscriber_hears_of_it() -> Result
         let join = ["challenge", "join", "brief", "--dataset", "questions"];
         one.run_within(&join, LIMIT)?.success().map(drop)
     })?;
-    // Eight records, with the noise of about one: too few for a board to show their score.
+    // Eight records are too few for a score. Their count has noise of σ = 0.8, which fails this with probability below 1e-7.
     ensure!(number(&board, "/records/value")? > 3.0, "{board}");
     network.nodes.stop()
 }

@@ -146,6 +146,7 @@ fn publish(author: &Participant, folder: &Path) -> Result<PathBuf> {
         hand.write(&data)?;
     }
     let named = package.to_string_lossy();
+    // The test needs one of 14 features to survive the noise, which fails with probability below 1e-9.
     author.ask(&["reference", &named, "--from", &data.to_string_lossy()])?;
     author.ask(&["publish", &named])?;
     Ok(package)

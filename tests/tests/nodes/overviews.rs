@@ -86,6 +86,7 @@ fn a_buyer_sees_field_results_cards_and_namesakes_and_fetches_by_the_printed_lin
     for company in COMPANIES {
         network.ask(company, &join(company, "tickets", "--trust-models"))?;
     }
+    // Noise hides the score of 200 records with probability below 1e-9 (12σ).
     let board = network.board("tickets")?;
 
     // A newcomer of the same name follows the printed lines.

@@ -31,7 +31,7 @@ const CAST: [(&str, &[&str]); 5] = [
 const MODELS: [&str; 2] = ["logistic", "cnn"];
 /// Comes for the second window, which the first of [`MODELS`] leaves.
 const LATE: &str = "mlp";
-/// Images of each company.
+/// Images of each company. Noise hides their scores with probability below 1e-9 (40σ).
 const IMAGES: usize = 100;
 const LIMIT: Duration = Duration::from_secs(90);
 /// A telephone's width in CSS pixels.

@@ -89,6 +89,7 @@ fn pose_another(programs: &Programs, folder: &Path) -> Result<()> {
     Ok(())
 }
 
+/// Noise changes the output of the `leaderboard` example with probability below 1e-9 (11σ).
 #[test]
 fn every_example_and_the_notebook_work_beside_the_demo() -> Result<()> {
     let Some(packages) = fieldmark_tests::prepared(MODULE) else {

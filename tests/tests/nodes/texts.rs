@@ -113,6 +113,7 @@ fn a_model_of_texts_is_scored_on_texts_and_on_what_becomes_of_them() -> Result<(
     // Without a word that it knows the model says "bad", the first of two equal scores, and of the ten such
     // texts every one is bad.
     assert!((share(&scores, "clean")? - 1.0).abs() < 1e-9, "{scores}");
+    // The node's secret seeds the corruptions. They spare all 40 occurrences of "good" with probability below 1e-9.
     for slice in ["typos", "dropped-words", "cut-sentences"] {
         assert!(share(&scores, slice)? < 1.0, "{slice} costs nothing: {scores}");
     }

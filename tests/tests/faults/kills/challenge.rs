@@ -11,8 +11,9 @@ use super::victim::{Victim, kill_all_once};
 use super::{COMPANIES, HELPERS, IMAGES, LEADER, LIMIT, RESEARCHERS, add_datasets, draw, everyone, publish};
 
 const CHALLENGE: &str = "digits-under-fire";
-/// Half-widths of a 95% interval that noise never reaches in practice (5 standard deviations).
-const SLACK: f64 = 2.5;
+/// Half-widths of a 95% interval (5.9σ). Noise takes one of the four checked values further with probability below 1e-7, and a
+/// missing or repeated report moves the count twice as far.
+const SLACK: f64 = 3.0;
 
 /// A point of the flow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

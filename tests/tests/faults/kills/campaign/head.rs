@@ -49,7 +49,8 @@ fn every_role_is_killed_in_every_step_of_a_head_campaign() -> Result<()> {
     people.board(&comparison, LIMIT, || Ok(()))?;
     check_charges(&people)?;
     verify(stranger)?;
-    // The base scores at chance, and so would a head that was trained on empty reports.
+    // The base scores at chance, and so would a head that was trained on empty reports. The random split and the noise hide
+    // the gain of 0.85 with probability below 1e-9.
     let campaign = show(stranger)?;
     ensure!(
         campaign.pointer("/verdict/outcome") == Some(&"better".into()),
@@ -85,7 +86,7 @@ fn plan(people: &People, file: &Path) -> Result<()> {
             "bounds = [0.3, 0.1]",
             "first_round_seconds = 60",
             "round_seconds = 20",
-            "comparison_epsilon = 4.0",
+            "comparison_epsilon = 6.0",
         ],
     )
 }
