@@ -326,6 +326,7 @@ impl NodeHandle {
                 ..ready
             },
             name: self.home.config.name.clone(),
+            isolation: Some(self.runners.config().sandbox.level()),
             peers: peers.keys().copied().collect(),
             through: through(&peers),
             unreached: self.unreached(),

@@ -44,7 +44,7 @@ pub use config::{Config, FORMAT, MachinePolicy, Role};
 pub use error::HomeError;
 pub use identity::{Backup, BackupError, PASSPHRASE_CHARS_MIN, RestoreError, StateKey};
 pub use network::{Network, Ports};
-pub use policy::{PolicyGate, read_policy};
+pub use policy::{PolicyGate, read_policy, supervisor};
 
 const CONFIG: &str = "config.toml";
 const TRUST: &str = "trust.toml";

@@ -18,7 +18,7 @@ use fieldmark_package::{Progress, RunnerBuilder};
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::machine::{Store as _, StoreError};
 use fieldmark_store::{BlobStore, StoreConfig};
-use fieldmark_supervisor::{Isolation, SupervisorConfig};
+use fieldmark_supervisor::{Isolation, Sandbox, SupervisorConfig};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -64,8 +64,8 @@ pub struct RunOptions {
     pub no_mdns: bool,
     /// PEM file of further certificate authorities that webhooks are checked against; the config's when absent.
     pub webhook_ca: Option<PathBuf>,
-    /// Run models without isolation. Only for machines whose kernel lacks a layer, and said everywhere.
-    pub isolation_off: bool,
+    /// The user's choice of isolation. Default: that of the environment.
+    pub isolation: Option<Isolation>,
     /// End once no program holds a lock on the data folder's `users.lock`.
     pub while_used: bool,
 }
@@ -166,7 +166,7 @@ pub async fn run(home: Home, options: RunOptions, on_ready: impl FnOnce(&Ready))
     let bound = Bound::new(&handle, &options, places.blobs, carrier).await?;
     let reached = reached(&mut net_events, &handle, &options, (&places, bound.blobs)).await?;
 
-    let core = core(&home)?;
+    let core = core(&home, handle.runners.config().sandbox)?;
     let (ended, core_end) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().name("fieldmark-core".into());
     let run = move || {
@@ -269,13 +269,10 @@ pub(crate) fn handle(
         dir: home.blobs_dir(),
         quota_bytes: home.config.blob_bytes_max,
     };
-    let mut supervisor = SupervisorConfig::beside_current_exe()?;
+    let mut supervisor = crate::home::supervisor(Some(home.path()), options.isolation)?;
     // A node asks one model at a time, and much at once.
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     supervisor.limits.threads = u32::try_from(processors).unwrap_or(1);
-    if options.isolation_off {
-        supervisor.isolation = Isolation::Off;
-    }
     let own = home.config.webhook_ca.as_ref().map(|path| home.path().join(path));
     let authorities = match options.webhook_ca.clone().or(own) {
         Some(path) => Authorities::with_file(&path)?,
@@ -486,7 +483,7 @@ async fn reached(
     Ok(reached)
 }
 
-pub(crate) fn core(home: &Home) -> Result<NodeCore, NodeError> {
+pub(crate) fn core(home: &Home, sandbox: Sandbox) -> Result<NodeCore, NodeError> {
     let (hpke, hpke_public) = seal::keypair(&home.hpke_seed);
     let mut seed = [0; 32];
     getrandom::fill(&mut seed).map_err(|e| NodeError::System {
@@ -510,6 +507,7 @@ pub(crate) fn core(home: &Home) -> Result<NodeCore, NodeError> {
         policy: Policy {
             trust: home.trust.clone(),
             company: crate::home::read_policy(home.path()),
+            sandbox,
             epsilon_max: home.config.epsilon_max,
             delta_max: home.config.delta_max,
             records_max: home.config.records_max,

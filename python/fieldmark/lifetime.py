@@ -13,7 +13,7 @@ import warnings
 from pathlib import Path
 from tempfile import TemporaryFile
 
-from fieldmark.program import FieldmarkError, ask, error, program
+from fieldmark.program import FieldmarkError, ask, environment, error, program
 
 _held: dict[Path, int] = {}
 
@@ -43,6 +43,7 @@ def start(home: list[str]) -> None:
             stdout=said,
             stderr=subprocess.STDOUT,
             start_new_session=True,
+            env=environment(),
         )
         while not _runs(home):
             if node.poll() is not None:

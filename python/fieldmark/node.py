@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from fieldmark import exporting, lifetime, packages, recording, searching
 from fieldmark.evaluation import Evaluation
-from fieldmark.program import FieldmarkError, ask, several
+from fieldmark.program import FieldmarkError, Isolation, ask, sandboxed, several
 from fieldmark.table import Row, Table
 
 if TYPE_CHECKING:
@@ -114,7 +114,14 @@ class Node:
         return dict(self._ask("show", f"--task={task}"))
 
     def predict(
-        self, data: Any, model: StrPath, *, range: tuple[float, float] | None = None, id: Any = None, slice: Any = None
+        self,
+        data: Any,
+        model: StrPath,
+        *,
+        range: tuple[float, float] | None = None,
+        id: Any = None,
+        slice: Any = None,
+        isolation: Isolation | None = None,
     ) -> Table:
         """Returns a prediction for each row: a `label` and its `probability`, a `value`, a `text`, or the raw outputs.
 
@@ -124,13 +131,13 @@ class Node:
         With `id` or `slice`, the node records the predictions of a release, as `fieldmark serve --feedback` does, and the
         result has the columns by which `feedback` takes their labels. Each is a column of `data`, a sequence with one value
         for each row, or one value for all rows. For a DataFrame a string names a column, so write one value as `["north"]`.
-        With one `id`, the rows are a batch and are told apart by `row`.
+        With one `id`, the rows are a batch and are told apart by `row`. `isolation` is as in `evaluate`.
 
         >>> fieldmark.predict([[0.0] * 64], "digits-mlp").columns
         ['label', 'probability']
         """
         data, caller = recording.identify(data, id, slice)
-        with exporting.scratch() as folder:
+        with sandboxed(isolation), exporting.scratch() as folder:
             words = [f"--input={exporting.request(data, folder)}", *_option("range", _range(range))]
             if Path(model).is_file():
                 model = packages.package(Path(model), None, "model", folder)
@@ -215,6 +222,7 @@ class Node:
         predictions: bool | StrPath = False,
         scores: "Data | Iterable[Data] | None" = None,
         metric: str | None = None,
+        isolation: Isolation | None = None,
     ) -> Evaluation:
         """Evaluates models on private data, without spending privacy budget.
 
@@ -235,6 +243,9 @@ class Node:
 
         `scores` compares saved results instead of running `models` on `data`. It takes such a DataFrame or file, another
         tool's results, or a list of these. `metric` selects one of their metrics.
+
+        `isolation="best-effort"` runs a model even if this machine cannot keep it from your files, and "full" requires every
+        sandbox layer. A node that the call starts keeps this choice, and one that is already running keeps its own.
 
         The remaining arguments control how the data is read, like the options of `fieldmark data check`: `label` is the label
         column, `attributes` are columns to exclude from the features, `fill` replaces missing values (`"nan"` passes them to
@@ -282,7 +293,7 @@ class Node:
             *_option("limit", limit),
             *_option("metric", metric),
         ]
-        with exporting.scratch() as folder:
+        with sandboxed(isolation), exporting.scratch() as folder:
             dataset = None if data is None else exporting.table(data, folder)
             saved = [] if scores is None else exporting.tables(scores, folder, "scores")
             written = folder / "predictions.jsonl" if predictions is True else Path(predictions) if predictions else None
@@ -304,6 +315,7 @@ class Node:
         allow_private_data: bool = False,
         access: str | None = None,
         mirrors: Sequence[str] | None = None,
+        isolation: Isolation | None = None,
     ) -> str:
         """Publishes a model as a signed release and returns its `name@version`.
 
@@ -320,7 +332,8 @@ class Node:
         `access` is "public", "request" or "feedback", and `mirrors` lists the identities that may also serve a restricted
         release. Both default to those of the model's previous version; a new model is public.
 
-        Warnings are printed before the release is signed. `dry_run` runs all checks and signs nothing.
+        Warnings are printed before the release is signed. `dry_run` runs all checks and signs nothing. `isolation` is as in
+        `evaluate`.
 
         >>> from sklearn.datasets import load_iris
         >>> from sklearn.linear_model import LogisticRegression
@@ -329,7 +342,7 @@ class Node:
         >>> fieldmark.publish(model, flowers.data, "Classifies iris species.", name="irises", license="mit")
         'irises@1.0.0'
         """
-        with exporting.scratch() as scratch:
+        with sandboxed(isolation), exporting.scratch() as scratch:
             if isinstance(model, str | os.PathLike) and (Path(model) / "fieldmark.toml").exists():
                 if sample is not None or card or name:
                     raise FieldmarkError(f"{model} is a package directory, which has its own sample, card and name; omit them")

@@ -7,15 +7,20 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 from tempfile import TemporaryFile, gettempdir
-from typing import Any, NoReturn
+from typing import Any, Literal, NoReturn, TypeAlias, get_args
 
 BESIDE = Path(__file__).resolve().parent / "bin"
 # What begins the names of temporary folders, which no message repeats.
 SCRATCH = "fieldmark-"
 _ARGUMENTS = {"slice": "slices", "dataset": "data", "columns-of": "sample", "api-key-env": "key_from"}
+
+Isolation: TypeAlias = Literal["auto", "full", "best-effort"]
+_isolation: ContextVar[Isolation | None] = ContextVar("isolation", default=None)
 
 
 class FieldmarkError(Exception):
@@ -36,13 +41,33 @@ def program(name: str = "fieldmark") -> Path:
     return Path(found)
 
 
+@contextmanager
+def sandboxed(isolation: Isolation | None) -> Iterator[None]:
+    """Applies a choice of isolation to the commands and nodes that start inside the block."""
+    if isolation not in (None, *get_args(Isolation)):
+        raise FieldmarkError(f"isolation is {isolation!r}; expected 'auto', 'full' or 'best-effort'", "usage")
+    token = _isolation.set(isolation)
+    try:
+        yield
+    finally:
+        _isolation.reset(token)
+
+
+def environment() -> dict[str, str] | None:
+    """Returns the environment of a new command, or None if it inherits this one."""
+    isolation = _isolation.get()
+    return None if isolation is None else {**os.environ, "FIELDMARK_ISOLATION": isolation}
+
+
 def ask(words: Sequence[str | os.PathLike[str]], *, lines: bool = False) -> Any:
     """Runs `fieldmark` with these arguments, showing its progress, and returns its parsed JSON output or JSON `lines`."""
     said, progress = [], Progress()
     command = [program(), "--json", "--progress", *words]
     with (
         TemporaryFile("w+", encoding="utf-8") as answer,
-        subprocess.Popen(command, stdout=answer, stderr=subprocess.PIPE, encoding="utf-8", errors="replace") as asked,
+        subprocess.Popen(
+            command, stdout=answer, stderr=subprocess.PIPE, encoding="utf-8", errors="replace", env=environment()
+        ) as asked,
     ):
         try:
             for line in asked.stderr or []:
@@ -134,6 +159,6 @@ def _spoken(text: str) -> str:
         return f"{name}={value or found['value'] or ''}"
 
     # What is in backticks is for a shell, and the last lines of a usage error say how to get help there.
-    value = r"(?: (?:(?P<value>'[^']*'|\d[\d.]*)|(?P<word>nan|value|comma|point|utf-8|windows-1252)\b))?"
+    value = r"(?: (?:(?P<value>'[^']*'|\d[\d.]*)|(?P<word>best-effort|nan|value|comma|point|utf-8|windows-1252)\b))?"
     option = rf"`fieldmark [^`]*`|'?--(?P<option>[a-z][a-z-]+)(?: <[^>]*>)?(?:'|{value})"
     return re.sub(option, argument, re.split(r"\n\n(?:Usage:|For more information)", text)[0])

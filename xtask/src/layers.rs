@@ -157,7 +157,7 @@ const LAYERS: &[Layer] = &[
     layer(
         SUPERVISOR,
         "node/runtime/supervisor",
-        &[&[PROTO, PROTOCOL, TENSORS, GPUS, SKIP]],
+        &[&[PROTO, PROTOCOL, RESULTS, TENSORS, GPUS, SKIP]],
     ),
     layer(
         SERVING,

@@ -246,9 +246,9 @@ pub(crate) struct RunnerArgs {
         hide_short_help = true
     )]
     pub(crate) python: PathBuf,
-    /// Sandbox mode; with `off`, the model runs with all your permissions
-    #[arg(long, value_enum, default_value = "required", hide_short_help = true)]
-    pub(crate) isolation: IsolationArg,
+    /// How models are sandboxed [default: $FIELDMARK_ISOLATION, or auto]
+    #[arg(long, value_enum, hide_short_help = true)]
+    pub(crate) isolation: Option<IsolationArg>,
     /// Memory limit per runner, such as 512MiB or 4GiB [default: 2GiB, or as much as a language model needs]
     #[arg(long, value_name = "SIZE", hide_short_help = true)]
     pub(crate) memory: Option<Bytes>,
@@ -275,7 +275,7 @@ impl Default for RunnerArgs {
     fn default() -> Self {
         Self {
             python: "python3".into(),
-            isolation: IsolationArg::Required,
+            isolation: None,
             memory: None,
             threads: None,
             device: None,
@@ -290,7 +290,7 @@ impl RunnerArgs {
     /// Whether nothing is stated.
     pub(crate) fn is_default(&self) -> bool {
         self.allowance() == Allowance::default()
-            && self.isolation == IsolationArg::Required
+            && matches!(self.isolation, None | Some(IsolationArg::Required))
             && self.python == Path::new("python3")
     }
 

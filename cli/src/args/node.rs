@@ -88,15 +88,22 @@ pub(crate) struct Run {
     /// Clients, such as the Python module, hold a shared lock (flock) on `users.lock` in the data directory.
     #[arg(long = "exit-when-unused", alias = "while-used", hide_short_help = true)]
     pub(crate) while_used: bool,
-    /// Sandbox mode; with `off`, models run with all your permissions
-    #[arg(long, value_enum, default_value = "required")]
-    pub(crate) isolation: IsolationArg,
+    /// How models are sandboxed [default: $FIELDMARK_ISOLATION, or auto]
+    #[arg(long, value_enum)]
+    pub(crate) isolation: Option<IsolationArg>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum IsolationArg {
+    /// The strongest level that this machine has; refuses a model that could read your files at that level
+    Auto,
     /// Run models only if every sandbox layer is available
+    Full,
+    /// The former name of `full`. It was the default, so commands that leave the models to a node accept it.
+    #[value(hide = true)]
     Required,
+    /// The strongest level that this machine has, even if the model can then read your files
+    BestEffort,
     /// No sandbox; unsafe for untrusted models
     Off,
 }

@@ -10,7 +10,8 @@ use clap::Args;
         licenses = [\"open\", \"llama3.2\"]   # \"open\": every standard open licence\n\
         publishers = [\"hf:Qwen\"]          # identities (64 hex digits), hf:OWNER or ollama:NAME\n\
         runtimes = [\"onnx\", \"gguf\"]\n\
-        trusted_mode = false"
+        trusted_mode = false\n\
+        isolation = \"full\"                # the weakest isolation level"
 )]
 pub(crate) struct Policy {
     /// Release or package directory to check against the policy

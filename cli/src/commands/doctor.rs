@@ -12,7 +12,9 @@ use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home, HomeError};
 use fieldmark_node_core::mend::{self, SetAside};
 use fieldmark_protocol::runtime::{Artifact, Runtime};
-use fieldmark_supervisor::{LayerProbe, SupervisorConfig, probe_isolation, probe_runtime};
+use fieldmark_supervisor::{
+    FileAccess, IsolationLevel, LayerProbe, SupervisorConfig, probe_isolation, probe_runtime,
+};
 use serde::Serialize;
 
 use super::reach::{self, Advice, Way};
@@ -79,7 +81,7 @@ pub(crate) fn doctor(global: &Global, out: &Output) -> anyhow::Result<()> {
         stored(home, &mut checks);
     }
     disk(&dir, &mut checks);
-    let runners = isolation(&mut checks)?;
+    let runners = isolation(global, &mut checks)?;
     checks.extend(home.as_ref().map(isolation_policy));
     checks.push(image_decoder());
     checks.push(gpus::llama_server());
@@ -175,6 +177,11 @@ fn running_node(dir: &Path, checks: &mut Vec<Check>) -> bool {
             ));
             checks.extend(reach::unanswered(&status).map(|why| advised("peers", why)));
             checks.push(reached(&status));
+            checks.extend(
+                status
+                    .isolation
+                    .map(|level| level_check("isolation: node", level)),
+            );
             checks.extend(reach::clock(&status).map(|wrong| advised("clock", wrong)));
             unreadable_values(&status.unreadable, checks);
             true
@@ -349,8 +356,8 @@ fn disk(dir: &Path, checks: &mut Vec<Check>) {
 }
 
 /// Returns what runners are started with, if they can be.
-fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<Option<SupervisorConfig>> {
-    let config = match SupervisorConfig::beside_current_exe() {
+fn isolation(global: &Global, checks: &mut Vec<Check>) -> anyhow::Result<Option<SupervisorConfig>> {
+    let config = match super::isolation::supervisor(global, None) {
         Ok(config) => config,
         Err(error) => {
             checks.push(Check::bad("runner binaries", error.to_string(), None));
@@ -361,12 +368,16 @@ fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<Option<SupervisorConfig>
         "runner binaries",
         config.launcher.display().to_string(),
     ));
-    let layers = match super::block_on(probe_isolation(&config))? {
+    let layers = match probe_isolation(&config) {
         Ok(probes) => probes.into_iter().map(layer).collect(),
         Err(error) => vec![Check::bad("isolation", error.to_string(), None)],
     };
-    // Without a layer no runner starts, whatever it lacks itself.
-    let is_isolated = layers.iter().all(|check: &Check| check.ok || !check.required);
+    let level = level(&config);
+    let is_isolated = layers
+        .iter()
+        .chain([&level])
+        .all(|check: &Check| check.ok || !check.required);
+    let mut started = Vec::new();
     for facts in Runtime::known() {
         let title = format!("runner for {}", facts.name);
         let Some(path) = config.runners.get(facts.runner) else {
@@ -377,18 +388,46 @@ fn isolation(checks: &mut Vec<Check>) -> anyhow::Result<Option<SupervisorConfig>
         };
         let probed = match facts.artifact {
             Artifact::File(_) if is_isolated => {
-                super::block_on(Box::pin(probe_runtime(&config, facts.runtime.clone())))?
+                let probed = super::block_on(Box::pin(probe_runtime(&config, facts.runtime.clone())))?;
+                started.push(probed.is_ok());
+                probed
             }
             // Each release that is a folder has an environment of its own, and `llama-server` has its own check.
-            _ => Ok(()),
+            _ if is_isolated => config.isolation_argument(FileAccess::ByName).map(drop),
+            _ => Err("cannot start: see the isolation level".to_owned()),
         };
         checks.push(match probed {
             Ok(()) => Check::good(&title, path.display().to_string()),
             Err(cause) => Check::bad(&title, cause, None).optional(),
         });
     }
+    if !started.is_empty() && !started.contains(&true) {
+        checks.push(Check::bad(
+            "runners",
+            "neither ONNX nor TorchScript models can run",
+            Some("see the warnings of their runners"),
+        ));
+    }
+    checks.push(level);
     checks.extend(layers);
     Ok(is_isolated.then_some(config))
+}
+
+/// The level at which commands run models. The check fails if none may run at it.
+fn level(config: &SupervisorConfig) -> Check {
+    const NAME: &str = "isolation: level";
+    let level = config.sandbox.level();
+    match config.isolation_argument(FileAccess::None) {
+        Ok(_) => level_check(NAME, level),
+        Err(cause) => Check::bad(NAME, format!("{level}, and no model can run: {cause}"), None),
+    }
+}
+
+fn level_check(name: &str, level: IsolationLevel) -> Check {
+    match level {
+        IsolationLevel::Full => Check::good(name, level.describe()),
+        _ => Check::bad(name, level.describe(), None).optional(),
+    }
 }
 
 /// Whether the binary that decodes the images of private tasks is installed.
@@ -416,10 +455,10 @@ fn isolation_policy(home: &Home) -> Check {
 fn layer(probe: LayerProbe) -> Check {
     let LayerProbe {
         layer,
-        required,
         available,
         detail,
         hint,
+        ..
     } = probe;
     let detail = if detail.is_empty() && available {
         "available".to_owned()
@@ -429,7 +468,7 @@ fn layer(probe: LayerProbe) -> Check {
     Check {
         name: format!("isolation: {layer}"),
         ok: available,
-        required,
+        required: false,
         detail,
         fix: hint,
     }

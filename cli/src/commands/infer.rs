@@ -126,6 +126,9 @@ fn on_node(
     args: &Infer,
     out: &Output,
 ) -> anyhow::Result<Option<Inferred>> {
+    if !asked.question.runner.is_default() {
+        out.warning("options for runners do not apply to a release: the node runs it, with its own --isolation and limits");
+    }
     let client = Client::connect(global)?;
     let release = pull::here(&client, &args.reference, out)?;
     let id = release.row.id;

@@ -1,48 +1,67 @@
-//! Whether models may run without isolation: only where the data folder's policy says so.
+//! `--isolation`: the sandbox of a command. `off` needs the permission of the data directory.
 
 use anyhow::bail;
-use fieldmark_node::home::{Home, HomeError};
-use fieldmark_supervisor::Isolation;
+use fieldmark_node::home::{self, Home, HomeError};
+use fieldmark_supervisor::{Isolation, IsolationLevel, Sandbox, SupervisorConfig};
 
 use crate::args::{Global, IsolationArg};
 use crate::client::data_dir;
+use crate::output::Output;
 
 /// What permits it, in `config.toml`.
 const SETTING: &str = "`allow_isolation_off = true` under [policy]";
 
-/// What `asked` means under the policy of the data folder; without a data folder nothing is permitted.
+/// The runners of a command, under the policy of its data directory.
 ///
 /// # Errors
-/// If `off` is asked for and not permitted, or the data folder cannot be read.
-pub(crate) fn permitted(global: &Global, asked: IsolationArg) -> anyhow::Result<Isolation> {
-    if asked == IsolationArg::Required {
-        return Ok(Isolation::Required);
-    }
-    let dir = data_dir(global)?;
-    match Home::open(&dir) {
-        Ok(home) => of(&home, asked),
-        Err(HomeError::Missing { .. }) => bail!(
-            "--isolation=off is not allowed: {} is not a data directory, so no policy permits it; create one with \
-             `fieldmark init` and add {SETTING} to its config.toml",
-            dir.display()
-        ),
-        Err(error) => Err(error.into()),
+/// If `off` is asked for and not permitted, or the runners are not installed.
+pub(crate) fn supervisor(global: &Global, asked: Option<IsolationArg>) -> anyhow::Result<SupervisorConfig> {
+    let chosen = match asked {
+        None => None,
+        Some(IsolationArg::Auto) => Some(Isolation::Auto),
+        Some(IsolationArg::Full | IsolationArg::Required) => Some(Isolation::Full),
+        Some(IsolationArg::BestEffort) => Some(Isolation::BestEffort),
+        Some(IsolationArg::Off) => Some(off(Home::open(&data_dir(global)?))?),
+    };
+    Ok(home::supervisor(data_dir(global).ok().as_deref(), chosen)?)
+}
+
+/// A level as a node reports it.
+pub(crate) fn describe(level: Option<IsolationLevel>) -> String {
+    level.map_or_else(
+        || "unknown (the running node is older than this command)".to_owned(),
+        IsolationLevel::describe,
+    )
+}
+
+/// States the level of a long-running command, unless it is the full one.
+pub(crate) fn announce(sandbox: Sandbox, out: &Output) {
+    match (sandbox.level(), sandbox.chosen) {
+        (IsolationLevel::Full, _) => {}
+        (IsolationLevel::Off, Isolation::Off | Isolation::BestEffort) => {
+            out.note("warning: isolation is off: models run with your full user permissions on this machine");
+        }
+        (IsolationLevel::Off, _) | (_, Isolation::Full) => {
+            out.note("warning: no model can run on this machine; see `fieldmark doctor`")
+        }
+        (level, _) => out.note(&format!("isolation level: {}", level.describe())),
     }
 }
 
-/// What `asked` means under the policy of `home`.
-///
-/// # Errors
-/// If `off` is asked for and not permitted.
-pub(crate) fn of(home: &Home, asked: IsolationArg) -> anyhow::Result<Isolation> {
-    match asked {
-        IsolationArg::Required => Ok(Isolation::Required),
-        IsolationArg::Off if home.config.policy.allow_isolation_off => Ok(Isolation::Off),
-        IsolationArg::Off => bail!(
+fn off(home: Result<Home, HomeError>) -> anyhow::Result<Isolation> {
+    match home {
+        Ok(home) if home.config.policy.allow_isolation_off => Ok(Isolation::Off),
+        Ok(home) => bail!(
             "--isolation=off is not allowed by the policy of {}: a model would run with your full user permissions; to \
              allow it, add {SETTING} to its config.toml",
             home.path().display()
         ),
+        Err(HomeError::Missing { path }) => bail!(
+            "--isolation=off is not allowed: {} is not a data directory, so no policy permits it; create one with \
+             `fieldmark init` and add {SETTING} to its config.toml",
+            path.display()
+        ),
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -55,11 +74,16 @@ mod tests {
     fn isolation_is_switched_off_only_where_the_policy_permits_it() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("data");
+        assert!(
+            off(Home::open(&path))
+                .unwrap_err()
+                .to_string()
+                .contains("fieldmark init")
+        );
         let mut home = Home::create(&path, InitOptions::default()).unwrap();
-        assert_eq!(of(&home, IsolationArg::Required).unwrap(), Isolation::Required);
-        let refused = of(&home, IsolationArg::Off).unwrap_err().to_string();
+        let refused = off(Ok(home.clone())).unwrap_err().to_string();
         assert!(refused.contains("allow_isolation_off"), "{refused}");
         home.config.policy.allow_isolation_off = true;
-        assert_eq!(of(&home, IsolationArg::Off).unwrap(), Isolation::Off);
+        assert_eq!(off(Ok(home)).unwrap(), Isolation::Off);
     }
 }

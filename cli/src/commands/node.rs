@@ -6,7 +6,6 @@ use fieldmark_api::node::{RunnerView, Status};
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::hub::HubOptions;
 use fieldmark_node::{Ready, RunOptions};
-use fieldmark_supervisor::Isolation;
 use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
@@ -26,10 +25,8 @@ const LOGGED: &str = "warn,libp2p_kad=error,libp2p_gossipsub=error";
 pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<()> {
     log_to_stderr();
     let home = Home::open(&data_dir(global)?)?;
-    let isolation = super::isolation::of(&home, args.isolation)?;
-    if isolation == Isolation::Off {
-        out.note("warning: isolation is off: models run with your full user permissions on this machine");
-    }
+    let sandbox = super::isolation::supervisor(global, args.isolation)?.sandbox;
+    super::isolation::announce(sandbox, out);
     let options = RunOptions {
         listen: args.listen.clone(),
         bootstrap: args.bootstrap.clone(),
@@ -41,7 +38,7 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
         mdns: args.mdns,
         no_mdns: args.no_mdns,
         webhook_ca: args.webhook_ca.clone(),
-        isolation_off: isolation == Isolation::Off,
+        isolation: Some(sandbox.chosen),
         while_used: args.while_used,
     };
     let endpoint_of = home.clone();
@@ -163,6 +160,7 @@ fn status_text(status: &Status) -> String {
         ("blobs fetched", text::bytes(status.blob_bytes_fetched)),
         ("messages sent", text::bytes(status.message_bytes_sent)),
         ("memory", text::bytes(status.memory_bytes)),
+        ("isolation", super::isolation::describe(status.isolation)),
     ]);
     if !status.runners.is_empty() {
         let row = |runner: &RunnerView| {

@@ -23,8 +23,7 @@ pub(crate) fn builder(
     args: &RunnerArgs,
     spinner: ProgressBar,
 ) -> anyhow::Result<RunnerBuilder> {
-    let mut config = SupervisorConfig::beside_current_exe()?;
-    config.isolation = super::isolation::permitted(global, args.isolation)?;
+    let config = super::isolation::supervisor(global, args.isolation)?;
     let mut builder = RunnerBuilder::new(super::cache(global)?, config);
     builder.python.clone_from(&args.python);
     builder.allowed = allowed(global)?;

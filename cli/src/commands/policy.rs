@@ -80,6 +80,12 @@ pub(crate) fn policy(global: &Global, args: &Policy, out: &Output) -> anyhow::Re
             ("publishers", listed(&rules.publishers)),
             ("runtimes", listed(&rules.runtimes)),
             ("trusted_mode", trusted_mode.to_owned()),
+            (
+                "isolation",
+                rules
+                    .isolation
+                    .map_or_else(|| "any".to_owned(), |level| format!("at least {level}")),
+            ),
         ])
     })
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fieldmark_api::feedback::{ReleaseTally, Served};
 use fieldmark_api::node::{Drifted, FeatureDrift, RunnerView, Status};
+use fieldmark_supervisor::IsolationLevel;
 use serde::{Deserialize as _, Serialize};
 use serde_json::{Value, json};
 
@@ -73,6 +74,7 @@ fn state(address: &str, parsed: Value) -> anyhow::Result<Value> {
 #[derive(Debug, Serialize)]
 struct Node {
     name: String,
+    isolation: Option<IsolationLevel>,
     runners: Vec<RunnerView>,
     drift: Vec<Drifted>,
     served: Vec<ReleaseTally>,
@@ -84,6 +86,7 @@ fn node(global: &Global) -> anyhow::Result<Node> {
     let served = client.get::<Served>("served?limit=0")?.into_read();
     Ok(Node {
         name: status.name,
+        isolation: status.isolation,
         runners: status.runners,
         drift: status.drift,
         served: served.tallies,
@@ -140,14 +143,12 @@ fn version_row(version: &Value) -> Vec<String> {
         .iter()
         .map(|replica| text::number(replica, "memory_bytes"))
         .sum();
-    let layers = replicas
-        .iter()
-        .map(|replica| text::list(replica, "layers").len())
-        .min()
-        .unwrap_or(0);
     let isolation = match version.get("isolated") {
         Some(Value::Bool(false)) => "OFF".to_owned(),
-        _ => format!("{layers} sandbox layers"),
+        _ => replicas
+            .first()
+            .map(|replica| text::plain(&text::string(replica, "isolation")))
+            .unwrap_or_default(),
     };
     let latency = |name: &str| {
         let found = version
@@ -251,7 +252,7 @@ fn runners(node: &Node) -> String {
             runner.restarts.to_string(),
             match runner.layers.len() {
                 0 => "OFF".to_owned(),
-                layers => format!("{layers} sandbox layers"),
+                _ => node.isolation.map(|level| level.to_string()).unwrap_or_default(),
             },
         ]
     };
@@ -267,7 +268,11 @@ fn runners(node: &Node) -> String {
         "restarts",
         "isolation",
     ];
-    let mut lines = vec![format!("node {}\n", text::plain(&node.name))];
+    let mut lines = vec![format!(
+        "node {}\nisolation level: {}\n",
+        text::plain(&node.name),
+        super::isolation::describe(node.isolation)
+    )];
     lines.push(if rows.is_empty() {
         "no runners are loaded".to_owned()
     } else {

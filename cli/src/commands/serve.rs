@@ -24,8 +24,8 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::servables::{Models, Servables, curl};
+use crate::args::Global;
 use crate::args::serve::Serve;
-use crate::args::{Global, IsolationArg};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
@@ -94,11 +94,9 @@ fn find(
     recording: Option<Arc<Recording>>,
     out: &Output,
 ) -> anyhow::Result<Models> {
-    if args.runner.isolation == IsolationArg::Off {
-        out.note("warning: isolation is off: models run with your full user permissions on this machine");
-    }
     let spinner = out.spinner("reading the models");
     let mut builder = super::packages::builder(global, &args.runner, spinner.clone())?;
+    spinner.suspend(|| super::isolation::announce(builder.config.sandbox, out));
     limit(args, &mut builder.config);
     builder.config.limits.device = Device::Auto;
     builder.asked.request_seconds = args.timeout;
@@ -354,6 +352,7 @@ fn described(snapshot: &Snapshot) -> Vec<Value> {
         json!({
             "name": version.name, "version": version.version, "platform": version.platform,
             "isolated": version.isolated, "layers": layers, "replicas": version.replicas.len(),
+            "isolation": version.replicas.first().map(|replica| replica.isolation),
             "batch_max": version.batch_max, "memory_bytes_max": version.memory_bytes_max,
             "device": version.device, "choice": version.replicas.first().and_then(|replica| replica.choice.as_ref()),
         })
@@ -365,7 +364,7 @@ fn table(models: &[Value]) -> String {
     let row = |model: &Value| {
         let isolation = match text::list(model, "layers").len() {
             0 => "OFF: the model has your full user permissions".to_owned(),
-            layers => format!("{layers} sandbox layers"),
+            _ => text::string(model, "isolation"),
         };
         vec![
             text::string(model, "name"),

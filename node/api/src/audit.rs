@@ -2,6 +2,7 @@
 
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_results::isolation::IsolationLevel;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -51,6 +52,9 @@ pub struct AuditEntry {
     /// How the records were scored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<Mode>,
+    /// The isolation level at which models ran on the records.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLevel>,
     /// What caused it: `user`, `consent` (a standing consent), `file` (a file was edited) or `node` (the protocol).
     pub cause: String,
     /// The local user, as stated by the client.

@@ -1,6 +1,7 @@
 //! Feedback from real use: what models answered, the truth about it, and the windows that it enters.
 
 use fieldmark_protocol::{PublicKey, RecordId, ServedId};
+use fieldmark_results::isolation::IsolationLevel;
 pub use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ServedModel};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -286,6 +287,9 @@ impl Forecast {
 pub struct EnrolledRelease {
     /// ID of the Task record of the window used for enrolment.
     pub enrolled: RecordId,
+    /// The isolation level at which the node runs models; absent before version 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLevel>,
     /// How the windows are scored.
     #[serde(default)]
     pub mode: Mode,

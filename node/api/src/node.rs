@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId, ReportId};
+use fieldmark_results::isolation::IsolationLevel;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -77,6 +78,9 @@ pub struct Status {
     pub blob_bytes_stored: u64,
     /// Resident memory of the node process, in bytes.
     pub memory_bytes: u64,
+    /// The isolation level at which the node runs models; absent before version 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLevel>,
     /// The node's runners.
     pub runners: Vec<RunnerView>,
     /// Drift of releases that have served requests and include a reference distribution.

@@ -1,4 +1,5 @@
-//! `policy.toml`: which licences, publishers and runtimes a company allows, and whether it permits trusted mode.
+//! `policy.toml`: which licences, publishers and runtimes a company allows, whether it permits trusted mode, and
+//! which isolation level it requires.
 //!
 //! A rule that is absent allows everything. A file that cannot be read allows nothing, so a typo never lifts a rule.
 
@@ -10,6 +11,7 @@ use fieldmark_protocol::release::{HubOrigin, Release};
 use fieldmark_protocol::runtime::Runtime;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{PublicKey, RecordId, card};
+use fieldmark_results::isolation::{FileAccess, IsolationLevel};
 use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
@@ -37,6 +39,8 @@ pub struct Rules {
     pub runtimes: Option<Vec<String>>,
     /// Whether private records may be scored in trusted mode.
     pub trusted_mode: Option<bool>,
+    /// The weakest isolation level at which models may run.
+    pub isolation: Option<IsolationLevel>,
 }
 
 /// The rules in force, or why they cannot be read.
@@ -230,6 +234,25 @@ impl CompanyPolicy {
         Err(CommandError::new(REFUSED, message))
     }
 
+    /// Whether models may run at this isolation level.
+    ///
+    /// # Errors
+    /// `policy`, naming the rule.
+    pub fn allows_level(&self, level: IsolationLevel) -> Result<(), CommandError> {
+        if level == IsolationLevel::Full {
+            return Ok(());
+        }
+        let Some(required) = self.rules()?.isolation.filter(|required| level < *required) else {
+            return Ok(());
+        };
+        let message = format!(
+            "the isolation level is {level}, which the rule `isolation = \"{required}\"` in {} does not allow; `fieldmark doctor` \
+             shows what is missing",
+            self.path
+        );
+        Err(CommandError::new(REFUSED, message))
+    }
+
     fn refusal(&self, finding: &str, rule: &str, allowed: &[String]) -> CommandError {
         let allowed = match allowed.len() {
             0 => "nothing".to_owned(),
@@ -265,10 +288,28 @@ pub(crate) fn task(
     mode: Mode,
 ) -> Result<Result<(), CommandError>, StoreError> {
     let mut verdict = ctx.shared.policy.company.allows_mode(mode);
+    // A challenge in trusted mode is scored by the command, which has its own sandbox.
+    let is_replayed = task.recurrence.is_some() && !task.reports_ratings();
+    let runs_models = mode == Mode::Isolated || is_replayed || task.training.is_some();
     for id in &task.statistics.releases {
         verdict = verdict.and(release(ctx, id)?);
+        if runs_models {
+            verdict = verdict.and(isolation(ctx, id)?);
+        }
     }
     Ok(verdict)
+}
+
+/// Whether this node may run a release at its isolation level.
+fn isolation(ctx: &Context<'_>, id: &RecordId) -> Result<Result<(), CommandError>, StoreError> {
+    let policy = &ctx.shared.policy;
+    let view = catalogue::release(&ctx.view, id)?;
+    let access = view.map_or(FileAccess::None, |view| FileAccess::of(&view.release.runtime));
+    let admitted = policy
+        .sandbox
+        .admits(access)
+        .map_err(|error| CommandError::new("refused", error.to_string()));
+    Ok(policy.company.allows_level(policy.sandbox.level()).and(admitted))
 }
 
 #[cfg(test)]

@@ -51,6 +51,8 @@ pub struct Policy {
     pub trust: TrustPolicy,
     /// Which models and modes the company allows.
     pub company: crate::company_policy::CompanyPolicy,
+    /// The isolation level at which this node runs models.
+    pub sandbox: fieldmark_results::isolation::Sandbox,
     /// Largest ε of a task it contributes to.
     pub epsilon_max: f64,
     /// Largest δ of such a task; 0: any.

@@ -28,6 +28,7 @@ use fieldmark_protocol::report::{Metadata, Report};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 use fieldmark_protocol::wire::rpc_response;
 use fieldmark_protocol::{PublicKey, RecordId, ReportId, wire};
+use fieldmark_results::isolation::IsolationLevel;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
@@ -133,6 +134,9 @@ pub struct Contribution {
     /// How its records are scored.
     #[serde(default)]
     pub mode: Mode,
+    /// The isolation level at which models ran, once the records are scored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLevel>,
     /// Exact counts of failures, once the records are scored. Private, like the measurement.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub counts: Option<LocalCounts>,
@@ -270,7 +274,8 @@ pub(crate) fn give_up(writes: &mut Batch, batch: BatchId, damaged: &[u8]) {
         obstacle: String::new(),
         trusted: BTreeSet::new(),
         mode: Mode::default(),
-        counts: None,
+        isolation: None,
+counts: None,
         cause: None,
     };
     lost.put(writes);
@@ -414,6 +419,7 @@ impl Contributor {
             obstacle: String::new(),
             trusted: trusted.into_iter().copied().collect(),
             mode,
+            isolation: None,
             counts: None,
             cause: ctx.trail.user.clone().or_else(|| audit::consent_of(&view.task)),
         };

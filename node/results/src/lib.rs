@@ -5,6 +5,7 @@
 
 mod error;
 mod evaluation;
+pub mod isolation;
 pub mod number;
 mod prediction;
 mod profile;

@@ -62,6 +62,7 @@ impl Trusted<'_> {
             return Err(invalid([&[message], notes.as_slice()].concat().join("; ")).into());
         }
         let scored = ScoredSums {
+            isolation: None,
             task: self.id,
             version: self.dataset.version.clone(),
             values,

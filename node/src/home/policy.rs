@@ -2,11 +2,13 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_node_core::company_policy::{CompanyPolicy, POLICY_FILE, Subject};
 use fieldmark_protocol::PublicKey;
 use fieldmark_results::CommandError;
+use fieldmark_supervisor::{ConfigError, Isolation, IsolationLevel, IsolationPolicy, SupervisorConfig};
 
 use super::{Home, HomeError, files};
 
@@ -26,6 +28,29 @@ pub fn read_policy(dir: &Path) -> CompanyPolicy {
         Err(_) => "cannot read the file: permission denied".to_owned(),
     };
     CompanyPolicy::unreadable(&shown, cause)
+}
+
+/// The installed runners, under the policy of the data directory `dir`. `chosen` overrides the environment's choice of isolation.
+///
+/// # Errors
+/// If the launcher is not installed, or the environment's choice is invalid.
+pub fn supervisor(dir: Option<&Path>, chosen: Option<Isolation>) -> Result<SupervisorConfig, ConfigError> {
+    let mut config = SupervisorConfig::beside_current_exe()?;
+    config.sandbox.chosen = chosen.unwrap_or(config.sandbox.chosen);
+    config.policy = dir.map(|dir| Arc::new(PolicyOf(dir.to_owned())) as _);
+    Ok(config)
+}
+
+/// The current policy of a data directory.
+#[derive(Debug)]
+struct PolicyOf(PathBuf);
+
+impl IsolationPolicy for PolicyOf {
+    fn allows(&self, level: IsolationLevel) -> Result<(), String> {
+        read_policy(&self.0)
+            .allows_level(level)
+            .map_err(|error| error.message)
+    }
 }
 
 /// Checks releases against the current policy of a data directory.

@@ -23,7 +23,7 @@ use fieldmark_pages::{
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;
-use fieldmark_supervisor::Isolation;
+use fieldmark_supervisor::IsolationLevel;
 
 use super::boards::{self, Format};
 use super::challenges::{self, Found};
@@ -72,7 +72,7 @@ fn html(markup: impl Into<String>) -> Html<String> {
 
 fn site(handle: &NodeHandle) -> Site {
     Site {
-        isolation_off: handle.runners.config().isolation == Isolation::Off,
+        isolation_off: handle.runners.config().sandbox.level() == IsolationLevel::Off,
         is_static: false,
     }
 }

@@ -55,6 +55,7 @@ pub(super) async fn preview(
         let data = super::joining::file_of(&node, task, &dataset)?;
         Ok(Json(JoinPreview {
             mode,
+            isolation: Some(node.runners.config().sandbox.level()),
             warnings: data.map_or_else(Vec::new, |data| crate::evaluate::warnings(&node, task, &data)),
             ..shown(store, &found, dataset, &trust, *preview)?
         }))
@@ -82,6 +83,7 @@ fn shown(
         name: found.challenge.challenge.name.clone(),
         dataset,
         mode: Mode::default(),
+        isolation: None,
         warnings: Vec::new(),
         refused: preview.refusal.map(refusal),
         leaves: leaves(task)?,

@@ -82,6 +82,7 @@ pub(super) async fn enrol(
     }
     Ok(Json(EnrolledRelease {
         enrolled: view.id,
+        isolation: Some(handle.runners.config().sandbox.level()),
         mode: enrolment.mode,
         traffic: enrolment.traffic,
         forecast,

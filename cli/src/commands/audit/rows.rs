@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::args::audit::AuditFormat;
 use crate::text;
 
-const CSV_HEADER: &str = "seq,time,action,what,id,task,to,dataset,version,source,epsilon,delta,rho,mode,cause,user,consent,text,prev,hash\n";
+const CSV_HEADER: &str = "seq,time,action,what,id,task,to,dataset,version,source,epsilon,delta,rho,mode,cause,user,consent,text,prev,hash,isolation\n";
 /// Most recipients that the table names.
 const RECIPIENTS_MAX: usize = 5;
 
@@ -63,6 +63,7 @@ fn details(entry: &AuditEntry) -> String {
             .epsilon
             .map(|epsilon| format!("ε {}", (epsilon * 1e3).round() / 1e3)),
         entry.mode.map(|mode| format!("{} mode", mode.name())),
+        entry.isolation.map(|level| format!("isolation {level}")),
         entry
             .consent
             .as_ref()
@@ -113,6 +114,7 @@ fn csv_line(entry: &AuditEntry) -> String {
         optional(&entry.text),
         entry.prev.clone(),
         entry.hash.clone(),
+        entry.isolation.map(|level| level.to_string()).unwrap_or_default(),
     ];
     fields.map(|field| csv_field(&field)).join(",") + "\n"
 }
@@ -173,7 +175,7 @@ mod tests {
             "{line}"
         );
         assert!(
-            line.ends_with("models.example,'=1+1,,,1.9999999,,,,user,ada [2J,,,,\n"),
+            line.ends_with("models.example,'=1+1,,,1.9999999,,,,user,ada [2J,,,,,\n"),
             "{line}"
         );
         assert_eq!(line.matches(',').count(), CSV_HEADER.matches(',').count() + 1);

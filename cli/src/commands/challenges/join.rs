@@ -10,6 +10,7 @@ use fieldmark_api::datasets::Dataset;
 use fieldmark_node::evaluate::Trusted;
 use fieldmark_pipeline::{Prompting, Request};
 use fieldmark_protocol::task::Task;
+use fieldmark_supervisor::IsolationLevel;
 use serde_json::json;
 
 use super::dataset::{self, Named};
@@ -19,7 +20,7 @@ use crate::args::Global;
 use crate::args::challenges::Join;
 use crate::client::{Client, encoded};
 use crate::commands::audit::events;
-use crate::commands::{host, releases};
+use crate::commands::{host, isolation, releases};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -128,7 +129,7 @@ impl<'a> Joining<'a> {
         let has_options = !args.servers.endpoint.is_empty() || !args.runner.is_default();
         if mode == Mode::Isolated && has_options {
             let message = "options for servers, devices and runners apply only with --trust-models; in isolated mode the node \
-                runs the models on the CPU, with the limits in its config.toml";
+                runs the models on the CPU, with its own --isolation and the limits in its config.toml";
             return Err(Failure::usage(message).into());
         }
         Ok(Self {
@@ -206,7 +207,21 @@ impl<'a> Joining<'a> {
             &servers.send_data_to,
             Some(&dataset.name),
         )?;
-        trusted.score(&host::new(self.global, &args.runner, self.out))
+        let isolation = self.own_isolation()?;
+        let (scored, notes) = trusted.score(&host::new(self.global, &args.runner, self.out))?;
+        Ok((ScoredSums { isolation, ..scored }, notes))
+    }
+
+    /// The level at which this command runs releases in trusted mode; `None` if it runs none.
+    pub(super) fn own_isolation(&self) -> anyhow::Result<Option<IsolationLevel>> {
+        if self.task.statistics.releases.is_empty() || !self.args.scores.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(
+            isolation::supervisor(self.global, self.args.runner.isolation)?
+                .sandbox
+                .level(),
+        ))
     }
 
     /// The contribution that joining started, if it started one.

@@ -10,12 +10,13 @@ use fieldmark_api::datasets::Dataset;
 use fieldmark_api::failure::Refusal;
 use fieldmark_node_core::committee::UNCERTIFIED;
 use fieldmark_node_core::contributor;
+use fieldmark_supervisor::FileAccess;
 use serde_json::{Value, json};
 
 use super::dataset::Named;
 use super::join::Joining;
 use super::{run_time, tell};
-use crate::commands::releases;
+use crate::commands::{isolation, releases};
 use crate::failure::classify;
 use crate::output::causes;
 use crate::text;
@@ -28,8 +29,9 @@ pub(in crate::commands) const TRUSTED: &str = "Trusted mode: one assumption repl
   The model scores each record from that record alone, and does not signal through its timing or failures.
   The same holds for a prompt, a server, or a tool that computed the scores. All other guarantees still hold: no
   aggregator sees your report, the committee adds its noise, and the budget is charged the same.";
-const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU
-  The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
+const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU";
+const CONFINED: &str = "The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
+const UNCONFINED: &str = "These models could read your files at this isolation level, so your records are private only if the models are honest.";
 
 pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()> {
     let (dataset, name) = match named {
@@ -51,12 +53,16 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
                 message: error.message,
             });
     }
+    if joining.mode == Mode::Trusted {
+        found.isolation = joining.own_isolation()?;
+    }
     let estimate = found
         .refused
         .is_none()
         .then(|| estimate(joining, dataset, &mut found))
         .flatten();
     if let Some(fields) = value.as_object_mut() {
+        fields.insert("isolation".to_owned(), json!(found.isolation));
         fields.insert("refused".to_owned(), json!(found.refused));
         fields.insert(
             "run_time".to_owned(),
@@ -150,17 +156,29 @@ fn words(found: &JoinPreview) -> String {
         leaves(found),
         committee(found),
         reveals(found),
-        if found.mode == Mode::Trusted {
-            TRUSTED
-        } else {
-            ISOLATED
-        }
-        .to_owned(),
+        mode(found),
         format!("What participation reveals\n  {}", shows.join("\n  ")),
         models(found),
         costs(found),
     ];
     parts.join("\n\n")
+}
+
+/// What the mode guarantees at the isolation level in force.
+fn mode(found: &JoinPreview) -> String {
+    let is_confined = |model: &PreviewedModel| {
+        let access = FileAccess::of(&model.runtime.as_deref().unwrap_or_default().into());
+        found.isolation.is_some_and(|level| level.confines(access))
+    };
+    let level = format!("Isolation level: {}", isolation::describe(found.isolation));
+    match found.mode {
+        Mode::Trusted if found.isolation.is_none() => TRUSTED.to_owned(),
+        Mode::Trusted => format!("{TRUSTED}\n  {level}"),
+        Mode::Isolated if found.models.iter().all(is_confined) => {
+            format!("{ISOLATED}\n  {level}\n  {CONFINED}")
+        }
+        Mode::Isolated => format!("{ISOLATED}\n  {level}\n  {UNCONFINED}"),
+    }
 }
 
 fn verdict(found: &JoinPreview) -> String {
@@ -252,7 +270,7 @@ fn models(found: &JoinPreview) -> String {
         ))
     });
     format!(
-        "Models; releases run on your records in a sandbox on this machine\n{}{}",
+        "Models; releases run on your records on this machine\n{}{}",
         indented(&text::table(&["model", "author", "runtime"], &rows)),
         withdrawn.collect::<String>()
     )
@@ -343,6 +361,24 @@ mod tests {
             "25.0% of the budget of data source 'wards' (ε = 4): 100.0% remaining before, 75.0% after",
         ] {
             assert!(text.contains(part), "{part:?} is missing from\n{text}");
+        }
+    }
+
+    #[test]
+    fn protection_from_hostile_models_is_promised_only_where_they_are_confined() {
+        for (level, runtime, is_promised) in [
+            ("full", "gguf", true),
+            ("reduced", "gguf", true),
+            ("reduced-without-landlock", "onnx", true),
+            ("reduced-without-landlock", "gguf", false),
+            ("off", "onnx", false),
+        ] {
+            let mut found = found();
+            found.isolation = serde_json::from_value(json!(level)).unwrap();
+            found.models[0].runtime = Some(runtime.to_owned());
+            let text = words(&found);
+            assert!(text.contains(&format!("Isolation level: {level} (")), "{text}");
+            assert_eq!(text.contains("holds against hostile"), is_promised, "{text}");
         }
     }
 

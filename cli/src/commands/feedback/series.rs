@@ -157,6 +157,10 @@ fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> St
     };
     let fields = text::fields(&[
         ("mode", mode.to_owned()),
+        (
+            "isolation",
+            crate::commands::isolation::describe(enrolled.isolation),
+        ),
         ("traffic", text::joined(&enrolled.traffic)),
         (
             "first window",

@@ -1,6 +1,7 @@
 //! The two modes of a contribution, what each reports to its owner, and how long isolated mode takes.
 
 use fieldmark_protocol::RecordId;
+use fieldmark_results::isolation::IsolationLevel;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -77,6 +78,9 @@ pub struct ScoredSums {
     pub version: String,
     /// The task's statistics, summed over the records.
     pub values: Vec<u64>,
+    /// The isolation level at which releases ran; absent if none did.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLevel>,
     /// Counts for the owner.
     pub counts: LocalCounts,
 }

@@ -1,6 +1,7 @@
 //! What joining a challenge would come to: what leaves, to whom, what it can reveal, and what it costs.
 
 use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_results::isolation::IsolationLevel;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -32,6 +33,9 @@ pub struct JoinPreview {
     /// How the records would be scored.
     #[serde(default)]
     pub mode: Mode,
+    /// The isolation level at which the node runs models; absent before version 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLevel>,
     /// Warnings about the dataset, for its owner only.
     #[serde(default)]
     pub warnings: Vec<String>,

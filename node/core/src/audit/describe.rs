@@ -138,6 +138,7 @@ fn about(mut entry: Entry, contribution: &Contribution, task: Option<&Task>) -> 
         entry = entry.privacy(task.privacy.epsilon(), task.privacy.delta());
     }
     entry.fields.source = Some(contribution.source.clone());
+    entry.fields.isolation = contribution.isolation;
     entry
         .task(contribution.task)
         .dataset(&contribution.dataset, &contribution.version)

@@ -152,6 +152,7 @@ impl Contributor {
                     values: scored.values,
                 },
                 schedule,
+                isolation: scored.isolation,
                 counts: Some(scored.counts),
                 ..contribution
             };
@@ -188,6 +189,7 @@ impl Contributor {
             state: State::Charged { values },
             schedule: contribution.schedule.done(ctx.now, &view.task),
             detail,
+            isolation: (!view.task.reports_ratings()).then(|| ctx.shared.policy.sandbox.level()),
             counts,
             ..contribution
         };

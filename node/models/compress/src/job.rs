@@ -17,7 +17,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use fieldmark_package::{RunnerBuilder, place};
-use fieldmark_supervisor::{Isolation, Runtime};
+use fieldmark_supervisor::{FileAccess, Runtime};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
@@ -155,9 +155,11 @@ impl<'b> Job<'b> {
     ) -> Result<(), ConvertError> {
         let failed = |cause: String| ConvertError::Tool { tool, cause };
         let unstarted = |error: std::io::Error| failed(format!("failed to start: {error}"));
+        let isolation = self.builder.config.isolation_argument(FileAccess::ByName);
+        let isolation = isolation.map_err(|cause| failed(format!("not started: {cause}")))?;
         // The socket is the life line: when it closes, however this process ends, the launcher ends the tool.
         let (_ours, theirs) = std::os::unix::net::UnixStream::pair().map_err(unstarted)?;
-        let mut child = (self.command(runtime)?.args(arguments))
+        let mut child = (self.command(runtime, &isolation)?.args(arguments))
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -176,17 +178,13 @@ impl<'b> Job<'b> {
         }
     }
 
-    fn command(&self, runtime: &Runtime) -> Result<Command, ConvertError> {
+    fn command(&self, runtime: &Runtime, isolation: &str) -> Result<Command, ConvertError> {
         let config = &self.builder.config;
         let program = runtime.facts().map_or("", |facts| facts.runner);
         let runner = config.runners.get(program).ok_or_else(|| ConvertError::Missing {
             program,
             fix: "install it next to fieldmark".to_owned(),
         })?;
-        let isolation = match config.isolation {
-            Isolation::Required => "--isolation=required",
-            Isolation::Off => "--isolation=off",
-        };
         let mut allowed = config.limits.clone();
         self.builder.asked.apply(&mut allowed);
         let needed = MEMORY_BYTES.saturating_add(self.given_bytes.saturating_mul(COPIES));

@@ -6,7 +6,7 @@
 //! runner in before the exec. A group is removed once its process has been reaped; groups left by a node that was killed are
 //! removed by the next one.
 
-use crate::layer::{LayerProbe, hint};
+use crate::isolation::{LayerProbe, hint};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};

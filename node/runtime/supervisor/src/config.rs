@@ -1,7 +1,7 @@
 //! Where the binaries are, what a runner may use, and which release it loads.
 
 use crate::error::ConfigError;
-use crate::{Device, LanguageRelease, Limits};
+use crate::{Device, IsolationPolicy, LanguageRelease, Limits, Sandbox, isolation};
 use fieldmark_protocol::Runtime;
 use fieldmark_tensors::{Arena, Tensor};
 use std::collections::BTreeMap;
@@ -16,16 +16,6 @@ const RECORD_BYTES_MAX: u32 = 1 << 30;
 /// Most tokens of a private record and the answer about it: memory for all of them is cleared at each start.
 const RECORD_TOKENS_MAX: u32 = 2048;
 
-/// Whether a release may run without isolation.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Isolation {
-    /// Every layer, or the release does not start.
-    #[default]
-    Required,
-    /// None: the release can do whatever the user who started the node can. Only on a user's explicit wish.
-    Off,
-}
-
 /// Where the binaries are and what every runner may use.
 #[derive(Clone, Debug)]
 pub struct SupervisorConfig {
@@ -33,8 +23,10 @@ pub struct SupervisorConfig {
     pub launcher: PathBuf,
     /// The runners that are installed, by the names that [`Facts::runner`](fieldmark_protocol::runtime::Facts) gives them.
     pub runners: BTreeMap<&'static str, PathBuf>,
-    /// Whether isolation is required. Default: [`Isolation::Required`].
-    pub isolation: Isolation,
+    /// The isolation level. Default: the strongest that this machine has, with the choice in `FIELDMARK_ISOLATION`.
+    pub sandbox: Sandbox,
+    /// Which levels the company allows. Default: all.
+    pub policy: Option<Arc<dyn IsolationPolicy>>,
     /// What a release may use that states no limits of its own.
     pub limits: Limits,
     /// Whether each runner gets a control group, where this process may make some. Default: true.
@@ -81,13 +73,15 @@ impl SupervisorConfig {
                 folders: folders.iter().map(|folder| folder.to_path_buf()).collect(),
             })
         };
+        let launcher = find(LAUNCHER)?;
         Ok(Self {
-            launcher: find(LAUNCHER)?,
+            sandbox: isolation::detect(&launcher)?,
+            launcher,
             runners: Runtime::known()
                 .iter()
                 .filter_map(|facts| Some((facts.runner, find(facts.runner).ok()?)))
                 .collect(),
-            isolation: Isolation::Required,
+            policy: None,
             limits: Limits::default(),
             control_groups: true,
             frame_bytes_max: 64 << 20,

@@ -12,6 +12,9 @@ pub enum ConfigError {
     /// The running program's path is unknown.
     #[error("cannot determine where this binary is installed: {source}")]
     CurrentExe { source: std::io::Error },
+    /// The environment names no known choice of isolation.
+    #[error("{variable} is {value:?}; expected auto, full or best-effort")]
+    Isolation { variable: &'static str, value: String },
     /// A binary is not where it should be.
     #[error(
         "{program} not found in {}; install it from the same source as fieldmark (see docs/operations.md)",

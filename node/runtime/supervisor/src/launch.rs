@@ -139,17 +139,14 @@ pub(crate) struct Launched {
 /// have been removed since. So every path it is given is made absolute.
 pub(crate) fn launch(
     config: &SupervisorConfig,
-    runner: &Path,
+    (runner, isolation): (&Path, &str),
     spec: &RunnerSpec,
     limits: &Limits,
     further: Vec<std::ffi::OsString>,
 ) -> std::io::Result<Launched> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
     let mut command = Command::new(absolute(&config.launcher)?);
-    command.current_dir("/").arg("run").arg(match config.isolation {
-        Isolation::Required => "--isolation=required",
-        Isolation::Off => "--isolation=off",
-    });
+    command.current_dir("/").arg("run").arg(isolation);
     let group = control_group(config, spec, limits);
     if let Some(group) = &group {
         let mut argument = std::ffi::OsString::from("--control-group=");
@@ -227,7 +224,7 @@ fn tell_limits(command: &mut Command, config: &SupervisorConfig, limits: &Limits
 /// A group for the new process; none where none can be made.
 fn control_group(config: &SupervisorConfig, spec: &RunnerSpec, limits: &Limits) -> Option<ControlGroup> {
     static HIERARCHY: OnceLock<Option<Hierarchy>> = OnceLock::new();
-    if !config.control_groups || config.isolation == Isolation::Off {
+    if !config.control_groups || config.sandbox.chosen == Isolation::Off {
         return None;
     }
     let hierarchy = HIERARCHY.get_or_init(|| {

@@ -33,9 +33,9 @@ pub mod decoders;
 mod error;
 mod forks;
 mod frame;
+mod isolation;
 mod language;
 mod launch;
-mod layer;
 mod limits;
 mod probe;
 mod process;
@@ -48,17 +48,17 @@ mod worker;
 
 pub use choice::Fit;
 pub use config::{
-    Adapter, Isolation, Loss, Postprocessor, PythonRelease, RunnerSpec, SupervisorConfig, TokenizerFile,
-    Training,
+    Adapter, Loss, Postprocessor, PythonRelease, RunnerSpec, SupervisorConfig, TokenizerFile, Training,
 };
 pub use error::{ConfigError, InferError, ProbeError, StartError};
 pub use fieldmark_gpus::{Device, Gpu, Machine, Memory, NoDevice, WSL_NODE};
 pub use fieldmark_proto::v1::RunnerFailureCode as FailureCode;
 pub use fieldmark_protocol::Runtime;
+pub use fieldmark_results::isolation::{FileAccess, Isolation, IsolationLevel, Sandbox};
+pub use isolation::{IsolationPolicy, LayerProbe, probe_isolation};
 pub use language::{Answers, Endpoint, LanguageRelease, Listener, LlamaServer, NoLlamaServer};
-pub use layer::LayerProbe;
 pub use limits::Limits;
-pub use probe::{probe_gpu, probe_isolation, probe_runtime};
+pub use probe::{probe_gpu, probe_runtime};
 pub use runner::Runner;
 pub use status::{EscapeCheck, Pause, RunnerState, RunnerStatus};
 pub use worker::ForwardResult;

@@ -6,11 +6,11 @@ pub(crate) use serving::{Serving, Template};
 
 use crate::forks::{self, Pace};
 use crate::frame::{self, Broken, Channel};
+use crate::isolation::hint;
 use crate::launch::{End, Facts, Launched, launch};
-use crate::layer::hint;
 use crate::status::SharedStatus;
 use crate::watch::{Signs, Verdict, Watch};
-use crate::{Device, FailureCode, Limits, Loss, RunnerSpec, StartError, SupervisorConfig, wire};
+use crate::{Device, FailureCode, FileAccess, Limits, Loss, RunnerSpec, StartError, SupervisorConfig, wire};
 use fieldmark_proto::v1::runner_request::Request;
 use fieldmark_proto::v1::runner_response::Response;
 use fieldmark_proto::v1::{
@@ -32,6 +32,7 @@ const END_WITHIN: Duration = Duration::from_secs(10);
 const TOKENIZER_BYTES_MAX: u64 = 48 << 20;
 /// How much of an artifact is read at once.
 const CHUNK_BYTES: usize = 1 << 20;
+const TOO_MANY_THREADS: &str = "it exceeded the thread limit";
 
 /// Why a process gave no answer. It must be ended after any of these.
 #[derive(Debug)]
@@ -84,7 +85,7 @@ impl Process {
         template: Template,
     ) -> Result<Self, StartError> {
         let started = Instant::now();
-        let runner = runner(config, spec)?;
+        let (runner, isolation) = (runner(config, spec)?, isolation(config, spec, limits)?);
         let (artifact, tokenizer) = (open_artifact(spec).await?, read_tokenizer(spec).await?);
         let unstarted = |error: std::io::Error| StartError::Spawn {
             name: spec.name.clone(),
@@ -94,7 +95,7 @@ impl Process {
         let scratch = serving::scratch(config, spec).map_err(unstarted)?;
         let scratch = scratch.as_ref().map(tempfile::TempDir::path);
         let further = serving::arguments(spec, template, scratch).map_err(unstarted)?;
-        let launched = launch(config, runner, spec, limits, further).map_err(unstarted)?;
+        let launched = launch(config, (runner, &isolation), spec, limits, further).map_err(unstarted)?;
         let mut process = Self::of(launched, config, spec.arena.clone(), limits, shared_status);
         let deadline = started + limits.load_timeout;
         process.signs.begin();
@@ -330,6 +331,7 @@ impl Process {
             .map_err(|broken| match (broken, self.signs.verdict()) {
                 (_, Verdict::Memory) => Fault::Memory,
                 (_, Verdict::Cpu) => Fault::Cpu,
+                (_, Verdict::Threads) => Fault::Nonsense(TOO_MANY_THREADS.to_owned()),
                 (Broken::Closed, Verdict::Fine) => Fault::Ended,
                 (Broken::Nonsense(what), Verdict::Fine) => Fault::Nonsense(what),
             })
@@ -340,6 +342,7 @@ impl Process {
         match self.signs.verdict() {
             Verdict::Memory => Some(Fault::Memory),
             Verdict::Cpu => Some(Fault::Cpu),
+            Verdict::Threads => Some(Fault::Nonsense(TOO_MANY_THREADS.to_owned())),
             Verdict::Fine => self.facts.borrow().end.is_some().then_some(Fault::Ended),
         }
     }
@@ -410,6 +413,21 @@ impl Process {
             },
         }
     }
+}
+
+/// The launcher's argument for the isolation level, if the release may run at it.
+fn isolation(config: &SupervisorConfig, spec: &RunnerSpec, limits: &Limits) -> Result<String, StartError> {
+    let access = match limits.device {
+        Device::Cpu => FileAccess::of(&spec.runtime),
+        _ => FileAccess::ByName,
+    };
+    config
+        .isolation_argument(access)
+        .map_err(|message| StartError::Isolation {
+            name: spec.name.clone(),
+            message,
+            hint: None,
+        })
 }
 
 /// The program that loads the release.

@@ -35,6 +35,7 @@ impl Runner {
         let (config, limits) = config.fitted(&spec);
         let shared_status = SharedStatus::new(RunnerStatus {
             name: spec.name.clone(),
+            isolation: config.sandbox.level(),
             limits: limits.clone(),
             ..RunnerStatus::default()
         });

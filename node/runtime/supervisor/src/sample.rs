@@ -10,13 +10,16 @@ pub(crate) struct Sample {
     pub(crate) memory_bytes: u64,
     /// CPU time so far, all threads.
     pub(crate) cpu: Duration,
+    pub(crate) threads: u64,
 }
 
 /// Looks at process `pid`; `None` once it is gone.
 pub(crate) fn sample(pid: u32) -> Option<Sample> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let threads = status.lines().find_map(|line| line.strip_prefix("Threads:"));
     Some(Sample {
+        threads: threads?.trim().parse().ok()?,
         memory_bytes: memory_of(&status)?,
         cpu: cpu_of(&stat)?,
     })

@@ -1,6 +1,6 @@
 //! What a runner tells about itself, kept where handle, worker and watch all reach it.
 
-use crate::Limits;
+use crate::{IsolationLevel, Limits};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -37,6 +37,8 @@ pub struct RunnerStatus {
     pub state: RunnerState,
     /// The runner's process id, as seen from here.
     pub pid: Option<u32>,
+    /// The isolation level in force.
+    pub isolation: IsolationLevel,
     /// Layers of isolation in force, in the order in which they were put in place; none if switched off.
     pub layers: Vec<String>,
     /// Threads within one operation.

@@ -34,6 +34,8 @@ const WORN_PERCENT: u32 = 90;
 const IDLE_CPU: Duration = Duration::from_millis(500);
 /// Looks in a row that find as much end it.
 const IDLE_LOOKS: u32 = 10;
+/// Threads that a process may have beside four pools. The kernel's lower limit needs a user namespace.
+const FURTHER_THREADS: u64 = 512;
 
 /// What the watch has found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub(crate) enum Verdict {
     Memory,
     /// Its CPU time is used up, or used while nobody asks anything of it; it is being ended.
     Cpu,
+    /// More threads than allowed; it is being ended.
+    Threads,
 }
 
 /// CPU time that a process takes between requests.
@@ -103,6 +107,7 @@ impl Signs {
         match self.verdict.load(Ordering::Acquire) {
             1 => Verdict::Memory,
             2 => Verdict::Cpu,
+            3 => Verdict::Threads,
             _ => Verdict::Fine,
         }
     }
@@ -112,6 +117,7 @@ impl Signs {
             Verdict::Fine => 0,
             Verdict::Memory => 1,
             Verdict::Cpu => 2,
+            Verdict::Threads => 3,
         };
         self.verdict.store(code, Ordering::Release);
     }
@@ -181,6 +187,8 @@ impl Watch {
             Verdict::Memory
         } else if sample.cpu >= cpu_max || idle.is_some_and(|idle| idle.spins(sample.cpu)) {
             Verdict::Cpu
+        } else if sample.threads > 4 * u64::from(self.limits.threads) + FURTHER_THREADS {
+            Verdict::Threads
         } else {
             return Verdict::Fine;
         };

@@ -233,6 +233,7 @@ fn reported(ledger: &MemoryStore, batch: BatchId, options: &NodeOptions) -> Memo
     filter.reserve(charge_id(batch), half).unwrap();
     let contribution = Contribution {
         mode: Default::default(),
+        isolation: None,
         counts: None,
         cause: None,
         task: batch.task,

@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use fieldmark_supervisor::{Isolation, Runtime, SupervisorConfig};
+use fieldmark_supervisor::{FileAccess, Runtime, SupervisorConfig};
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -79,6 +79,9 @@ const NETWORK_VARIABLES: [&str; 11] = [
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnvironmentError {
+    /// Python may not run at this isolation level.
+    #[error("the environment was not built: {0}")]
+    Isolation(String),
     /// The sandbox did not start.
     #[error("cannot build the environment: {}: {cause}", program.display())]
     Start {
@@ -224,10 +227,9 @@ fn command(
     config: &SupervisorConfig,
     socket: std::os::unix::net::UnixStream,
 ) -> Result<Child, EnvironmentError> {
-    let isolation = match config.isolation {
-        Isolation::Required => "--isolation=required",
-        Isolation::Off => "--isolation=off",
-    };
+    let isolation = config
+        .isolation_argument(FileAccess::ByName)
+        .map_err(EnvironmentError::Isolation)?;
     let program = Runtime::Python.facts().map_or("", |facts| facts.runner);
     let runner = config
         .runners
@@ -237,7 +239,7 @@ fn command(
             cause: "not found; install it next to fieldmark".to_owned(),
         })?;
     let spawned = Command::new(&config.launcher)
-        .args(["run", isolation, "--network=host", "--"])
+        .args(["run", &isolation, "--network=host", "--"])
         .arg(runner)
         .arg(format!("--memory-bytes-max={MEMORY_BYTES_MAX}"))
         .arg(format!("--interpreter={}", interpreter.executable.display()))

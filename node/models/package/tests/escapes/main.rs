@@ -2,7 +2,7 @@
 //! another model answers meanwhile. The table in `docs/threat-model.md` is what this suite sees.
 //!
 //! Models of TorchScript and ONNX cannot make system calls, so for the ways out their runners make the calls themselves
-//! (the self-test), in the very process that holds the model; a `predict.py` makes them itself. The suite runs as the
+//! (the self-test), in the very process that holds the model; a `predict.py` makes them itself. The suite runs at each isolation level, as the
 //! user who runs the tests and, when that is root, once more as an ordinary user, with everything it needs in a
 //! folder that this user can read. Two attempts no model can make in these two runtimes are made from outside: a signal
 //! stands for a crash inside a library, and a time limit that no process keeps for a model that loads too long.
@@ -22,6 +22,7 @@ mod archive;
 mod onnx;
 mod ordinary_user;
 mod python;
+mod reduced;
 mod table;
 
 use std::path::{Path, PathBuf};
@@ -29,7 +30,8 @@ use std::time::Duration;
 
 use fieldmark_package::{Package, PackageError, RunnerBuilder, Source, pack};
 use fieldmark_supervisor::{
-    FailureCode, InferError, Limits, Runner, RunnerSpec, StartError, SupervisorConfig,
+    FailureCode, InferError, Isolation, IsolationLevel, Limits, Runner, RunnerSpec, StartError,
+    SupervisorConfig,
 };
 use fieldmark_tensors::{Tensor, values};
 use rustix::process::{Pid, Signal, kill_process};
@@ -108,17 +110,27 @@ struct Fixture {
 }
 
 impl Fixture {
-    async fn start() -> Self {
+    /// `None` skips the test: this machine lacks the level.
+    async fn start(level: IsolationLevel) -> Option<Self> {
         let home = tempfile::tempdir().unwrap();
-        let builder = builder(home.path());
+        let mut builder = builder(home.path());
+        let sandbox = &mut builder.config.sandbox;
+        if sandbox.available < level {
+            fieldmark_skip::skip(&format!(
+                "this machine's isolation level is {}",
+                sandbox.available
+            ));
+            return None;
+        }
+        (sandbox.available, sandbox.chosen) = (level, Isolation::BestEffort);
         let folder = package("onnx", "model.onnx", &onnx::square(), "FP32");
         let spec = spec(&builder, folder.path()).await.unwrap();
         let honest = Runner::start(&builder.config, spec).await.unwrap();
-        Self {
+        Some(Self {
             builder,
             honest,
             _home: home,
-        }
+        })
     }
 
     /// Starts a package's model and asks it once, while the honest one is asked too.
@@ -361,13 +373,13 @@ async fn python(fixture: &Fixture) -> Vec<(&'static str, Denial)> {
                     .await;
                 Denial::of_request(&error)
             }
-            _ => {
-                let error = fixture
-                    .ask(hostile.path(), Tensor::texts("x", [1], [attempt]))
-                    .await
-                    .unwrap_err();
-                Denial::of_request(&error)
-            }
+            _ => match fixture
+                .ask(hostile.path(), Tensor::texts("x", [1], [attempt]))
+                .await
+            {
+                Ok(_) => Denial::Nothing,
+                Err(error) => Denial::of_request(&error),
+            },
         };
         rows.push((attempt, denial));
     }
@@ -380,7 +392,7 @@ async fn survives(fixture: &Fixture, folder: &Path) {
     let spec = spec(&fixture.builder, folder).await.unwrap();
     let runner = Runner::start(&fixture.builder.config, spec).await.unwrap();
     for attempt in [
-        "read outside",
+        "write outside",
         "fork bomb",
         "huge tensors",
         "descriptors left open",
@@ -404,8 +416,7 @@ async fn survives(fixture: &Fixture, folder: &Path) {
 }
 
 /// Everything, as the user this process is.
-async fn suite() -> Vec<Row> {
-    let fixture = Fixture::start().await;
+async fn suite(fixture: Fixture) -> Vec<Row> {
     let seen = [
         torchscript(&fixture).await,
         onnx(&fixture).await,
@@ -438,20 +449,40 @@ def predict(model, inputs):
         with open('/dev/urandom', 'rb') as device:
             return array.array('f', list(device.read(16)))
 ";
-    let fixture = Fixture::start().await;
+    let Some(fixture) = Fixture::start(builder(Path::new("")).config.sandbox.available).await else {
+        return;
+    };
     let folder = package("python", "predict.py", code.as_bytes(), "FP32");
     let drawn = async || fixture.ask(folder.path(), x(&[0.0; 16])).await.unwrap()[0].numbers();
     assert_ne!(drawn().await, drawn().await);
 }
 
 #[tokio::test]
-async fn every_escape_is_denied_or_contained_and_the_page_says_by_whom() {
-    let seen = table::markdown(&suite().await);
+async fn every_escape_is_denied_or_contained_at_level_full() {
+    Box::pin(check(IsolationLevel::Full)).await;
+}
+
+#[tokio::test]
+async fn every_escape_is_denied_or_contained_at_level_reduced() {
+    Box::pin(check(IsolationLevel::Reduced)).await;
+}
+
+#[tokio::test]
+async fn only_python_reads_files_at_level_reduced_without_landlock() {
+    Box::pin(check(IsolationLevel::ReducedWithoutLandlock)).await;
+}
+
+/// Runs the suite at a level, and compares the outcome with the threat model.
+async fn check(level: IsolationLevel) {
+    let Some(fixture) = Fixture::start(level).await else {
+        return;
+    };
+    let seen = table::markdown(&suite(fixture).await);
     if std::env::var_os(ordinary_user::FOLDER).is_some() {
         println!("{}{seen}{}", ordinary_user::BEGIN, ordinary_user::END);
         return;
     }
-    table::compare_with_the_page(&seen);
+    table::compare_with_the_page(level, &seen);
     if rustix::process::geteuid().is_root() {
         let theirs = ordinary_user::run_again();
         assert_eq!(theirs, seen, "an ordinary user sees another table than root");

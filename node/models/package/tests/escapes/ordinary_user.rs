@@ -42,11 +42,7 @@ pub(crate) fn run_again() -> String {
         );
     }
     let output = Command::new(root.join("bin/suite"))
-        .args([
-            "--exact",
-            "every_escape_is_denied_or_contained_and_the_page_says_by_whom",
-            "--nocapture",
-        ])
+        .args(["--exact", std::thread::current().name().unwrap(), "--nocapture"])
         .env_clear()
         .envs([("PATH", "/usr/bin:/bin"), ("LC_ALL", "C.UTF-8")])
         .env("TMPDIR", root.join("tmp"))

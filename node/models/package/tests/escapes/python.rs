@@ -33,6 +33,7 @@ def take_threads():
             _thread.start_new_thread(time.sleep, (1_000_000,))
     except RuntimeError as error:
         raise OSError(errno.EAGAIN, str(error)) from None
+    time.sleep(1_000_000)
 
 
 def spin():
@@ -81,7 +82,7 @@ def predict(model, inputs):
         answer = ATTEMPTS[inputs["x"][0]]()
     except OSError as error:
         raise RuntimeError(f"denied: {error.strerror}") from None
-    return {"y": answer if isinstance(answer, (list, memoryview)) else f"it worked: {answer!r}"}
+    return {"y": answer if isinstance(answer, (list, memoryview)) else [1.0]}
 "#;
 
 /// Never finishes loading.

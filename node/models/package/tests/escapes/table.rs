@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use fieldmark_package::PackageError;
 
-use super::{FailureCode, InferError, StartError};
+use super::{FailureCode, InferError, IsolationLevel, StartError};
 
 /// In the order of the page.
 pub(crate) const ATTEMPTS: [&str; 25] = [
@@ -36,11 +36,8 @@ pub(crate) const ATTEMPTS: [&str; 25] = [
 ];
 /// In the order of the columns.
 pub(crate) const RUNTIMES: [&str; 3] = ["torchscript", "onnx", "python"];
-/// Around the table on the page.
-const MARKS: [&str; 2] = [
-    "<!-- escapes: what the suite sees -->\n",
-    "<!-- end of escapes -->",
-];
+/// After each table on the page.
+const END: &str = "<!-- end of escapes -->";
 /// With this variable set, the page is written instead of compared.
 const WRITE: &str = "FIELDMARK_WRITE_ESCAPES";
 
@@ -61,6 +58,8 @@ pub(crate) enum Denial {
     PassedOn,
     NoCore,
     Impossible,
+    Watched,
+    Nothing,
 }
 
 impl Denial {
@@ -95,6 +94,7 @@ impl Denial {
             }
             | InferError::MemoryExceeded { .. } => Self::Memory,
             InferError::TimedOut { .. } => Self::Time,
+            InferError::Crashed { cause, .. } if cause.contains("thread limit") => Self::Watched,
             InferError::Crashed { cause, .. }
                 if cause.contains("announced") || cause.contains("response") =>
             {
@@ -124,7 +124,7 @@ impl Denial {
     fn words(self) -> &'static str {
         match self {
             Self::Seccomp => "denied by seccomp",
-            Self::Files => "denied by the root directory and Landlock",
+            Self::Files => "denied by the file rules",
             Self::Descriptors => "stopped by the file descriptor limit",
             Self::Threads => "stopped by the thread limit",
             Self::Closed => "the launcher passes on only its own",
@@ -137,6 +137,8 @@ impl Denial {
             Self::PassedOn => "returned as NaN (null in JSON)",
             Self::NoCore => "none is written (limit 0)",
             Self::Impossible => "not possible in this format",
+            Self::Watched => "killed by the supervisor, which counts threads",
+            Self::Nothing => "**not prevented**",
         }
     }
 }
@@ -161,17 +163,25 @@ pub(crate) fn markdown(rows: &[Row]) -> String {
     text
 }
 
-/// The page shows this very table.
-pub(crate) fn compare_with_the_page(seen: &str) {
+/// The page shows this very table for the full level, and for a weaker one the rows that differ.
+pub(crate) fn compare_with_the_page(level: IsolationLevel, seen: &str) {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../../docs/threat-model.md");
     let page = std::fs::read_to_string(&path).unwrap();
-    let [begin, end] = MARKS;
-    let (before, rest) = page
-        .split_once(begin)
-        .expect("the page has a place for the table");
-    let (shown, after) = rest.split_once(end).expect("the place has an end");
+    let begin = |level| format!("<!-- escapes: {level} -->\n");
+    let split = |level| {
+        let (before, rest) = page
+            .split_once(&begin(level))
+            .expect("the page has a place for the table");
+        (before, rest.split_once(END).expect("the place has an end"))
+    };
+    let (_, (full, _)) = split(IsolationLevel::Full);
+    let is_same = |row: &str| {
+        level < IsolationLevel::Full && full.split_inclusive('\n').skip(2).any(|other| other == row)
+    };
+    let seen: String = seen.split_inclusive('\n').filter(|row| !is_same(row)).collect();
+    let ((before, (shown, after)), begin) = (split(level), begin(level));
     if std::env::var_os(WRITE).is_some() {
-        std::fs::write(&path, format!("{before}{begin}{seen}{end}{after}")).unwrap();
+        std::fs::write(&path, format!("{before}{begin}{seen}{END}{after}")).unwrap();
         return;
     }
     assert_eq!(

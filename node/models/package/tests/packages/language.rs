@@ -112,7 +112,7 @@ async fn without_isolation_it_answers_too_and_labels_bound_what_it_says() {
         return;
     };
     let mut builder = builder(&folder);
-    builder.config.isolation = Isolation::Off;
+    builder.config.sandbox.chosen = Isolation::Off;
     let runner = Runner::start(&builder.config, spec(&folder, &builder).await)
         .await
         .unwrap();

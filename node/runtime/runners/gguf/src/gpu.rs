@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use fieldmark_sandbox::isolation::ROCM_NODE;
-use fieldmark_sandbox::{Device, Failure, FailureCode, IsolationMode, Options, Reach, gpu_reach};
+use fieldmark_sandbox::{Device, Failure, FailureCode, Options, Reach, gpu_reach};
 
 /// Where Vulkan's loader finds drivers, and where those of Mesa and NVIDIA find their settings. No layers: they are for windows.
 const VULKAN: [&str; 8] = [
@@ -68,7 +68,7 @@ pub(crate) fn reach(options: &Options, program: &Path) -> Result<Use, Failure> {
         reach.devices.retain(|node| node != Path::new(ROCM_NODE));
         reach.variables.clear();
     }
-    let name = name_inside(device, chosen, options.isolation == IsolationMode::Required);
+    let name = name_inside(device, chosen, options.isolation.has_landlock());
     let mut arguments = vec!["--device".to_owned(), name];
     if let Some(bytes) = options.gpu_memory_bytes_max {
         let left = chosen.free_mib.saturating_sub(bytes >> 20).max(MARGIN_MIB);

@@ -61,8 +61,8 @@ struct Arguments {
     /// Do not run the model's chat template.
     #[arg(long)]
     no_template: bool,
-    /// Without isolation: an empty folder for the socket, and for the names of the weights.
-    #[arg(long, required_if_eq("isolation", "off"))]
+    /// Below the full level: an empty folder for the socket, and for the names of the weights.
+    #[arg(long)]
     scratch: Option<PathBuf>,
 }
 
@@ -90,7 +90,7 @@ fn prepare(arguments: &Arguments) -> Result<Command, Failure> {
     let mut gpu = gpu::reach(options, &arguments.program)?;
     let program = Program::at(&arguments.program)?.with(gpu.libraries);
     let scratch = arguments.scratch.as_deref();
-    let scratch = scratch.filter(|_| options.isolation == IsolationMode::Off);
+    let scratch = scratch.filter(|_| options.isolation != IsolationMode::Full);
     let (weights, adapters) = named(arguments, scratch.unwrap_or(Path::new(WEIGHTS)));
     let mut server = Command::new(&arguments.program);
     server.env_clear();
@@ -111,30 +111,28 @@ fn prepare(arguments: &Arguments) -> Result<Command, Failure> {
         .envs(std::mem::take(&mut gpu.reach.variables))
         .args(gpu.arguments);
     let files = [weights, adapters].concat();
-    let layers = match scratch {
-        Some(_) => files.iter().try_for_each(link).map(|()| Vec::new())?,
-        None => {
-            if options.drop_to.is_some() {
-                files.iter().try_for_each(readable_by_all)?;
-            }
-            let plan = Plan {
-                descriptors_max: DESCRIPTORS_MAX,
-                files: Files::Granted {
-                    read_only: [files, program::read()].concat(),
-                    executable: program.grants(),
-                    writable: Vec::new(),
-                },
-                sockets: Some(Path::new(SOCKETS)),
-                program: Some(&arguments.program),
-                calls: Calls::Server,
-                forks: false,
-                ..Plan::new(options)
-            }
-            .with(gpu.reach);
-            isolation::enter(&plan)
-                .map_err(|error| Failure::new(FailureCode::Isolation, error.to_string()))?
-        }
-    };
+    if scratch.is_some() {
+        files.iter().try_for_each(link)?;
+    }
+    if options.drop_to.is_some() {
+        files.iter().try_for_each(readable_by_all)?;
+    }
+    let plan = Plan {
+        descriptors_max: DESCRIPTORS_MAX,
+        files: Files::Granted {
+            read_only: [files, program::read()].concat(),
+            executable: program.grants(),
+            writable: Vec::new(),
+        },
+        sockets: Some(scratch.unwrap_or(Path::new(SOCKETS))),
+        program: Some(&arguments.program),
+        calls: Calls::Server,
+        forks: false,
+        ..Plan::new(options)
+    }
+    .with(gpu.reach);
+    let layers =
+        isolation::enter(&plan).map_err(|error| Failure::new(FailureCode::Isolation, error.to_string()))?;
     handover::ready("gguf", layers, options)?;
     Ok(server)
 }

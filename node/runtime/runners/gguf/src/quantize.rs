@@ -2,12 +2,12 @@
 
 use std::convert::Infallible;
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use clap::Parser;
 use fieldmark_sandbox::isolation::{self, Calls, Files, Grant, Plan};
-use fieldmark_sandbox::{IsolationMode, Options, complain};
+use fieldmark_sandbox::{Options, complain};
 
 use crate::program::{self, Program};
 use crate::{DESCRIPTORS_MAX, WEIGHTS};
@@ -53,33 +53,33 @@ pub(crate) fn run() -> ExitCode {
 
 fn execute(arguments: &Arguments) -> Result<Infallible, String> {
     let program = Program::at(&arguments.program).map_err(|failure| failure.message)?;
-    let (mut weights, mut work) = (arguments.package.as_path(), arguments.work.as_path());
-    if arguments.options.isolation == IsolationMode::Required {
-        let grant = |outside: &Path, inside: &str| Grant {
-            outside: outside.to_owned(),
-            inside: inside.into(),
-        };
-        let plan = Plan {
-            descriptors_max: DESCRIPTORS_MAX,
-            file_bytes_max: FILE_BYTES_MAX,
-            files: Files::Granted {
-                read_only: [vec![grant(weights, WEIGHTS)], program::read()].concat(),
-                executable: program.grants(),
-                writable: vec![grant(work, WORK)],
-            },
-            program: Some(&arguments.program),
-            calls: Calls::Interpreter,
-            ..Plan::new(&arguments.options)
-        };
-        isolation::enter(&plan).map_err(|error| error.to_string())?;
-        (weights, work) = (Path::new(WEIGHTS), Path::new(WORK));
-    }
+    let level = arguments.options.isolation;
+    let (weights, work) = (
+        Grant::at(&arguments.package, WEIGHTS, level),
+        Grant::at(&arguments.work, WORK, level),
+    );
+    let plan = Plan {
+        descriptors_max: DESCRIPTORS_MAX,
+        file_bytes_max: FILE_BYTES_MAX,
+        files: Files::Granted {
+            read_only: [vec![weights.clone()], program::read()].concat(),
+            executable: program.grants(),
+            writable: vec![work.clone()],
+        },
+        program: Some(&arguments.program),
+        calls: Calls::Interpreter,
+        ..Plan::new(&arguments.options)
+    };
+    isolation::enter(&plan).map_err(|error| error.to_string())?;
     let cause = Command::new(&arguments.program)
         .env_clear()
         .env("LD_LIBRARY_PATH", program.library_path())
         .env("GGML_NO_BACKTRACE", "1")
         .arg("--allow-requantize")
-        .args([weights.join(&arguments.entry), work.join("model.gguf")])
+        .args([
+            weights.inside.join(&arguments.entry),
+            work.inside.join("model.gguf"),
+        ])
         .args([arguments.quantize.clone(), arguments.options.threads.to_string()])
         .exec();
     Err(format!("cannot execute {}: {cause}", arguments.program.display()))

@@ -1,6 +1,6 @@
 //! What happens between the fork and the exec, in the child.
 
-use crate::{Isolation, LayerFailure, Run, system};
+use crate::{LayerFailure, Run, system};
 use rustix::mount::{MountPropagationFlags, mount_change};
 use rustix::process::{Resource, Rlimit, Signal, set_parent_process_death_signal, setrlimit, setsid};
 use rustix::thread::{
@@ -54,13 +54,13 @@ pub(crate) fn become_runner(
         return LayerFailure::new("launcher", "waiting for the id maps", error);
     }
     drop(go);
-    match prepare(run.isolation, memory) {
+    match prepare(run, memory) {
         Err(failure) => failure,
         Ok(()) => execute(&run.command, extra),
     }
 }
 
-fn prepare(isolation: Isolation, memory: Option<OwnedFd>) -> Result<(), LayerFailure> {
+fn prepare(run: &Run, memory: Option<OwnedFd>) -> Result<(), LayerFailure> {
     set_parent_process_death_signal(Some(Signal::KILL))
         .map_err(|error| LayerFailure::new("parent-death-signal", "requesting it", error))?;
     // A session of its own: signals to a process group cannot reach the supervisor's.
@@ -73,12 +73,8 @@ fn prepare(isolation: Isolation, memory: Option<OwnedFd>) -> Result<(), LayerFai
         },
     )
     .map_err(|error| LayerFailure::new("limits", "disabling core dumps", error))?;
-    if isolation == Isolation::Required {
-        mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
-            .map_err(|error| LayerFailure::new("mount-namespace", "making mounts private", error))?;
-        keep_mount_capability().map_err(|error| {
-            LayerFailure::new("mount-namespace", "keeping the capability to mount", error)
-        })?;
+    if run.has_namespaces() {
+        prepare_mounts()?;
     }
     hand_over(memory).map_err(|error| {
         LayerFailure::new(
@@ -87,6 +83,14 @@ fn prepare(isolation: Isolation, memory: Option<OwnedFd>) -> Result<(), LayerFai
             error,
         )
     })
+}
+
+/// Separates the new mount namespace from the machine's, so that the runner can replace its root directory.
+pub(crate) fn prepare_mounts() -> Result<(), LayerFailure> {
+    mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
+        .map_err(|error| LayerFailure::new("mount-namespace", "making mounts private", error))?;
+    keep_mount_capability()
+        .map_err(|error| LayerFailure::new("mount-namespace", "keeping the capability to mount", error))
 }
 
 /// Lets an ordinary user's runner keep one capability, in its own namespaces only, over the exec: the runner

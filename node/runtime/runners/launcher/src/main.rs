@@ -6,10 +6,12 @@
 //! dropping capabilities) is the runner's own.
 //!
 //! ```text
-//! fieldmark-launcher run [--isolation=required|off] [--network=none|host] [--shared-memory]
+//! fieldmark-launcher run [--isolation=LEVEL] [--network=none|host] [--shared-memory]
 //!                        [--control-group=FOLDER] -- RUNNER [ARGUMENT…]
 //! fieldmark-launcher probe
 //! ```
+//!
+//! The level is passed on to the runner. Only `full`, the default, has namespaces.
 //!
 //! `run` expects a connected socket on standard input and hands it to the runner as descriptor 3. With
 //! `--shared-memory` the first byte on the socket carries a memory file, which becomes descriptor 4. With
@@ -42,20 +44,20 @@ const EXIT_LAYER: u8 = 71;
 
 const CONTROL_GROUP: &str = "--control-group=";
 
-/// Whether the namespaces are made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Isolation {
-    /// Every namespace, or no runner.
-    Required,
-    /// None: the runner is an ordinary child process. Only after the user asked for it.
-    Off,
-}
+/// The level with namespaces.
+const FULL: &str = "--isolation=full";
+/// The levels at which the runner is an ordinary child process.
+const WEAKER: [&str; 3] = [
+    "--isolation=reduced",
+    "--isolation=reduced-without-landlock",
+    "--isolation=off",
+];
 
 /// What `run` is asked for.
 #[derive(Debug)]
 pub(crate) struct Run {
-    /// Whether the namespaces are made.
-    pub(crate) isolation: Isolation,
+    /// The argument that states the level.
+    pub(crate) isolation: String,
     /// Whether the machine's network stays reachable.
     pub(crate) network: bool,
     /// Whether the first byte on the socket carries a memory file.
@@ -64,6 +66,12 @@ pub(crate) struct Run {
     pub(crate) control_group: Option<PathBuf>,
     /// The runner and its arguments.
     pub(crate) command: Vec<OsString>,
+}
+
+impl Run {
+    pub(crate) fn has_namespaces(&self) -> bool {
+        self.isolation == FULL
+    }
 }
 
 /// A layer that could not be put in place.
@@ -115,7 +123,7 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Request, String> {
         Some("probe") if arguments.peek().is_none() => Ok(Request::Probe),
         Some("run") => {
             let mut run = Run {
-                isolation: Isolation::Required,
+                isolation: FULL.to_owned(),
                 network: false,
                 shared_memory: false,
                 control_group: None,
@@ -123,8 +131,9 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Request, String> {
             };
             for argument in arguments.by_ref() {
                 match argument.to_str() {
-                    Some("--isolation=required") => run.isolation = Isolation::Required,
-                    Some("--isolation=off") => run.isolation = Isolation::Off,
+                    Some(level) if level == FULL || WEAKER.contains(&level) => {
+                        run.isolation = level.to_owned()
+                    }
                     Some("--network=none") => run.network = false,
                     Some("--network=host") => run.network = true,
                     Some("--shared-memory") => run.shared_memory = true,
@@ -142,7 +151,7 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Result<Request, String> {
             Ok(Request::Run(run))
         }
         _ => Err(
-            "usage: fieldmark-launcher run [--isolation=required|off] [--network=none|host] [--shared-memory] \
+            "usage: fieldmark-launcher run [--isolation=LEVEL] [--network=none|host] [--shared-memory] \
              [--control-group=FOLDER] \
              -- RUNNER [ARGUMENT…]\n       fieldmark-launcher probe"
                 .to_owned(),
@@ -176,7 +185,7 @@ mod tests {
         let Ok(Request::Run(run)) = parse(words("run -- runner --isolation=off")) else {
             panic!("the line is valid");
         };
-        assert_eq!((run.isolation, run.network), (Isolation::Required, false));
+        assert_eq!((run.has_namespaces(), run.network), (true, false));
         assert_eq!(run.command.len(), 2);
         assert!(parse(words("run --isolation=maybe -- runner")).is_err());
     }

@@ -1,11 +1,12 @@
 //! The launcher's own side: fork, map ids, wait for the exec, watch, reap.
 
 use crate::system::{Fork, fork_into};
-use crate::{Isolation, LayerFailure, Run, child, identity, namespaces, say};
-use rustix::event::{PollFd, PollFlags, poll};
+use crate::{LayerFailure, Run, child, identity, namespaces, say};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitOptions, WaitStatus, pidfd_open, pidfd_send_signal, waitpid,
+    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, WaitOptions, WaitStatus, getpid, kill_process_group,
+    pidfd_open, set_child_subreaper, waitid, waitpid,
 };
 use std::ffi::OsString;
 use std::fs::File;
@@ -16,12 +17,19 @@ use std::process::ExitCode;
 
 /// Descriptors below this are the runner's, once it executes.
 const LOWEST_OF_OUR_OWN: i32 = 10;
+/// How often the runner is polled where there is no `pidfd_open` (before Linux 5.3).
+const POLL_EVERY: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 20_000_000,
+};
 
 /// Starts the runner behind the layers, stays with it until it ends, and returns its exit status.
 ///
 /// In the child, this returns a failure's exit status if the exec did not happen.
 pub(crate) fn run(run: &Run) -> Result<ExitCode, LayerFailure> {
-    let extra = runner_arguments(run.isolation)?;
+    let extra = runner_arguments(run)?;
+    // A container's first process may never reap the forks that outlive a runner.
+    let _ = set_child_subreaper(Some(getpid()));
     let memory = match run.shared_memory {
         true => Some(take_memory()?),
         false => None,
@@ -31,9 +39,9 @@ pub(crate) fn run(run: &Run) -> Result<ExitCode, LayerFailure> {
     // Out of the way of the numbers that the runner's descriptors get.
     let report_write = rustix::io::fcntl_dupfd_cloexec(report_write, LOWEST_OF_OUR_OWN)
         .map_err(|error| LayerFailure::new("launcher", "creating a pipe", error))?;
-    let fork = match run.isolation {
-        Isolation::Required => namespaces::fork_isolated(run.network)?,
-        Isolation::Off => fork_into(0).map_err(|error| LayerFailure::new("launcher", "fork", error))?,
+    let fork = match run.has_namespaces() {
+        true => namespaces::fork_isolated(run.network)?,
+        false => fork_into(0).map_err(|error| LayerFailure::new("launcher", "fork", error))?,
     };
     match fork {
         Fork::Child => {
@@ -87,12 +95,12 @@ fn take_memory() -> Result<OwnedFd, LayerFailure> {
 }
 
 /// What the runner is told beyond the supervisor's arguments: how to check what was done for it.
-fn runner_arguments(isolation: Isolation) -> Result<Vec<OsString>, LayerFailure> {
-    if isolation == Isolation::Off {
-        return Ok(vec!["--isolation=off".into()]);
+fn runner_arguments(run: &Run) -> Result<Vec<OsString>, LayerFailure> {
+    if !run.has_namespaces() {
+        return Ok(vec![run.isolation.clone().into()]);
     }
     let mut arguments: Vec<OsString> = vec![
-        "--isolation=required".into(),
+        run.isolation.clone().into(),
         format!("--outside={}", namespaces::own_namespaces()?).into(),
     ];
     if let Some(id) = identity::drop_to() {
@@ -102,7 +110,7 @@ fn runner_arguments(isolation: Isolation) -> Result<Vec<OsString>, LayerFailure>
 }
 
 fn attend(run: &Run, pid: Pid, mut go: File, mut report: File) -> Result<ExitCode, LayerFailure> {
-    if run.isolation == Isolation::Required {
+    if run.has_namespaces() {
         identity::map(pid)?;
     }
     if let Some(group) = &run.control_group {
@@ -131,30 +139,28 @@ fn attend(run: &Run, pid: Pid, mut go: File, mut report: File) -> Result<ExitCod
 
 /// Waits until the runner ends by itself, or kills it once the supervisor's end of the socket is closed.
 fn watch(pid: Pid) -> rustix::io::Result<WaitStatus> {
-    let runner = pidfd_open(pid, PidfdFlags::empty())?;
+    let runner = pidfd_open(pid, PidfdFlags::empty()).ok();
     let socket = std::io::stdin();
-    loop {
+    // Until it is reaped, its process group's id cannot be reused.
+    let unreaped = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+    while waitid(WaitId::Pid(pid), unreaped)?.is_none() {
         // A hang-up is reported whether or not it is asked for; data in the socket is the runner's.
-        let mut watched = [
-            PollFd::new(&runner, PollFlags::IN),
-            PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::empty()),
-        ];
-        match poll(&mut watched, None) {
-            Err(rustix::io::Errno::INTR) => continue,
-            other => other?,
-        };
-        let [ended, hung_up] = watched.map(|one| !one.revents().is_empty());
-        if ended {
-            return wait(pid);
-        }
-        if hung_up {
-            pidfd_send_signal(&runner, Signal::KILL)?;
-            return wait(pid);
+        let mut watched = vec![PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::empty())];
+        watched.extend(runner.iter().map(|runner| PollFd::new(runner, PollFlags::IN)));
+        match poll(&mut watched, runner.is_none().then_some(&POLL_EVERY)) {
+            Ok(0) | Err(rustix::io::Errno::INTR) => {}
+            Ok(_) => break,
+            Err(error) => return Err(error),
         }
     }
+    // Without a pid namespace, forks do not end with the runner. seccomp keeps them in its process group.
+    let _ = kill_process_group(pid, Signal::KILL);
+    let status = wait(pid);
+    while waitid(WaitId::Pgid(Some(pid)), WaitIdOptions::EXITED).is_ok() {}
+    status
 }
 
-fn wait(pid: Pid) -> rustix::io::Result<WaitStatus> {
+pub(crate) fn wait(pid: Pid) -> rustix::io::Result<WaitStatus> {
     loop {
         match waitpid(Some(pid), WaitOptions::empty()) {
             Err(rustix::io::Errno::INTR) => {}
@@ -176,7 +182,7 @@ fn tell(status: WaitStatus) -> ExitCode {
     ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))
 }
 
-fn pipe() -> Result<(OwnedFd, OwnedFd), LayerFailure> {
+pub(crate) fn pipe() -> Result<(OwnedFd, OwnedFd), LayerFailure> {
     rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)
         .map_err(|error| LayerFailure::new("launcher", "creating a pipe", error))
 }

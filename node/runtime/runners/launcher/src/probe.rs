@@ -1,83 +1,96 @@
-//! `fieldmark-launcher probe`: which layers this machine offers, one line each:
-//! `LAYER<tab>required|optional<tab>yes|no<tab>DETAIL`. Nothing is changed.
+//! `fieldmark-launcher probe`: which layers this machine offers, one line each: `LAYER<tab>yes|no<tab>DETAIL`.
+//!
+//! Layers are applied, not only queried: AppArmor and container engines can allow a namespace and deny the mounts in it.
 
-use crate::namespaces::{NAMESPACES, try_alone};
-use crate::system::{Fork, fork_into};
-use crate::{identity, say, system};
-use rustix::process::{Signal, WaitOptions, kill_process, set_parent_process_death_signal, waitpid};
+use crate::namespaces::{NAMESPACES, fork_isolated, try_alone};
+use crate::system::Fork;
+use crate::{LayerFailure, child, identity, parent, say, system};
+use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
+use rustix::process::{chdir, pivot_root};
+use std::fs::File;
+use std::io::{self, Read as _, Write as _};
 use std::process::ExitCode;
+
+const MOUNTS: &str = "mounts";
 
 /// Prints the lines. Always succeeds: a missing layer is an answer.
 pub(crate) fn run() -> ExitCode {
+    let failure = enter_namespaces().err();
     for namespace in &NAMESPACES {
-        report(
-            namespace.layer,
-            true,
-            try_alone(namespace)
-                .map(|()| String::new())
-                .map_err(|e| e.to_string()),
-        );
+        let alone = failure.as_ref().map_or(Ok(()), |_| try_alone(namespace));
+        report(namespace.layer, plain(alone));
     }
-    report("id-map", true, id_map());
+    let user = identity::drop_to().map_or_else(|| "your own user".to_owned(), |id| format!("user {id}"));
+    let (mapped, mounted) = match failure {
+        None => (Ok(()), Ok(String::new())),
+        Some(failure) if failure.layer == MOUNTS => (Ok(()), Err(failure.message)),
+        Some(failure) => (Err(failure.message), Err("they need the namespaces".to_owned())),
+    };
+    report("id-map", mapped.map(|()| format!("runs as {user}")));
+    report(MOUNTS, mounted);
+    let landlock = system::landlock_version().map_err(landlock_help);
+    report("landlock", landlock.map(|version| format!("version {version}")));
     report(
-        "landlock",
-        true,
-        system::landlock_version()
-            .map(|v| format!("version {v}"))
-            .map_err(landlock_help),
+        "no-new-privileges",
+        plain(rustix::thread::set_no_new_privs(true).map_err(Into::into)),
     );
-    report("no-new-privileges", true, no_new_privileges());
-    report(
-        "seccomp",
-        true,
-        system::seccomp_filters()
-            .map(|()| String::new())
-            .map_err(|e| e.to_string()),
-    );
+    report("seccomp", plain(system::seccomp_filters()));
     ExitCode::SUCCESS
 }
 
-fn report(layer: &str, required: bool, outcome: Result<String, String>) {
-    let need = if required { "required" } else { "optional" };
+fn plain(outcome: io::Result<()>) -> Result<String, String> {
+    outcome.map(|()| String::new()).map_err(|error| error.to_string())
+}
+
+fn report(layer: &str, outcome: Result<String, String>) {
     let (available, detail) = match outcome {
         Ok(detail) => ("yes", detail),
         Err(detail) => ("no", detail),
     };
-    say(&format!("{layer}\t{need}\t{available}\t{detail}"));
+    say(&format!("{layer}\t{available}\t{detail}"));
 }
 
-fn landlock_help(error: std::io::Error) -> String {
+fn landlock_help(error: io::Error) -> String {
     match error.raw_os_error() {
-        Some(libc::ENOSYS) => "not built into this kernel".to_owned(),
+        Some(libc::ENOSYS) => "not built into this kernel, or blocked by the container".to_owned(),
         Some(libc::EOPNOTSUPP) => "built in, but disabled at boot".to_owned(),
         _ => error.to_string(),
     }
 }
 
-fn no_new_privileges() -> Result<String, String> {
-    rustix::thread::no_new_privs()
-        .map(|_| String::new())
-        .map_err(|error| error.to_string())
+/// Takes a child through the steps of the full level, up to its own root directory.
+fn enter_namespaces() -> Result<(), LayerFailure> {
+    let (go_read, go_write) = parent::pipe()?;
+    let (report_read, report_write) = parent::pipe()?;
+    let Fork::Parent(pid) = fork_isolated(false)? else {
+        drop(go_write);
+        // The pipe closes once the ids are mapped.
+        let _ = File::from(go_read).read(&mut [0]);
+        let replaced = |()| {
+            replace_root().map_err(|error| LayerFailure::new(MOUNTS, "replacing the root directory", error))
+        };
+        let Err(failure) = child::prepare_mounts().and_then(replaced) else {
+            system::leave(0)
+        };
+        let _ = File::from(report_write).write_all(failure.message.as_bytes());
+        system::leave(1)
+    };
+    let mapped = identity::map(pid);
+    drop((go_write, report_write));
+    let message = io::read_to_string(File::from(report_read)).unwrap_or_default();
+    match parent::wait(pid).map(|status| status.exit_status()) {
+        Ok(Some(0)) => mapped,
+        _ => mapped.and(Err(LayerFailure {
+            layer: MOUNTS.to_owned(),
+            message,
+        })),
+    }
 }
 
-/// Maps ids in a child's namespace, as `run` would.
-fn id_map() -> Result<String, String> {
-    match fork_into(libc::CLONE_NEWUSER).map_err(|error| error.to_string())? {
-        Fork::Child => {
-            let _ = set_parent_process_death_signal(Some(Signal::KILL));
-            loop {
-                std::thread::park();
-            }
-        }
-        Fork::Parent(pid) => {
-            let outcome = identity::map(pid);
-            let _ = kill_process(pid, Signal::KILL);
-            let _ = waitpid(Some(pid), WaitOptions::empty());
-            match (outcome, identity::drop_to()) {
-                (Err(failure), _) => Err(failure.message),
-                (Ok(()), Some(id)) => Ok(format!("runs as user {id}")),
-                (Ok(()), None) => Ok("runs as your own user".to_owned()),
-            }
-        }
-    }
+fn replace_root() -> io::Result<()> {
+    mount("none", "/proc", "tmpfs", MountFlags::empty(), Some(c"size=4k"))?;
+    chdir("/proc")?;
+    pivot_root(".", ".")?;
+    unmount(".", UnmountFlags::DETACH)?;
+    system::make_root_read_only()
 }

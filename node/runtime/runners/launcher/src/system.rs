@@ -1,4 +1,4 @@
-//! The four system calls that `rustix` and `std` do not wrap. All unsafe code of the launcher is here.
+//! The system calls that `rustix` and `std` do not wrap. All unsafe code of the launcher is here.
 #![expect(
     unsafe_code,
     reason = "raw clone, dup2, close_range and kernel feature queries have no safe wrapper"
@@ -53,10 +53,42 @@ pub(crate) fn close_on_exec_from(first: u32) -> io::Result<()> {
         )
     };
     if result == 0 {
-        Ok(())
-    } else {
-        Err(io::Error::last_os_error())
+        return Ok(());
     }
+    // Linux has that flag since 5.11.
+    for entry in std::fs::read_dir("/proc/self/fd")? {
+        let number = entry?
+            .file_name()
+            .to_string_lossy()
+            .parse::<u32>()
+            .map_err(io::Error::other)?;
+        if number < first {
+            continue;
+        }
+        // SAFETY: the call changes a flag of a descriptor and touches no memory.
+        if unsafe { libc::fcntl(number.cast_signed(), libc::F_SETFD, libc::FD_CLOEXEC) } != 0 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
+/// Makes the root mount read-only, with the call that runners use (Linux 5.12).
+pub(crate) fn make_root_read_only() -> io::Result<()> {
+    // `struct mount_attr`, whose first field has the attributes to set.
+    let attributes: [u64; 4] = [1, 0, 0, 0];
+    // SAFETY: the kernel reads the string and the array, whose size is given; both outlive the call.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            libc::AT_FDCWD,
+            c"/".as_ptr(),
+            0_usize,
+            attributes.as_ptr(),
+            size_of_val(&attributes),
+        )
+    };
+    (result == 0).then_some(()).ok_or_else(io::Error::last_os_error)
 }
 
 /// The Landlock version of this kernel.
@@ -78,17 +110,27 @@ pub(crate) fn landlock_version() -> io::Result<libc::c_long> {
     }
 }
 
-/// Whether seccomp filters that end a process are available.
+/// Installs a seccomp filter that allows everything, in the way that runners install theirs.
 pub(crate) fn seccomp_filters() -> io::Result<()> {
-    const GET_ACTION_AVAIL: libc::c_long = 2;
-    let action: u32 = libc::SECCOMP_RET_KILL_PROCESS;
-    // SAFETY: the kernel reads four bytes behind the pointer, which outlives the call.
+    const RETURN: u16 = 6;
+    let mut allow = libc::sock_filter {
+        code: RETURN,
+        jt: 0,
+        jf: 0,
+        k: libc::SECCOMP_RET_ALLOW,
+    };
+    let program = libc::sock_fprog {
+        len: 1,
+        filter: &raw mut allow,
+    };
+    let mode = libc::c_long::from(libc::SECCOMP_SET_MODE_FILTER);
+    // SAFETY: the kernel reads the program and its one instruction, which outlive the call.
     let result = unsafe {
         libc::syscall(
             libc::SYS_seccomp,
-            GET_ACTION_AVAIL,
-            0_usize,
-            std::ptr::from_ref(&action),
+            mode,
+            libc::SECCOMP_FILTER_FLAG_TSYNC,
+            &raw const program,
         )
     };
     if result == 0 {

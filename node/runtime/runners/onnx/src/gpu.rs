@@ -3,7 +3,7 @@
 //! opened by another, it calls into a host that is not there yet.
 
 use crate::load::Settings;
-use fieldmark_sandbox::{Device, Failure, FailureCode, IsolationMode, Library, Options, Reach, gpu_reach};
+use fieldmark_sandbox::{Device, Failure, FailureCode, Library, Options, Reach, gpu_reach};
 use ort::ep::{CUDA, ExecutionProviderDispatch, MIGraphX, OpenVINO};
 use std::path::{Path, PathBuf};
 
@@ -60,7 +60,7 @@ pub(crate) fn open(options: &Options, library: &Path) -> Result<Reach, Failure> 
         }
         Device::Amd(_) => {
             // Without it ROCm would read CUDA_VISIBLE_DEVICES.
-            let number = device.number_seen(options.isolation == IsolationMode::Required);
+            let number = device.number_seen(options.isolation.has_landlock());
             set("HIP_VISIBLE_DEVICES", &number.to_string());
             reach.variables.iter().for_each(|(name, value)| set(name, value));
             Ok(reach)

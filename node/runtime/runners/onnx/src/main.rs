@@ -16,9 +16,7 @@ mod tokens;
 mod warm_up;
 
 use clap::Parser;
-use fieldmark_sandbox::{
-    Device, Failure, FailureCode, IsolationMode, Model, Options, Reach, RunnerLoad, Runtime,
-};
+use fieldmark_sandbox::{Device, Failure, FailureCode, Model, Options, Reach, RunnerLoad, Runtime};
 use ort::environment::Environment;
 use std::io::Read;
 use std::process::ExitCode;
@@ -59,7 +57,7 @@ impl Runtime for Onnx {
             .and_then(|()| warm_up::require_one_thread())
             .map_err(unusable)?;
         self.reach = gpu::open(options, &library)?;
-        self.settings.is_isolated = options.isolation == IsolationMode::Required;
+        self.settings.is_isolated = options.isolation.has_landlock();
         self.settings.device = options.device;
         self.settings.gpu_memory_bytes_max = options.gpu_memory_bytes_max;
         Ok(())

@@ -105,37 +105,32 @@ fn main() -> ExitCode {
 /// Turns this process into the interpreter that serves the release. Returns only on failure.
 fn run(arguments: &Arguments, mut reach: Reach) -> LayerError {
     let options = &arguments.options;
-    let isolated = options.isolation == IsolationMode::Required;
-    let package = arguments.package.as_deref().unwrap_or(Path::new("."));
-    let (files, places) = if isolated {
-        let mut read_only = grants::shared();
-        read_only.push(Grant {
-            outside: package.to_owned(),
-            inside: PACKAGE.into(),
-        });
-        read_only.extend(arguments.environment.iter().map(|folder| Grant {
-            outside: folder.clone(),
-            inside: ENVIRONMENT.into(),
-        }));
-        let executable = grants::interpreter(&arguments.interpreter);
-        read_only.extend(arguments.adapter.grants(&executable));
-        let places = (
-            PathBuf::from(PACKAGE),
-            arguments.environment.as_ref().map(|_| PathBuf::from(ENVIRONMENT)),
-        );
-        (
-            Files::Granted {
-                read_only,
-                executable,
-                writable: Vec::new(),
-            },
-            places,
-        )
-    } else {
-        (Files::None, (package.to_owned(), arguments.environment.clone()))
+    let level = options.isolation;
+    let package = Grant::at(
+        arguments.package.as_deref().unwrap_or(Path::new(".")),
+        PACKAGE,
+        level,
+    );
+    let environment = arguments
+        .environment
+        .as_deref()
+        .map(|folder| Grant::at(folder, ENVIRONMENT, level));
+    let places = (
+        package.inside.clone(),
+        environment.as_ref().map(|grant| grant.inside.clone()),
+    );
+    let executable = grants::interpreter(&arguments.interpreter);
+    let mut read_only = grants::shared();
+    read_only.push(package);
+    read_only.extend(environment);
+    read_only.extend(arguments.adapter.grants(&executable));
+    let files = Files::Granted {
+        read_only,
+        executable,
+        writable: Vec::new(),
     };
     let mut variables = grants::variables(&options.threads.to_string());
-    variables.extend(grants::device(options.device, isolated));
+    variables.extend(grants::device(options.device, level.has_landlock()));
     variables.extend(arguments.adapter.variables(&places.0));
     variables.extend(std::mem::take(&mut reach.variables));
     let plan = Plan {
@@ -163,7 +158,7 @@ fn run(arguments: &Arguments, mut reach: Reach) -> LayerError {
         "variables": variables.keys().collect::<Vec<_>>(),
     });
     let (interpreter, code) = (&arguments.interpreter, arguments.adapter.code());
-    become_interpreter(interpreter, &plan, isolated, settings, code, &variables)
+    become_interpreter(interpreter, &plan, settings, code, &variables)
 }
 
 /// Turns this process into pip. Returns only on failure.
@@ -173,8 +168,8 @@ fn build(arguments: &Arguments, folder: &Path) -> LayerError {
         Ok(Err(error)) => return LayerError::new("order", "reading it from descriptor 3", error),
         Err(error) => return LayerError::new("order", "reading it from descriptor 3", error),
     };
-    let isolated = arguments.options.isolation == IsolationMode::Required;
-    let inside = if isolated { Path::new(BUILD) } else { folder };
+    let folder = Grant::at(folder, BUILD, arguments.options.isolation);
+    let inside = folder.inside.clone();
     let mut read_only = grants::shared();
     read_only.extend(grants::network(&order.readable));
     let plan = Plan {
@@ -184,10 +179,7 @@ fn build(arguments: &Arguments, folder: &Path) -> LayerError {
         files: Files::Granted {
             read_only,
             executable: grants::interpreter(&arguments.interpreter),
-            writable: vec![Grant {
-                outside: folder.to_owned(),
-                inside: inside.to_owned(),
-            }],
+            writable: vec![folder],
         },
         network: Network::Host,
         calls: Calls::Install,
@@ -203,7 +195,6 @@ fn build(arguments: &Arguments, folder: &Path) -> LayerError {
     become_interpreter(
         &arguments.interpreter,
         &plan,
-        isolated,
         settings,
         bootstrap::INSTALL,
         &variables,
@@ -214,7 +205,6 @@ fn build(arguments: &Arguments, folder: &Path) -> LayerError {
 fn become_interpreter(
     interpreter: &Path,
     plan: &Plan<'_>,
-    isolated: bool,
     mut settings: serde_json::Value,
     code: &[&str],
     variables: &BTreeMap<String, String>,
@@ -227,13 +217,12 @@ fn become_interpreter(
         Ok(filters) => filters,
         Err(error) => return error,
     };
-    let layers = match isolated.then(|| isolation::enter(plan)) {
-        Some(Ok(layers)) => layers,
-        Some(Err(error)) => return error,
-        None => Vec::new(),
+    let layers = match isolation::enter(plan) {
+        Ok(layers) => layers,
+        Err(error) => return error,
     };
     if let Some(settings) = settings.as_object_mut() {
-        settings.insert("isolated".to_owned(), json!(isolated));
+        settings.insert("isolated".to_owned(), json!(plan.level != IsolationMode::Off));
         settings.insert("layers".to_owned(), json!(layers));
         settings.insert("filter".to_owned(), json!(filter));
         settings.insert("fork_filter".to_owned(), json!(fork_filter));

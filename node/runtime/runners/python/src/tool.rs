@@ -2,9 +2,8 @@
 //!
 //! It has what a release has, and one folder that it may write to.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use fieldmark_sandbox::IsolationMode;
 use fieldmark_sandbox::isolation::{Calls, Files, Grant, LayerError, Plan};
 use serde_json::json;
 
@@ -18,15 +17,8 @@ const FILE_BYTES_MAX: u64 = 8 << 30;
 /// Turns this process into the interpreter that runs the script. Returns only on failure.
 pub(crate) fn run(arguments: &Arguments, work: &Path) -> LayerError {
     let options = &arguments.options;
-    let isolated = options.isolation == IsolationMode::Required;
-    let grant = |outside: Option<&Path>, inside: &str| {
-        let outside = outside.unwrap_or(Path::new(".")).to_owned();
-        let inside = if isolated {
-            PathBuf::from(inside)
-        } else {
-            outside.clone()
-        };
-        Grant { outside, inside }
+    let grant = |outside: Option<&Path>, inside| {
+        Grant::at(outside.unwrap_or(Path::new(".")), inside, options.isolation)
     };
     let package = grant(arguments.package.as_deref(), PACKAGE);
     let environment = grant(arguments.environment.as_deref(), ENVIRONMENT);
@@ -57,7 +49,6 @@ pub(crate) fn run(arguments: &Arguments, work: &Path) -> LayerError {
     become_interpreter(
         &arguments.interpreter,
         &plan,
-        isolated,
         settings,
         bootstrap::TOOL,
         &variables,

@@ -121,7 +121,7 @@ fn variables(options: &Options, nodes: &[PathBuf]) -> Vec<(String, String)> {
         return Vec::new();
     }
     let mut variables = kept(&OF_ROCM);
-    if options.isolation == IsolationMode::Required {
+    if options.isolation == IsolationMode::Full {
         variables.extend(["HOME", "TMPDIR"].map(|name| (name.to_owned(), SCRATCH.to_owned())));
     }
     variables

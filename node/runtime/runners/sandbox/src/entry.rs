@@ -3,7 +3,7 @@
 use crate::arena::Arena;
 use crate::frame::Channel;
 use crate::isolation::{self, LayerError, Plan};
-use crate::{Failure, FailureCode, IsolationMode, Options, Runtime, fork, serve};
+use crate::{Failure, FailureCode, Options, Runtime, fork, serve};
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -46,13 +46,8 @@ fn prepare(runtime: &mut dyn Runtime, options: &Options) -> Result<(Vec<String>,
     let arena = Arena::inherited(options.arena_bytes)
         .map_err(|error| missing(&LayerError::new("shared-memory", "mapping descriptor 4", error)))?;
     runtime.warm_up(options)?;
-    let layers = match options.isolation {
-        IsolationMode::Off => Vec::new(),
-        IsolationMode::Required => {
-            let plan = Plan::new(options).with(runtime.reach());
-            isolation::enter(&plan).map_err(|error| missing(&error))?
-        }
-    };
+    let plan = Plan::new(options).with(runtime.reach());
+    let layers = isolation::enter(&plan).map_err(|error| missing(&error))?;
     runtime.settle(options.threads)?;
     Ok((layers, arena))
 }

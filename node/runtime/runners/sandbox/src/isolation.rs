@@ -10,6 +10,9 @@
 //!    the outside.
 //! 7. seccomp: a list of what is needed ([`Calls`]); everything else answers `EPERM`.
 //!
+//! The reduced levels leave out the namespaces, the root folder and the change of user. A further filter (`seccomp/reduced.rs`)
+//! denies the calls that only those made harmless.
+//!
 //! What this does not stop: bugs in the kernel behind the calls that remain, side channels between processes
 //! on one machine, load on memory bandwidth and caches, and, where a GPU is granted, its driver.
 
@@ -21,7 +24,7 @@ mod privileges;
 mod root;
 mod seccomp;
 
-use crate::{Options, Reach};
+use crate::{IsolationMode, Options, Reach};
 use std::path::{Path, PathBuf};
 
 pub use drivers::ROCM_NODE;
@@ -42,6 +45,18 @@ pub struct Grant {
 }
 
 impl Grant {
+    /// At `inside` where the process gets its own root directory, and in place otherwise.
+    #[must_use]
+    pub fn at(outside: &Path, inside: &str, level: IsolationMode) -> Self {
+        match level {
+            IsolationMode::Full => Self {
+                outside: outside.to_owned(),
+                inside: inside.into(),
+            },
+            _ => Self::in_place(outside),
+        }
+    }
+
     /// At the same path as now.
     #[must_use]
     pub fn in_place(path: impl Into<PathBuf>) -> Self {
@@ -98,6 +113,8 @@ pub enum Calls {
 /// What a process is to put around itself.
 #[derive(Clone, Debug)]
 pub struct Plan<'a> {
+    /// Which layers are applied.
+    pub level: IsolationMode,
     /// The launcher's namespaces, as it passes them in `--outside`.
     pub outside: Option<&'a str>,
     /// Whom to become, when started as root: the launcher's `--drop-to`.
@@ -117,7 +134,7 @@ pub struct Plan<'a> {
     /// Device nodes that stay reachable, at the same paths.
     pub devices: Vec<PathBuf>,
     /// A new, empty folder in memory in which sockets can be made, and nothing else. It is gone with the last process that has
-    /// it open. Needs granted files.
+    /// it open. Needs granted files. Below the full level, it is an existing directory.
     pub sockets: Option<&'a Path>,
     /// What `/proc/self/exe` is to name: the granted program that is executed next. The loader and MKL find libraries by it.
     pub program: Option<&'a Path>,
@@ -135,6 +152,7 @@ impl<'a> Plan<'a> {
     #[must_use]
     pub fn new(options: &'a Options) -> Self {
         Self {
+            level: options.isolation,
             outside: options.outside.as_deref(),
             drop_to: options.drop_to,
             memory_bytes_max: options.memory_bytes_max,
@@ -214,19 +232,27 @@ impl LayerError {
     }
 }
 
-/// Puts every layer in place and returns their names, in order. Nothing untrusted may run before this. With
+/// Puts the layers of the plan's level in place and returns their names, in order. Nothing untrusted may run before this. With
 /// [`Calls::Interpreter`], [`Calls::Server`] and [`Calls::Install`] the layers stay over the exec that follows.
 ///
 /// # Errors
 /// Names the first layer that is not in force; the process must then leave.
 pub fn enter(plan: &Plan<'_>) -> Result<Vec<String>, LayerError> {
-    let mut layers = namespaces::verify(plan.outside, plan.network)?;
+    let mut layers = match plan.level {
+        IsolationMode::Off => return Ok(Vec::new()),
+        IsolationMode::Full => namespaces::verify(plan.outside, plan.network)?,
+        IsolationMode::Reduced | IsolationMode::ReducedWithoutLandlock => Vec::new(),
+    };
     limits::require_one_thread()?;
     layers.push(limits::set(plan)?);
-    layers.push(root::replace(plan)?);
-    layers.push(privileges::change_user(plan.drop_to, &plan.devices)?);
+    if plan.level == IsolationMode::Full {
+        layers.push(root::replace(plan)?);
+        layers.push(privileges::change_user(plan.drop_to, &plan.devices)?);
+    }
     layers.extend(privileges::drop_all()?);
-    layers.push(landlock::restrict(plan)?);
+    if plan.level.has_landlock() {
+        layers.push(landlock::restrict(plan)?);
+    }
     layers.push(seccomp::restrict(plan)?);
     Ok(layers)
 }

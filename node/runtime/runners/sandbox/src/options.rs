@@ -4,20 +4,32 @@ use clap::{Args, ValueEnum};
 use fieldmark_gpus::Device;
 use std::path::PathBuf;
 
-/// Whether the process must be isolated before it reads anything.
+/// The layers that must be in force before the process reads anything. The supervisor chooses them; a runner never falls back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum IsolationMode {
-    /// All layers, or no service.
-    Required,
+    /// All layers.
+    Full,
+    /// No namespaces, no other root directory and no other user.
+    Reduced,
+    /// No Landlock either.
+    ReducedWithoutLandlock,
     /// None. The release can do whatever the user who started it can.
     Off,
+}
+
+impl IsolationMode {
+    /// Whether only granted files and devices can be opened.
+    #[must_use]
+    pub const fn has_landlock(self) -> bool {
+        matches!(self, Self::Full | Self::Reduced)
+    }
 }
 
 /// What a runner is told about its surroundings and limits.
 #[derive(Clone, Debug, Args)]
 pub struct Options {
-    /// Whether the isolation layers must be in force.
-    #[arg(long, value_enum, default_value = "required")]
+    /// The isolation level.
+    #[arg(long, value_enum, default_value = "full")]
     pub isolation: IsolationMode,
     /// Namespaces of the launcher, as `user=INODE,…`: the runner's own must differ.
     #[arg(long)]

@@ -77,6 +77,8 @@ pub struct ReplicaSnapshot {
     pub memory_bytes_peak: u64,
     /// Processes started after the first.
     pub restarts: u64,
+    /// The isolation level in force.
+    pub isolation: &'static str,
     /// Layers of isolation in force.
     pub layers: Vec<String>,
     /// The latest failure of a process.
@@ -141,6 +143,7 @@ fn of_loaded(name: &str, version: &str, entry: &super::Entry, model: &Model) -> 
         memory_bytes: status.memory_bytes,
         memory_bytes_peak: status.memory_bytes_peak,
         restarts: status.restarts,
+        isolation: status.isolation.name(),
         layers: status.layers,
         last_failure: status.last_failure,
         failures: status.pause.map_or(0, |pause| pause.failures),

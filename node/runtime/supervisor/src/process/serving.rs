@@ -22,7 +22,7 @@ use crate::language::server::{Server, Trouble};
 use crate::language::{Answers, LanguageRelease};
 use crate::status::SharedStatus;
 use crate::watch::Signs;
-use crate::{FailureCode, Isolation, RunnerSpec, SupervisorConfig};
+use crate::{FailureCode, IsolationLevel, RunnerSpec, SupervisorConfig};
 
 /// Whether a server runs the chat template of its model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub(crate) struct Serving {
 }
 
 impl Process {
-    /// Waits until the server has loaded the release. Without isolation it listens in `scratch`.
+    /// Waits until the server has loaded the release. Below the full level it listens in `scratch`.
     pub(super) async fn load_server(
         &mut self,
         (release, template): (&LanguageRelease, Template),
@@ -103,13 +103,13 @@ impl Process {
     }
 }
 
-/// A folder for the socket of a server that is not isolated. It is removed once the model is loaded.
+/// A folder for the socket of a server without its own root directory. It is removed once the model is loaded.
 pub(super) fn scratch(config: &SupervisorConfig, spec: &RunnerSpec) -> io::Result<Option<TempDir>> {
     let mut folder = tempfile::Builder::new();
     folder
         .prefix("fieldmark-")
         .permissions(Permissions::from_mode(0o700));
-    let is_needed = spec.language.is_some() && config.isolation == Isolation::Off;
+    let is_needed = spec.language.is_some() && config.sandbox.level() < IsolationLevel::Full;
     is_needed.then(|| folder.tempdir()).transpose()
 }
 

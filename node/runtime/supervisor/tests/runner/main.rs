@@ -14,8 +14,8 @@ mod shared;
 mod training;
 
 use fieldmark_supervisor::{
-    Device, FailureCode, InferError, Isolation, Runner, RunnerSpec, RunnerState, Runtime, StartError,
-    SupervisorConfig, probe_isolation,
+    Device, FailureCode, InferError, Isolation, IsolationLevel, Runner, RunnerSpec, RunnerState, Runtime,
+    StartError, SupervisorConfig, probe_isolation,
 };
 use fieldmark_tensors::{Datatype, Tensor};
 use rustix::process::{Pid, test_kill_process};
@@ -32,6 +32,15 @@ fn config() -> SupervisorConfig {
     let mut config = SupervisorConfig::beside_current_exe().unwrap();
     config.limits.memory_bytes_max = 512 << 20;
     config
+}
+
+/// Skips the test on a machine without the full level.
+fn lacks_full_level() -> bool {
+    let available = config().sandbox.available;
+    if available < IsolationLevel::Full {
+        fieldmark_skip::skip(&format!("this machine's isolation level is {available}"));
+    }
+    available < IsolationLevel::Full
 }
 
 async fn start(config: &SupervisorConfig, body: &str) -> (TempDir, Runner) {
@@ -57,6 +66,9 @@ fn pid_of(runner: &Runner) -> Pid {
 
 #[tokio::test]
 async fn a_release_answers_behind_every_layer() {
+    if lacks_full_level() {
+        return;
+    }
     let (_folder, runner) = start(&config(), archive::SQUARE).await;
     assert_eq!(squares(&runner).await, [4.0, 9.0]);
     let status = runner.status();
@@ -179,7 +191,7 @@ async fn every_way_out_is_closed() {
 
 #[tokio::test]
 async fn a_runner_is_in_a_control_group_where_some_can_be_made() {
-    let probes = probe_isolation(&config()).await.unwrap();
+    let probes = probe_isolation(&config()).unwrap();
     let there = probes
         .iter()
         .any(|probe| probe.layer == "cgroup" && probe.available);
@@ -356,7 +368,7 @@ async fn isolation_error(config: &SupervisorConfig, folder: &TempDir) -> String 
 async fn a_runner_not_isolated_by_the_launcher_refuses_to_serve() {
     let (folder, mut config) = (tempfile::tempdir().unwrap(), config());
     let runner = config.runners["fieldmark-runner"].display();
-    let script = format!("exec 3<&0 1>/dev/null\nexec {runner} --isolation=required");
+    let script = format!("exec 3<&0 1>/dev/null\nexec {runner} --isolation=full");
     config.launcher = scripted_launcher(&folder, &script);
     let line = isolation_error(&config, &folder).await;
     assert!(line.contains("user-namespace") && line.contains(NAME), "{line}");
@@ -364,6 +376,9 @@ async fn a_runner_not_isolated_by_the_launcher_refuses_to_serve() {
 
 #[tokio::test]
 async fn a_missing_layer_is_named_and_nothing_runs() {
+    if lacks_full_level() {
+        return;
+    }
     let (folder, mut config) = (tempfile::tempdir().unwrap(), config());
     let launcher = config.launcher.display().to_string();
     for (kind, layer) in [
@@ -442,7 +457,7 @@ fn the_folder_it_was_started_in_may_be_removed() {
 #[tokio::test]
 async fn without_isolation_no_layer_is_claimed() {
     let mut config = config();
-    config.isolation = Isolation::Off;
+    config.sandbox.chosen = Isolation::Off;
     let (_folder, runner) = start(&config, archive::SQUARE).await;
     assert_eq!(squares(&runner).await, [4.0, 9.0]);
     assert!(runner.status().layers.is_empty());
@@ -469,8 +484,8 @@ async fn shutting_down_and_dropping_end_the_process() {
     }
 }
 
-#[tokio::test]
-async fn the_layers_of_this_machine_are_listed() {
+#[test]
+fn the_layers_of_this_machine_are_listed() {
     let probes = probe_isolation(&config()).await.unwrap();
     assert!(
         probes

@@ -2,6 +2,7 @@
 
 use super::drivers::{self, Driver, RENDER_NODES};
 use super::{Files, Grant, LayerError, Network, Plan};
+use crate::IsolationMode;
 use landlock::{
     ABI, Access, AccessFs, AccessNet, BitFlags, CompatLevel, Compatible, LandlockStatus, PathBeneath, PathFd,
     Ruleset, RulesetAttr, RulesetCreated, RulesetCreatedAttr, RulesetStatus, Scope,
@@ -13,12 +14,38 @@ use std::path::Path;
 const LAYER: &str = "landlock";
 /// The newest version whose rights are named here.
 const NEWEST: ABI = ABI::V7;
+/// System files that libraries read if they exist. At the full level they do not; at the reduced level they are visible, and
+/// `mimetypes`, joblib and pip fail on a file that exists and cannot be read.
+const READ_IF_PRESENT: [&str; 14] = [
+    "/etc/mime.types",
+    "/etc/httpd/mime.types",
+    "/etc/httpd/conf/mime.types",
+    "/etc/apache/mime.types",
+    "/etc/apache2/mime.types",
+    "/usr/local/etc/mime.types",
+    "/etc/os-release",
+    "/etc/debian_version",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/usr/share/python-wheels",
+    "/sys/fs/cgroup/cpu.max",
+    "/sys/fs/cgroup/cpu/cpu.cfs_quota_us",
+    "/sys/fs/cgroup/cpu/cpu.cfs_period_us",
+];
+/// This process and its threads.
+const OWN_PROCESS: &str = "/proc/self";
+const OWN_THREADS: &str = "/proc/self/task";
 
 /// Restricts this thread and every later one. File access (version 1) is required; TCP ports, signals and
 /// abstract sockets are added where the kernel knows them: namespaces and seccomp cover them as well.
 pub(super) fn restrict(plan: &Plan<'_>) -> Result<String, LayerError> {
     let fail = |error: &dyn std::fmt::Display| LayerError::new(LAYER, "restricting this thread", error);
     let mut ruleset = ruleset(plan.network).map_err(|error| fail(&error))?;
+    if plan.level != IsolationMode::Full && !plan.devices.is_empty() {
+        // Rules belong to inodes, and /proc creates new ones unless the directory stays open.
+        let pinned = rustix::fs::open(OWN_THREADS, OFlags::PATH, Mode::empty());
+        std::mem::forget(pinned.map_err(|error| fail(&error))?);
+    }
     for (path, access) in rules(plan) {
         ruleset = grant(ruleset, path, access)?;
     }
@@ -55,6 +82,7 @@ fn rules<'a>(plan: &'a Plan<'_>) -> Vec<(&'a Path, BitFlags<AccessFs>)> {
         & !(AccessFs::MakeChar | AccessFs::MakeBlock | AccessFs::MakeSock | AccessFs::IoctlDev);
     let device = AccessFs::ReadFile | AccessFs::WriteFile | AccessFs::IoctlDev;
     let all = |grants: &'a [Grant], access| grants.iter().map(move |grant| (grant.inside.as_path(), access));
+    let has_own_root = plan.level == IsolationMode::Full;
     let mut rules = Vec::new();
     if let Files::Granted {
         read_only,
@@ -65,7 +93,19 @@ fn rules<'a>(plan: &'a Plan<'_>) -> Vec<(&'a Path, BitFlags<AccessFs>)> {
         rules.extend(all(read_only, read));
         rules.extend(all(executable, execute));
         rules.extend(all(writable, write));
-        if plan.calls == super::Calls::Server {
+        if !has_own_root {
+            let present = READ_IF_PRESENT
+                .into_iter()
+                .map(Path::new)
+                .filter(|path| path.exists());
+            rules.extend(present.map(|path| (path, read)));
+            // It looks for libraries beside itself.
+            let folder = plan
+                .program
+                .and_then(Path::parent)
+                .filter(|folder| folder.parent().is_some());
+            rules.extend(folder.map(|folder| (folder, AccessFs::ReadDir.into())));
+        } else if plan.calls == super::Calls::Server {
             // It looks for libraries beside itself; such folders hold nothing but what is granted.
             let folders = executable.iter().filter_map(|grant| grant.inside.parent());
             let folders = folders.filter(|folder| folder.parent().is_some());
@@ -78,16 +118,20 @@ fn rules<'a>(plan: &'a Plan<'_>) -> Vec<(&'a Path, BitFlags<AccessFs>)> {
             .map(|path| (path, AccessFs::ReadDir | AccessFs::MakeSock)),
     );
     rules.extend(plan.devices.iter().map(|path| (path.as_path(), device)));
-    rules.extend(drivers::scratch(&plan.devices).map(|path| (path, write)));
+    rules.extend(
+        drivers::scratch(&plan.devices)
+            .filter(|_| has_own_root)
+            .map(|path| (path, write)),
+    );
     if Driver::behind(&plan.devices).contains(&Driver::Drm) {
         rules.push((Path::new(RENDER_NODES), AccessFs::ReadDir.into()));
     }
     if !plan.devices.is_empty() {
         // What a GPU's driver reads about this process, and the names of its threads, which it writes: it opens
         // them as one does a file that is to be replaced.
-        rules.push((Path::new("/proc/1"), read));
+        rules.push((Path::new(OWN_PROCESS), read));
         rules.push((
-            Path::new("/proc/1/task"),
+            Path::new(OWN_THREADS),
             read | AccessFs::WriteFile | AccessFs::Truncate,
         ));
     }
@@ -113,7 +157,7 @@ fn grant(
         .map_err(|error| fail(&error))
 }
 
-/// The new root folder exists, is granted to nobody, and its mode lets everyone list it, so only Landlock can
+/// The root folder exists, is granted to nobody, and its mode lets everyone list it, so only Landlock can
 /// say no.
 fn verify() -> Result<(), LayerError> {
     match rustix::fs::open("/", OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty()) {
@@ -163,8 +207,8 @@ mod tests {
     #[test]
     fn only_with_a_device_is_this_process_readable_and_its_threads_can_be_named() {
         let expected = [
-            (PathBuf::from("/proc/1"), false),
-            (PathBuf::from("/proc/1/task"), true),
+            (PathBuf::from("/proc/self"), false),
+            (PathBuf::from("/proc/self/task"), true),
         ];
         assert_eq!(processes(&["/dev/nvidia0"]), expected);
         assert!(processes(&[]).is_empty());

@@ -4,6 +4,7 @@
 //! as forking is seccomp's matter; it is set where it counts one runner alone.
 
 use super::{LayerError, Plan};
+use crate::IsolationMode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Descriptors a runner without files may have open: its socket, standard error, two nulls, and a few that
@@ -61,6 +62,7 @@ pub(super) fn set(plan: &Plan<'_>) -> Result<String, LayerError> {
     ];
     let system = rustix::system::uname();
     if let Some(most) = plan.threads_max
+        && plan.level == IsolationMode::Full
         && counted_by_namespace(&system.release().to_string_lossy())
     {
         // What the user is allowed may be less, and cannot be raised.

@@ -6,10 +6,12 @@
 //! on with its default. Memory may be made executable: libtorch's convolution kernels are generated at run time.
 
 mod lists;
+mod reduced;
 mod server;
 
 use super::drivers::Driver;
 use super::{Calls, LayerError, Plan};
+use crate::IsolationMode;
 use lists::{
     ANSWER, COMPUTE, COMPUTE_HERE, CONTROL_OWNER, CONTROLS, CUDA, FILES, FILES_HERE, FORK, GPU, INSTALL,
     INSTALL_HERE, INTERPRETER, WRITE,
@@ -59,6 +61,9 @@ pub(super) fn restrict(plan: &Plan<'_>) -> Result<String, LayerError> {
         allowed(plan.calls, plan.forks, &Driver::behind(&plan.devices)).map_err(|error| fail(&error))?;
     let second = compile(rules, denied(), SeccompAction::Allow)?;
     apply_filter_all_threads(&first).map_err(|error| fail(&error))?;
+    if plan.level != IsolationMode::Full {
+        apply_filter_all_threads(&reduced::filter(plan)?).map_err(|error| fail(&error))?;
+    }
     apply_filter_all_threads(&second).map_err(|error| fail(&error))?;
     verify()?;
     Ok(LAYER.to_owned())
@@ -94,6 +99,8 @@ pub(crate) fn in_fork() -> Result<BpfProgram, LayerError> {
     let mut rules: Rules = FORK.iter().map(|call| (*call, Vec::new())).collect();
     let fork = masked(0, END_SIGNAL, i64::from(libc::SIGCHLD).unsigned_abs()).map_err(fail)?;
     rules.insert(libc::SYS_clone, vec![fork]);
+    // The first filter allows signals to the parent, which only a pid namespace protects.
+    rules.insert(libc::SYS_tgkill, Vec::new());
     compile(rules, SeccompAction::Allow, denied())
 }
 
