@@ -187,7 +187,7 @@ const LAYERS: &[Layer] = &[
     layer(
         COMPRESS,
         "node/models/compress",
-        &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE]],
+        &[BASE, DATASETS, RUNTIME, EVALUATION, &[PACKAGE, SKIP]],
     ),
     // An exported page carries the preprocessing of `prediction`.
     layer(

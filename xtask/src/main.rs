@@ -45,7 +45,7 @@ enum Command {
     Setup(setup::Options),
     /// Run the whole loop with real processes: three models, five companies, one leaderboard
     Demo(fieldmark_demo::scenario::Options),
-    /// Build everything and run every test
+    /// Build everything and run the fast tests, or with --slow the others
     Test(test::Options),
     /// Check formatting, style, links, layers, features, licences, Python and clippy
     Lint,

@@ -1,12 +1,14 @@
-//! `cargo xtask test`: builds the binaries that tests start, then runs all tests or those of some packages.
+//! `cargo xtask test`: builds the binaries that tests start, then runs the fast tests, the slow ones or both.
 //!
-//! A test whose prerequisite is missing records a skip (`fieldmark-skip`). The last line counts those, and with `CI=true` a
-//! skip fails the run.
+//! A slow test has the attribute `#[ignore = "slow: REASON"]`, which both test runners understand. Only slow tests get downloads.
+//!
+//! A test whose prerequisite is missing records a skip (`fieldmark-skip`). The last line counts those. With `CI=true` a skip
+//! fails the run, unless the test needs `../shared` and that directory does not exist.
 
 use std::collections::BTreeSet;
 use std::panic::resume_unwind;
 use std::path::PathBuf;
-use std::process::{ExitCode, ExitStatus};
+use std::process::{Command, ExitCode, ExitStatus};
 use std::{env, fs, thread};
 
 use anyhow::{Context as _, Result};
@@ -21,8 +23,10 @@ use crate::setup::language_models;
 use crate::setup::packages::{CLIENTS, MODULE, TRANSFORMERS, VERIFIER};
 use crate::workspace::{FEATURES, PROGRAMS, Workspace};
 
-/// How many tests nextest runs at a time.
-const THREADS: &str = "NEXTEST_TEST_THREADS";
+/// How many tests nextest and `cargo test` run at a time.
+const THREADS: [&str; 2] = ["NEXTEST_TEST_THREADS", "RUST_TEST_THREADS"];
+/// The maintainers' directory with released wheels, which is not part of the repository.
+const SHARED: &str = "../shared";
 
 /// What `cargo xtask test` is asked for.
 #[derive(Debug, Args)]
@@ -30,6 +34,12 @@ pub(crate) struct Options {
     /// Build and test this package alone; several can be named
     #[arg(long = "package", short, value_name = "NAME")]
     packages: Vec<String>,
+    /// Run the slow tests instead: real servers, browsers, several hosts, released versions (downloads 3.4 GB once)
+    #[arg(long)]
+    slow: bool,
+    /// Run both the fast and the slow tests
+    #[arg(long, conflicts_with = "slow")]
+    all: bool,
     /// Passed on to the test runner (`cargo nextest run` where installed, else `cargo test`)
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
@@ -43,18 +53,15 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
     let stages = Stages::start();
     stages.stage("setup", || setup::ensure(workspace))?;
     let everything = options.packages.is_empty();
-    let mut tests = workspace.cargo();
-    let nextest = process::find_in_path("cargo-nextest").is_some();
-    tests.args(if nextest {
-        &["nextest", "run"][..]
-    } else {
-        &["test"]
-    });
+    let mut tests = command(workspace, options);
     if everything || layers::starts_programs(workspace, &options.packages)? {
         let targets = [PROGRAMS, if everything { &["--tests"] } else { &[] }].concat();
         // Downloads leave the CPU to the compiler.
         let (variables, built) = thread::scope(|scope| {
-            let prepared = scope.spawn(|| stages.stage("downloads", || prepare(workspace)));
+            let prepared = scope.spawn(|| match options.slow || options.all {
+                true => stages.stage("downloads", || prepare(workspace)),
+                false => Ok(Vec::new()),
+            });
             let built = stages.stage("build", || workspace.build(&targets));
             (
                 prepared.join().unwrap_or_else(|panic| resume_unwind(panic)),
@@ -64,32 +71,57 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         built?;
         tests.envs(variables?);
     }
-    if everything && options.arguments.is_empty() {
+    if everything && !options.slow && options.arguments.is_empty() {
         let mut documentation = workspace.cargo();
         documentation.args(["test", "--workspace", "--doc", "--quiet"]);
         stages.stage("doctests", || process::run(&mut documentation))?;
     }
-    if everything {
+    let skips = NamedTempFile::new().context("cannot create a temporary file")?;
+    let ended = stages.stage("tests", || process::status(tests.env(SKIPS, skips.path())))?;
+    let is_ci = env::var_os("CI").is_some_and(|value| value == "true");
+    let lacks_shared = !workspace.root().join(SHARED).exists();
+    let may_skip = |line: &str| !is_ci || lacks_shared && line.contains(SHARED);
+    let (report, code) = outcome(ended, &fs::read_to_string(skips.path())?, may_skip);
+    eprintln!("{report}, in {}", seconds(stages.elapsed()));
+    Ok(code)
+}
+
+/// The test runner's command.
+fn command(workspace: &Workspace, options: &Options) -> Command {
+    let mut tests = workspace.cargo();
+    match process::find_in_path("cargo-nextest") {
+        Some(_) => tests.args(["nextest", "run"]),
+        None => tests.arg("test"),
+    };
+    if options.packages.is_empty() {
         tests.arg("--workspace");
     } else {
         let packages = options.packages.iter().map(String::as_str).chain([FEATURES]);
         tests.args(packages.flat_map(|name| ["--package", name]));
     }
-    if env::var_os(THREADS).is_none() {
-        // End-to-end tests spend about a third of their time waiting for timers.
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        tests.env(THREADS, (cores + cores / 2).to_string());
-    }
-    let skips = NamedTempFile::new().context("cannot create a temporary file")?;
     tests.args(["--no-fail-fast", "--tests"]).args(&options.arguments);
-    let ended = stages.stage("tests", || process::status(tests.env(SKIPS, skips.path())))?;
-    let is_ci = env::var_os("CI").is_some_and(|value| value == "true");
-    let (report, code) = outcome(ended, &fs::read_to_string(skips.path())?, is_ci);
-    eprintln!("{report}, in {}", seconds(stages.elapsed()));
-    Ok(code)
+    if options.slow || options.all {
+        tests.args(options.arguments.iter().all(|word| word != "--").then_some("--"));
+        tests.arg(if options.slow {
+            "--ignored"
+        } else {
+            "--include-ignored"
+        });
+    }
+    // End-to-end tests spend about a third of their time waiting for timers.
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    for variable in THREADS
+        .into_iter()
+        .filter(|variable| env::var_os(variable).is_none())
+    {
+        tests.env(variable, (cores + cores / 2).to_string());
+    }
+    // The tests' models are in this repository, so they may run at any isolation level.
+    tests.env("FIELDMARK_ISOLATION", "best-effort");
+    tests
 }
 
-/// Downloads what tests run besides the workspace's binaries, and returns the variables by which they find it.
+/// Downloads what slow tests run besides the workspace's binaries, and returns the variables by which they find it.
 fn prepare(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
     let mut variables = language_models::variables()?;
     for packages in [CLIENTS, MODULE, TRANSFORMERS, VERIFIER] {
@@ -99,11 +131,13 @@ fn prepare(workspace: &Workspace) -> Result<Vec<(&'static str, PathBuf)>> {
 }
 
 /// The closing lines and the exit code, given the recorded skips.
-fn outcome(ended: ExitStatus, skips: &str, is_ci: bool) -> (String, ExitCode) {
+fn outcome(ended: ExitStatus, skips: &str, may_skip: impl Fn(&str) -> bool) -> (String, ExitCode) {
     let lines: BTreeSet<&str> = skips.lines().collect();
     let tests: BTreeSet<&str> = lines.iter().filter_map(|line| line.split(": ").next()).collect();
     let (verdict, code) = match ended.success() {
-        true if is_ci && !tests.is_empty() => ("failed, because CI allows no skips", ExitCode::FAILURE),
+        true if !lines.iter().all(|line| may_skip(line)) => {
+            ("failed, because CI allows no skips", ExitCode::FAILURE)
+        }
         true => ("passed", ExitCode::SUCCESS),
         false => ("failed", exit_code(ended)),
     };
@@ -123,8 +157,6 @@ fn exit_code(ended: ExitStatus) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
-
     use super::*;
 
     #[test]
@@ -140,13 +172,17 @@ mod tests {
     fn a_skipped_test_is_counted_once_and_fails_ci() {
         let passed = Command::new("true").status().unwrap();
         let skips = "export::page: no npm\nexport::page: no Chromium\nhosts::reach: no namespaces\n";
-        let (report, code) = outcome(passed, skips, false);
+        let (report, code) = outcome(passed, skips, |_| true);
         assert!(report.contains("SKIPPED export::page: no Chromium"), "{report}");
         assert!(report.ends_with("\n== tests passed: 2 skipped"), "{report}");
         assert_eq!(code, ExitCode::SUCCESS);
-        assert_eq!(outcome(passed, skips, true).1, ExitCode::FAILURE);
+        assert_eq!(outcome(passed, skips, |_| false).1, ExitCode::FAILURE);
         assert_eq!(
-            outcome(passed, "", true),
+            outcome(passed, skips, |line| line.contains("npm")).1,
+            ExitCode::FAILURE
+        );
+        assert_eq!(
+            outcome(passed, "", |_| false),
             ("== tests passed: 0 skipped".to_owned(), ExitCode::SUCCESS)
         );
     }

@@ -27,12 +27,14 @@ pub fn skip(reason: &str) {
     }
 }
 
-/// The value of an environment variable that `cargo xtask test` sets; without it the test is skipped.
+/// The value of an environment variable that `cargo xtask test --slow` sets; without it the test is skipped.
 #[must_use]
 pub fn prepared(variable: &str) -> Option<std::path::PathBuf> {
     let value = env::var_os(variable).filter(|value| !value.is_empty());
     if value.is_none() {
-        skip(&format!("{variable} is not set; `cargo xtask test` prepares it"));
+        skip(&format!(
+            "{variable} is not set; `cargo xtask test --slow` prepares it"
+        ));
     }
     value.map(Into::into)
 }

@@ -264,6 +264,9 @@ mod tests {
     async fn a_tool_reads_what_it_is_given_and_writes_to_its_own_folder_alone() {
         let home = tempfile::tempdir().unwrap();
         let builder = RunnerBuilder::new(home.path(), SupervisorConfig::beside_current_exe().unwrap());
+        if !builder.config.sandbox.level().confines(FileAccess::ByName) {
+            return fieldmark_skip::skip("this machine has no Landlock");
+        }
         let (mut job, own) = (Job::new(&builder).unwrap(), home.path().join("own"));
         fs::write(&own, "weights").unwrap();
         job.give(&own, "model").unwrap();

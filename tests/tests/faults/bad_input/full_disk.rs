@@ -106,7 +106,11 @@ fn add_until_it_fails(solo: &Participant, folder: &Path) -> Result<Vec<String>> 
 #[test]
 fn a_full_disk_stops_the_node_and_nothing_acknowledged_is_lost() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let disk = Disk::mount(folder.path())?;
+    let Ok(disk) =
+        Disk::mount(folder.path()).inspect_err(|error| fieldmark_tests::skip(&format!("{error:#}")))
+    else {
+        return Ok(());
+    };
     let solo = Participant::init(&Programs::beside_this_test()?, &disk.path, "solo", COMPANY)?;
     let (mut node, _) = Node::started(&solo, folder.path(), &NodeOptions::default())?;
     disk.fill()?;

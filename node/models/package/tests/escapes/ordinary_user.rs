@@ -42,7 +42,12 @@ pub(crate) fn run_again() -> String {
         );
     }
     let output = Command::new(root.join("bin/suite"))
-        .args(["--exact", std::thread::current().name().unwrap(), "--nocapture"])
+        .args([
+            "--exact",
+            std::thread::current().name().unwrap(),
+            "--include-ignored",
+            "--nocapture",
+        ])
         .env_clear()
         .envs([("PATH", "/usr/bin:/bin"), ("LC_ALL", "C.UTF-8")])
         .env("TMPDIR", root.join("tmp"))

@@ -11,7 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fieldmark_package::{Package, RunnerBuilder, Source};
-use fieldmark_supervisor::{InferError, Isolation, Runner, RunnerSpec, StartError, SupervisorConfig};
+use fieldmark_supervisor::{
+    InferError, Isolation, IsolationLevel, Runner, RunnerSpec, StartError, SupervisorConfig,
+};
 use fieldmark_tensors::Tensor;
 use tempfile::TempDir;
 
@@ -77,6 +79,9 @@ fn names(folder: PathBuf) -> BTreeSet<String> {
 async fn its_server_has_the_weights_and_no_other_file_of_the_user_and_no_network() {
     let Some(folder) = package("", |_| ()) else { return };
     let builder = builder(&folder);
+    if builder.config.sandbox.level() < IsolationLevel::Full {
+        return fieldmark_skip::skip("this machine lacks the full isolation level");
+    }
     let runner = Runner::start(&builder.config, spec(&folder, &builder).await)
         .await
         .unwrap();
@@ -104,6 +109,27 @@ async fn its_server_has_the_weights_and_no_other_file_of_the_user_and_no_network
     }
     runner.shutdown().await;
     assert!(!process.exists());
+}
+
+#[tokio::test]
+async fn its_server_works_without_namespaces() {
+    let Some(folder) = package("", |_| ()) else { return };
+    let mut builder = builder(&folder);
+    let sandbox = &mut builder.config.sandbox;
+    sandbox.available = sandbox.available.min(IsolationLevel::Reduced);
+    let runner = Runner::start(&builder.config, spec(&folder, &builder).await)
+        .await
+        .unwrap();
+    assert!(
+        answer(&runner, "What is the capital of France?")
+            .await
+            .unwrap()
+            .contains("Paris")
+    );
+    let status = fs::read_to_string(format!("/proc/{}/status", runner.status().pid.unwrap())).unwrap();
+    for line in ["Seccomp:\t2", "NoNewPrivs:\t1", "CapEff:\t0000000000000000"] {
+        assert!(status.contains(line), "{status}");
+    }
 }
 
 #[tokio::test]

@@ -103,7 +103,8 @@ async fn a_model_is_described_asked_and_counted() {
     let seen = server.show("/fieldmark/ps").await;
     let replica = &seen["versions"][0]["replicas"][0];
     assert!(replica["pid"].as_u64().unwrap() > 1);
-    assert!(replica["layers"].as_array().unwrap().len() > 5);
+    let least = if replica["isolation"] == "full" { 6 } else { 4 };
+    assert!(replica["layers"].as_array().unwrap().len() >= least);
     server.repository.stop().await;
 }
 
