@@ -61,6 +61,7 @@ fn split(weights: &Path, folder: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_split_model_is_published_as_imported_lies_once_on_a_disk_and_leaves_it() -> Result<()> {
     let Some(weights) = gguf(TINY) else {
         return Ok(());

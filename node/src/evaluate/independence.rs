@@ -420,6 +420,7 @@ async fn trusted_mode_catches_a_model_that_mixes_the_records_of_a_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: real language models"]
 async fn a_long_text_adds_only_its_own_term_for_a_language_model() {
     let Some(models) = fieldmark_skip::prepared("FIELDMARK_LANGUAGE_MODELS") else {
         return;

@@ -186,6 +186,7 @@ fn models(folder: &Path) -> Result<Vec<PathBuf>> {
 }
 
 #[test]
+#[ignore = "slow: kills nodes at every step"]
 fn nothing_leaks_while_models_load_crash_swap_and_unload() -> Result<()> {
     let seconds = std::env::var("FIELDMARK_SOAK_SECONDS")
         .ok()

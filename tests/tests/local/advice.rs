@@ -111,6 +111,7 @@ fn printed(text: &str, start: &str) -> Result<String> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn models_are_converted_as_printed() -> Result<()> {
     let Some(packages) = prepared(MODULE) else {
         return Ok(());
@@ -142,6 +143,7 @@ fn models_are_converted_as_printed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn tables_are_converted_as_printed() -> Result<()> {
     let Some(packages) = prepared(MODULE) else {
         return Ok(());
@@ -215,6 +217,7 @@ fn file_problems_are_fixed_as_printed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: needs curl"]
 fn the_request_that_serve_suggests_succeeds() -> Result<()> {
     let terminal = Terminal::new(PathBuf::new())?;
     if terminal.run("curl --version").is_err() {

@@ -15,6 +15,7 @@ fn here(path: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn public_clients_get_what_the_original_frameworks_answer() -> Result<()> {
     let Some(clients) = fieldmark_tests::prepared(CLIENTS) else {
         return Ok(());

@@ -119,6 +119,7 @@ fn direct(desk: &Desk, written: &Path) -> Result<Value> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn sizes_scores_and_weights_are_those_of_onnx_runtime_called_directly() -> Result<()> {
     let desk = Desk::new()?;
     let found = desk.compress("CNN --dataset digits.csv --keep-within 3 --out small")?;
@@ -173,6 +174,7 @@ fn sizes_scores_and_weights_are_those_of_onnx_runtime_called_directly() -> Resul
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn too_few_records_show_nothing_and_nothing_is_written() -> Result<()> {
     let desk = Desk::new()?;
     let done =
@@ -192,6 +194,7 @@ fn too_few_records_show_nothing_and_nothing_is_written() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn private_calibration_is_said_twice_and_publish_finds_the_parent() -> Result<()> {
     const WORD: &str = "calibrated on private records";
     let desk = Desk::new()?;
@@ -255,6 +258,7 @@ fn private_calibration_is_said_twice_and_publish_finds_the_parent() -> Result<()
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn numbers_are_scored_by_r_squared_and_rows_are_drawn_from_the_reference() -> Result<()> {
     let desk = Desk::new()?;
     let (model, data) = (
@@ -293,6 +297,7 @@ fn numbers_are_scored_by_r_squared_and_rows_are_drawn_from_the_reference() -> Re
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn texts_without_labels_are_measured_by_agreement() -> Result<()> {
     let desk = Desk::new()?;
     fs::create_dir(desk.path("hub"))?;
@@ -328,6 +333,7 @@ fn texts_without_labels_are_measured_by_agreement() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn a_method_that_fails_is_a_row_and_python_is_shown_the_way() -> Result<()> {
     let desk = Desk::new()?;
     fs::create_dir(desk.path("bare"))?;
@@ -356,6 +362,7 @@ fn a_method_that_fails_is_a_row_and_python_is_shown_the_way() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn a_method_that_does_not_apply_names_the_reason() -> Result<()> {
     let desk = Desk::new()?;
     for (fixture, methods, reason) in [
@@ -382,6 +389,7 @@ fn a_method_that_does_not_apply_names_the_reason() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn gguf_goes_through_llama_quantize() -> Result<()> {
     let (desk, Some(weights)) = (Desk::new()?, gguf(TINY)) else {
         return Ok(());
@@ -415,6 +423,7 @@ fn gguf_goes_through_llama_quantize() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn torchscript_goes_through_onnx() -> Result<()> {
     let desk = Desk::new()?;
     let found = desk.compress(

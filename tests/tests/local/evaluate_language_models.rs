@@ -234,6 +234,7 @@ fn scores_of_other_tools_get_the_same_verdicts() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn real_servers_are_asked() -> Result<()> {
     let (Some(ollama), Some(llama)) = (LanguageServer::ollama()?, LanguageServer::llama(TINY_Q4)?) else {
         return Ok(());

@@ -201,6 +201,7 @@ fn a_seed_repeats_and_mistakes_are_told() -> Result<()> {
 
 /// The model adds up a text's words: `good` speaks for one class and `bad` for the other. It does not know `not`.
 #[test]
+#[ignore = "slow: a browser"]
 fn words_are_marked_and_the_one_behind_the_mistakes_is_found() -> Result<()> {
     let desk = Desk::new()?;
     let config: Value =

@@ -212,6 +212,7 @@ fn enter(page: &mut Page<'_>, name: &str, text: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: a browser"]
 fn a_release_answers_its_sample_and_a_drawing_without_a_network() -> Result<()> {
     let Some((author, mut browser)) = Author::with_browser()? else {
         return Ok(());
@@ -266,6 +267,7 @@ fn a_release_answers_its_sample_and_a_drawing_without_a_network() -> Result<()> 
 }
 
 #[test]
+#[ignore = "slow: a browser"]
 fn a_form_answers_as_run_does_and_sends_nothing() -> Result<()> {
     let Some((author, mut browser)) = Author::with_browser()? else {
         return Ok(());
@@ -301,6 +303,7 @@ fn a_form_answers_as_run_does_and_sends_nothing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: a browser"]
 fn numbers_categories_and_labels_that_hold_together_are_as_run_has_them() -> Result<()> {
     let Some((author, mut browser)) = Author::with_browser()? else {
         return Ok(());
@@ -353,6 +356,7 @@ fn numbers_categories_and_labels_that_hold_together_are_as_run_has_them() -> Res
 }
 
 #[test]
+#[ignore = "slow: a browser"]
 fn a_new_export_is_seen_at_the_next_visit_and_a_wrong_one_is_not_used() -> Result<()> {
     let Some((author, mut browser)) = Author::with_browser()? else {
         return Ok(());
@@ -450,6 +454,7 @@ fn what_cannot_be_exported_is_refused_with_the_way_that_there_is() -> Result<()>
 }
 
 #[test]
+#[ignore = "slow: a browser"]
 fn the_printed_command_previews_the_page() -> Result<()> {
     let Some(author) = Author::with_npm()? else {
         return Ok(());

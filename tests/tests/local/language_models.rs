@@ -80,6 +80,7 @@ fn assert_answers(server: &LanguageServer, engine: Engine, model: &str) -> Resul
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn ollama_answers_as_it_is_asked() -> Result<()> {
     match LanguageServer::ollama()? {
         Some(server) => assert_answers(&server, Engine::Ollama, SMOL_Q4),
@@ -88,6 +89,7 @@ fn ollama_answers_as_it_is_asked() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn llama_cpp_answers_as_it_is_asked() -> Result<()> {
     match LanguageServer::llama(TINY_Q4)? {
         Some(server) => assert_answers(&server, Engine::LlamaCpp, TINY_Q4),

@@ -12,6 +12,7 @@ const PAGE: &str = "data:text/html,<meta name=viewport content='width=device-wid
     setTimeout(() => { out.textContent = 'hello ' + document.getElementById('name').value }, 200) }</script>";
 
 #[test]
+#[ignore = "slow: a browser"]
 fn clicks_keys_and_sizes_arrive_in_the_browser() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let Some(mut browser) = Browser::launch(&programs)? else {

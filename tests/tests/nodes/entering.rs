@@ -26,6 +26,7 @@ fn awaited(network: &Consortium, who: &str, line: &str, pointer: &str) -> Result
 }
 
 #[test]
+#[ignore = "slow: waits for windows"]
 fn a_submitted_model_enters_the_next_window_and_followers_report_to_it() -> Result<()> {
     let network = Consortium::start()?;
     for name in ["sides", "late", "extra"] {

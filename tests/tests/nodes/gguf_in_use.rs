@@ -142,6 +142,7 @@ fn number(value: &Value, path: &str) -> Result<f64> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn answers_are_printed_kept_and_labelled() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let (writer, sorter) = (
@@ -221,6 +222,7 @@ fn label_in_a_browser(desk: &Desk) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_client_that_is_killed_ends_the_answer() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let node = desk.node()?;
@@ -253,6 +255,7 @@ fn a_client_that_is_killed_ends_the_answer() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn models_are_compared_with_each_other_and_with_those_of_servers() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let rows = [
@@ -353,6 +356,7 @@ fn compare_with_ollama(desk: &Desk) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_bench_tells_tokens_a_second() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let found = desk.json(&["bench", &desk.package("writer", &[], 4)?, "--seconds", "1"])?;
@@ -368,6 +372,7 @@ fn a_bench_tells_tokens_a_second() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn another_language_is_drift() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let lines = |count: usize, line: fn(usize) -> String| (0..count).map(line).collect::<Vec<_>>();
@@ -481,6 +486,7 @@ impl Network {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_challenge_on_free_text_is_released_and_a_subscriber_hears_of_it() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let network = Network::start(&desk)?;
@@ -524,6 +530,7 @@ fn expected_answers(author: &Participant, folder: &Path) -> Result<String> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn free_text_that_was_served_is_reported_in_a_window() -> Result<()> {
     let Some(desk) = Desk::new()? else { return Ok(()) };
     let network = Network::start(&desk)?;

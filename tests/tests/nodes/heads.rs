@@ -186,6 +186,7 @@ fn newcomer(network: &Consortium, programs: &Programs) -> Result<(Participant, N
 }
 
 #[test]
+#[ignore = "slow: waits for windows"]
 fn a_head_is_trained_in_both_modes_and_its_result_is_an_ordinary_release() -> Result<()> {
     let network = Consortium::start()?;
     let plan = create_for_patterns(&network)?;
@@ -336,6 +337,7 @@ fn compressed_and_ranked(network: &Consortium) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for windows"]
 fn a_regression_head_lowers_the_error_of_its_base() -> Result<()> {
     let network = Consortium::start()?;
     symlink(

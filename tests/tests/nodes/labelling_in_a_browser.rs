@@ -17,6 +17,7 @@ const COMPANY: &str = "atlas";
 const MODEL: &str = "digits-logistic";
 
 #[test]
+#[ignore = "slow: a browser"]
 fn a_person_labels_what_was_served() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let folder = tempfile::tempdir()?;
@@ -70,6 +71,7 @@ fn a_person_labels_what_was_served() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: a browser"]
 fn words_and_columns_are_explained_as_one_prediction_follows_the_other() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let Some(mut browser) = Browser::launch(&programs)? else {

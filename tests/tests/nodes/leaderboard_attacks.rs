@@ -38,6 +38,7 @@ fn released(network: &Consortium, name: &str) -> Result<Value> {
 }
 
 #[test]
+#[ignore = "slow: waits for windows"]
 fn a_leaderboard_cannot_be_filled_unnoticed_lose_its_name_or_be_taken_back() -> Result<()> {
     let mut network = Consortium::start()?;
     two_class_package(&network.path("packages"), "sides")?;

@@ -73,6 +73,7 @@ impl Proxy {
 }
 
 #[test]
+#[ignore = "slow: a browser"]
 fn a_page_that_met_a_proxys_error_is_live_again() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let Some(mut browser) = Browser::launch(&programs)? else {

@@ -32,6 +32,7 @@ const HOSTILE_CARD: &str = r#"# Card
 "#;
 
 #[test]
+#[ignore = "slow: a browser"]
 fn strangers_releases_are_found_told_apart_and_inert() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let Some(mut browser) = Browser::launch(&programs)? else {

@@ -42,6 +42,7 @@ const MARK: &str = "window.readersPlace = 1";
 const UNFOLD: &str = "document.querySelectorAll('details').forEach(e => e.open = true)";
 
 #[test]
+#[ignore = "slow: a browser"]
 fn a_reader_follows_a_challenge_and_a_model_in_a_browser() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let Some(mut browser) = Browser::launch(&programs)? else {

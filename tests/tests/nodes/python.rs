@@ -54,6 +54,7 @@ fn succeed(command: &mut Command) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn models_answer_as_in_python_and_interpreters_share_a_node() -> Result<()> {
     let Some(packages) = fieldmark_tests::prepared(MODULE) else {
         return Ok(());
@@ -91,6 +92,7 @@ fn pose_another(programs: &Programs, folder: &Path) -> Result<()> {
 
 /// Noise changes the output of the `leaderboard` example with probability below 1e-9 (11σ).
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn every_example_and_the_notebook_work_beside_the_demo() -> Result<()> {
     let Some(packages) = fieldmark_tests::prepared(MODULE) else {
         return Ok(());

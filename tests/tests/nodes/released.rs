@@ -257,12 +257,14 @@ fn still_told(before: &Value, now: &Value, place: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn folders_of_released_versions_open_and_tell_what_they_told() -> Result<()> {
     let archives = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/released");
     RELEASES.iter().try_for_each(|release| release.opens(&archives))
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn everything_that_released_versions_left_opens() -> Result<()> {
     let Some(archives) = shared("") else {
         return Ok(());
@@ -271,6 +273,7 @@ fn everything_that_released_versions_left_opens() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn released_commands_flags_routes_and_fields_still_exist() -> Result<()> {
     let Some(script) = shared("interface.py") else {
         return Ok(());

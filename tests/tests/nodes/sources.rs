@@ -230,6 +230,7 @@ fn commands_that_take_a_package_take_a_name() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_language_model_is_selected_by_its_quantisation_and_prompted() -> Result<()> {
     let Some(weights) = gguf(TINY_Q4) else {
         return Ok(());
@@ -257,6 +258,7 @@ fn a_language_model_is_selected_by_its_quantisation_and_prompted() -> Result<()>
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn transformers_models_are_imported_unchanged_and_share_the_cache_with_huggingface_hub() -> Result<()> {
     let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
         return Ok(());

@@ -20,6 +20,7 @@ const RECORDS: usize = 6;
 const SCORED_MAX: Duration = Duration::from_secs(600);
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn every_task_gives_the_outputs_of_its_pipeline() -> Result<()> {
     let programs = with_transformers(&Programs::beside_this_test()?);
     programs.map_or(Ok(()), |programs| {
@@ -28,6 +29,7 @@ fn every_task_gives_the_outputs_of_its_pipeline() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn a_pulled_text_classifier_is_scored_in_both_modes_without_trust_in_its_author() -> Result<()> {
     scored_privately("text", "text_bytes_max = 256", |path| {
         let mut table = String::from("id,text,label\n");
@@ -48,6 +50,7 @@ fn a_pulled_text_classifier_is_scored_in_both_modes_without_trust_in_its_author(
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn a_pulled_image_classifier_gets_private_images_of_any_size() -> Result<()> {
     scored_privately("image", "", |path| {
         let images = [

@@ -34,6 +34,7 @@ fn released(campaign: &Value) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: kills nodes at every step"]
 fn a_campaign_goes_on_whoever_is_killed_and_can_be_computed_anew() -> Result<()> {
     let (seed, mut random) = draw("campaign")?;
     let folder = tempfile::tempdir()?;

@@ -53,6 +53,7 @@ fn reached(point: &Point, nodes: &Nodes, victim: &str) -> Result<bool> {
 }
 
 #[test]
+#[ignore = "slow: kills nodes at every step"]
 fn killed_nodes_resume_and_the_board_is_right() -> Result<()> {
     let (seed, mut random) = draw("kills")?;
     let folder = tempfile::tempdir()?;

@@ -97,6 +97,7 @@ fn after_an_answer(server: &Server) -> Result<Value> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_client_that_leaves_frees_its_slot_and_a_killed_llama_server_is_replaced() -> Result<()> {
     let Some((folder, package, programs)) = package()? else {
         return Ok(());
@@ -135,6 +136,7 @@ fn a_client_that_leaves_frees_its_slot_and_a_killed_llama_server_is_replaced() -
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn the_error_after_a_crash_does_not_quote_what_another_request_logged() -> Result<()> {
     let Some((folder, package, programs)) = package()? else {
         return Ok(());
@@ -160,6 +162,7 @@ fn the_error_after_a_crash_does_not_quote_what_another_request_logged() -> Resul
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_server_that_is_killed_while_it_loads_leaves_nothing() -> Result<()> {
     let Some((folder, package, programs)) = package()? else {
         return Ok(());
@@ -184,6 +187,7 @@ fn a_server_that_is_killed_while_it_loads_leaves_nothing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_node_that_is_killed_in_an_answer_leaves_nothing_and_answers_after_its_next_start() -> Result<()> {
     let Some((folder, package, programs)) = package()? else {
         return Ok(());

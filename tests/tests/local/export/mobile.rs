@@ -16,6 +16,7 @@ const SCRIPT: &str = "
     console.log(JSON.stringify(await (await import(engine)).load(JSON.parse(read('app/model.json')), files)));";
 
 #[test]
+#[ignore = "slow: a browser"]
 fn the_mobile_format_answers_as_the_original() -> Result<()> {
     let Some(author) = Author::with_npm()? else {
         return Ok(());

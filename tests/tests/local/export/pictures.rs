@@ -36,6 +36,7 @@ const INPUTS: [(&str, &str, &str); 8] = [
 ];
 
 #[test]
+#[ignore = "slow: a browser"]
 fn photos_are_prepared_and_answered_as_in_fieldmark() -> Result<()> {
     let Some((author, mut browser)) = Author::with_browser()? else {
         return Ok(());

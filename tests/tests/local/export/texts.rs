@@ -14,6 +14,7 @@ const FILES: [&str; 4] = [
 ];
 
 #[test]
+#[ignore = "slow: a browser"]
 fn a_text_is_answered_as_in_fieldmark() -> Result<()> {
     let Some((author, mut browser)) = Author::with_browser()? else {
         return Ok(());
@@ -40,6 +41,7 @@ fn a_text_is_answered_as_in_fieldmark() -> Result<()> {
 
 /// The export compares the tokens itself, in Node.js, and refuses where one differs.
 #[test]
+#[ignore = "slow: a browser"]
 fn awkward_texts_and_pairs_get_the_runners_tokens_or_the_export_is_refused() -> Result<()> {
     let Some(author) = Author::with_npm()? else {
         return Ok(());

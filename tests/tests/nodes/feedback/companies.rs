@@ -217,6 +217,7 @@ fn spent(network: &Consortium) -> Result<Vec<(f64, f64)>> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn the_traffic_of_three_companies_ranks_two_models_and_reveals_a_regression() -> Result<()> {
     let (Some(clients), Some(weights), Some(llama)) =
         (prepared(CLIENTS), gguf(TINY), LanguageServer::llama(TINY)?)

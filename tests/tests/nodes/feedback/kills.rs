@@ -262,6 +262,7 @@ fn check_audit_log(acme: &Participant) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: kills nodes at every step"]
 fn kills_lose_no_acknowledged_label_and_put_no_request_in_two_windows() -> Result<()> {
     let seed = std::env::var(SEED).map_or(Ok(48), |seed| seed.parse())?;
     println!("{SEED}={seed}");

@@ -194,6 +194,7 @@ fn evaluate_reports_traffic_that_is_still_in_the_spool() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn the_traffic_of_an_upstream_model_is_free_text() -> Result<()> {
     let Some(ollama) = LanguageServer::ollama()? else {
         return Ok(());
@@ -230,6 +231,7 @@ fn the_traffic_of_an_upstream_model_is_free_text() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: needs curl"]
 fn the_curl_line_of_the_guide_labels_a_request_and_a_later_label_corrects_it() -> Result<()> {
     const LINE: &str = r#"curl localhost:8000/v1/feedback -d '{"id": "ticket-4711", "label": "refund"}'"#;
     assert!(include_str!("../../../../docs/guides/feedback.md").contains(LINE));

@@ -63,6 +63,7 @@ fn the_wrong_column_is_refused_and_the_callers_ids_work_everywhere() -> Result<(
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn a_request_during_an_outage_of_the_upstream_is_recorded() -> Result<()> {
     let Some(ollama) = LanguageServer::ollama()? else {
         return Ok(());

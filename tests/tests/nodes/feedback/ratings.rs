@@ -46,6 +46,7 @@ fn rating((number, id): (usize, &String)) -> Value {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn ratings_are_refused_in_isolated_mode_and_reported_in_trusted_mode() -> Result<()> {
     let (Some(clients), Some(ollama)) = (prepared(CLIENTS), LanguageServer::ollama()?) else {
         return Ok(());

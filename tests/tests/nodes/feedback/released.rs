@@ -158,11 +158,13 @@ fn report_together(is_upgrade: bool) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn predictions_that_wait_for_a_window_are_reported_after_an_upgrade() -> Result<()> {
     report_together(true)
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn a_released_node_reports_to_a_new_series_of_one_model() -> Result<()> {
     report_together(false)
 }

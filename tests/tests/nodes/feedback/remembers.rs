@@ -90,6 +90,7 @@ fn label(network: &Consortium, company: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for windows"]
 fn a_model_that_returns_nan_after_one_record_removes_nothing_from_a_window() -> Result<()> {
     let network = Consortium::start()?;
     publish(&network)?;

@@ -94,6 +94,7 @@ fn a_head_that_is_too_large_is_refused_before_its_model_is_looked_up() -> Result
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn heads_are_planned_on_a_text_embedding_and_on_an_image_classifiers_hidden_layer() -> Result<()> {
     let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
         return Ok(());

@@ -14,6 +14,7 @@ use crate::modes::at;
 const WIDE: usize = 320;
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn the_largest_reports_and_shares_pass_through_a_relay() -> Result<()> {
     // Hole punching fails between such routers.
     let home = Home {

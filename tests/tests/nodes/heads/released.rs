@@ -10,6 +10,7 @@ use crate::hosts::released::{THIRD, unpacked, wheel};
 use crate::modes::mentions;
 
 #[test]
+#[ignore = "slow: released versions"]
 fn a_released_node_refuses_a_head_campaign_and_a_model_with_a_head() -> Result<()> {
     let Some(wheel) = wheel(THIRD)? else {
         return Ok(());

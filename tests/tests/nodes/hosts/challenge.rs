@@ -79,6 +79,7 @@ pub(crate) fn released(
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_model_its_users_and_its_board_are_on_three_hosts() -> Result<()> {
     let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
         return Ok(());
@@ -96,6 +97,7 @@ fn a_model_its_users_and_its_board_are_on_three_hosts() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_challenge_works_where_nobody_can_dial_its_aggregators() -> Result<()> {
     let homes = [Home::of(1); 4];
     let Some(hosts) = or_skip(Hosts::at_home(&Programs::beside_this_test()?, &homes)) else {

@@ -252,6 +252,7 @@ fn pad(path: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn transformers_loads_a_model_whose_provider_is_killed_in_the_middle() -> Result<()> {
     let Some(packages) = prepared("FIELDMARK_TRANSFORMERS") else {
         return Ok(());
@@ -311,6 +312,7 @@ fn log_flushing_library(folder: &Path) -> Result<PathBuf> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn llama_server_resumes_after_it_and_the_hub_are_killed() -> Result<()> {
     let (Some(folder), Some(weights)) = (prepared(LANGUAGE_MODELS), gguf(TINY)) else {
         return Ok(());
@@ -370,6 +372,7 @@ fn llama_server_resumes_after_it_and_the_hub_are_killed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn ollama_finishes_a_pull_during_which_the_hub_is_killed() -> Result<()> {
     let (Some(folder), Some(weights)) = (prepared(LANGUAGE_MODELS), gguf(TINY)) else {
         return Ok(());

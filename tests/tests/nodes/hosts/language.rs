@@ -16,6 +16,7 @@ const QUESTIONS: &str = "question,answer\nWhat is the capital of France?,Paris\n
                          What is the capital of Italy?,Rome\nWhat colour is grass?,green\n";
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_language_model_is_published_then_asked_by_openais_client_and_compared_with_another() -> Result<()> {
     let (Some(weights), Some(other), Some(clients)) =
         (gguf(SMOL_Q4), gguf(TINY), prepared("FIELDMARK_CLIENTS"))

@@ -168,6 +168,7 @@ impl Market<'_> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_model_is_found_granted_pulled_renewed_through_feedback_and_refused_afterwards() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let Some(mut hosts) = or_skip(Hosts::on_the_internet(&programs, 3)) else {

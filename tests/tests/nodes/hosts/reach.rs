@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::{FOUND_MAX, invite, newcomer, publish, pull_and_ask};
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn others_go_on_without_the_host_through_which_they_met() -> Result<()> {
     let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
         return Ok(());
@@ -32,6 +33,7 @@ fn others_go_on_without_the_host_through_which_they_met() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_model_is_pulled_from_a_host_that_nobody_can_dial() -> Result<()> {
     let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 3)) else {
         return Ok(());
@@ -53,6 +55,7 @@ fn a_model_is_pulled_from_a_host_that_nobody_can_dial() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_name_that_means_nothing_at_the_start_is_looked_up_again() -> Result<()> {
     let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2)) else {
         return Ok(());
@@ -77,6 +80,7 @@ fn a_name_that_means_nothing_at_the_start_is_looked_up_again() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn hosts_with_ipv6_alone_work_together() -> Result<()> {
     let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2)) else {
         return Ok(());
@@ -92,6 +96,7 @@ fn hosts_with_ipv6_alone_work_together() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn hosts_on_a_lan_need_no_invite() -> Result<()> {
     let Some(hosts) = or_skip(Hosts::on_a_lan(&Programs::beside_this_test()?, 2)) else {
         return Ok(());

@@ -145,26 +145,31 @@ fn refuses_version_6(
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn the_third_release_finishes_an_ordinary_challenge_and_refuses_version_6() -> Result<()> {
     finished_together(THIRD, true)
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn a_new_node_leads_a_challenge_with_released_ones() -> Result<()> {
     finished_together(SECOND, true)
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn a_released_node_leads_a_challenge_with_new_ones() -> Result<()> {
     finished_together(SECOND, false)
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn a_new_node_leads_a_challenge_with_the_fourth_release() -> Result<()> {
     finished_together(FOURTH, true)
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn the_fourth_release_leads_a_challenge_with_new_nodes() -> Result<()> {
     finished_together(FOURTH, false)
 }
@@ -182,11 +187,13 @@ fn listed(one: &Participant) -> Result<Vec<String>> {
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn a_released_node_passes_a_language_model_on_without_showing_it() -> Result<()> {
     gguf(TINY).map_or(Ok(()), |weights| passed_on(SECOND, &weights, "gguf"))
 }
 
 #[test]
+#[ignore = "slow: released versions"]
 fn the_third_release_passes_a_transformers_model_on_without_showing_it() -> Result<()> {
     let Some(programs) = with_transformers(&Programs::beside_this_test()?) else {
         return Ok(());

@@ -16,6 +16,7 @@ fn is_whole(one: &Participant, release: &str) -> Result<bool> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_relay_carries_restricted_weights_to_a_customer_and_not_to_a_stranger() -> Result<()> {
     let home = Home {
         random_ports: true,

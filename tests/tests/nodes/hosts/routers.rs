@@ -28,11 +28,13 @@ fn pulled_between(homes: &[Home]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_model_goes_from_one_home_to_another() -> Result<()> {
     pulled_between(&[Home::of(1), Home::of(1)])
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn two_companies_behind_one_router_pull_a_model() -> Result<()> {
     let silent = |hosts| Home {
         silent: true,
@@ -42,6 +44,7 @@ fn two_companies_behind_one_router_pull_a_model() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_model_reaches_an_office_without_udp() -> Result<()> {
     let office = Home {
         no_udp: true,
@@ -51,6 +54,7 @@ fn a_model_reaches_an_office_without_udp() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_model_passes_routers_that_give_every_connection_another_port() -> Result<()> {
     let home = Home {
         random_ports: true,
@@ -60,6 +64,7 @@ fn a_model_passes_routers_that_give_every_connection_another_port() -> Result<()
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn an_invite_from_behind_a_router_leads_others_in() -> Result<()> {
     let homes = [Home::of(1), Home::of(1)];
     let Some(hosts) = or_skip(Hosts::at_home(&Programs::beside_this_test()?, &homes)) else {
@@ -76,6 +81,7 @@ fn an_invite_from_behind_a_router_leads_others_in() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_public_node_that_moves_behind_a_router_is_reached_through_a_relay() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let Some(mut hosts) = or_skip(Hosts::on_the_internet(&programs, 3)) else {

@@ -41,6 +41,7 @@ fn with_a_released_node(released: usize, test: impl FnOnce(&Hosts, &Crowd) -> Re
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_new_version_fetches_only_the_files_that_changed() -> Result<()> {
     let Some(hosts) = or_skip(Hosts::new(&Programs::beside_this_test()?, 2)) else {
         return Ok(());
@@ -62,6 +63,7 @@ fn a_new_version_fetches_only_the_files_that_changed() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn downloaders_serve_each_other_what_they_get_from_a_released_author() -> Result<()> {
     with_a_released_node(0, |hosts, crowd| {
         let [author] = hosts.first()?;
@@ -77,6 +79,7 @@ fn downloaders_serve_each_other_what_they_get_from_a_released_author() -> Result
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_released_node_pulls_from_a_new_one_and_then_serves_beside_two() -> Result<()> {
     with_a_released_node(1, |hosts, crowd| {
         let (holders, last) = crowd.others.split_at(2);

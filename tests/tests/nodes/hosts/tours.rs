@@ -164,6 +164,7 @@ fn prepare_hub(hub: &MockHub, programs: &Programs) -> Result<Option<Vec<(&'stati
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn every_line_of_the_tours_works_as_it_stands() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let Some(hosts) = or_skip(Hosts::new(&programs, 3)) else {

@@ -92,6 +92,7 @@ fn disturbed(disturb: impl FnOnce(&Host, &Participant, Running) -> Result<Runnin
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_download_goes_on_at_the_new_address_of_its_provider() -> Result<()> {
     disturbed(|host, _, node| {
         host.move_on()?;
@@ -100,6 +101,7 @@ fn a_download_goes_on_at_the_new_address_of_its_provider() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_download_goes_on_when_its_provider_is_back_from_a_power_failure() -> Result<()> {
     disturbed(|_, ada, node| {
         node.kill();
@@ -109,6 +111,7 @@ fn a_download_goes_on_when_its_provider_is_back_from_a_power_failure() -> Result
 }
 
 #[test]
+#[ignore = "slow: several hosts"]
 fn a_long_line_that_loses_packets_is_used() -> Result<()> {
     let line = Line {
         milliseconds: 30,

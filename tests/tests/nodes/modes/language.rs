@@ -118,6 +118,7 @@ fn check_board(network: &Consortium, external: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: real language models"]
 fn three_kinds_of_model_share_a_leaderboard_with_the_results_of_evaluate() -> Result<()> {
     // The tiny models say "The capital of France is Paris.", which is correct for some tickets once that is a label.
     let (served, released, delivery) = match std::env::var(REAL_MODELS).as_deref() {

@@ -145,6 +145,7 @@ fn collect_everything(task: &mut Task) {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn both_verifiers_compute_the_same_scores_for_every_layout() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let mut cases = vec![
@@ -169,6 +170,7 @@ fn both_verifiers_compute_the_same_scores_for_every_layout() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: downloads Python packages"]
 fn the_example_refuses_incomplete_proofs_and_results_of_revoked_keys() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let refuses = |proof: &Proof, cause: &str| -> Result<()> {

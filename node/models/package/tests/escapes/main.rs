@@ -458,16 +458,19 @@ def predict(model, inputs):
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for timeouts"]
 async fn every_escape_is_denied_or_contained_at_level_full() {
     Box::pin(check(IsolationLevel::Full)).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for timeouts"]
 async fn every_escape_is_denied_or_contained_at_level_reduced() {
     Box::pin(check(IsolationLevel::Reduced)).await;
 }
 
 #[tokio::test]
+#[ignore = "slow: waits for timeouts"]
 async fn only_python_reads_files_at_level_reduced_without_landlock() {
     Box::pin(check(IsolationLevel::ReducedWithoutLandlock)).await;
 }

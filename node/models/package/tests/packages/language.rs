@@ -76,6 +76,7 @@ fn names(folder: PathBuf) -> BTreeSet<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn its_server_has_the_weights_and_no_other_file_of_the_user_and_no_network() {
     let Some(folder) = package("", |_| ()) else { return };
     let builder = builder(&folder);
@@ -112,6 +113,7 @@ async fn its_server_has_the_weights_and_no_other_file_of_the_user_and_no_network
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn its_server_works_without_namespaces() {
     let Some(folder) = package("", |_| ()) else { return };
     let mut builder = builder(&folder);
@@ -133,6 +135,7 @@ async fn its_server_works_without_namespaces() {
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn without_isolation_it_answers_too_and_labels_bound_what_it_says() {
     let Some(folder) = package(LABELS, |_| ()) else {
         return;
@@ -151,6 +154,7 @@ async fn without_isolation_it_answers_too_and_labels_bound_what_it_says() {
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn a_file_that_lies_about_its_sizes_ends_one_process() {
     let lie = |weights: &mut [u8]| {
         let key = b"llama.feed_forward_length";
@@ -196,6 +200,7 @@ fn with_flushed_log(server: &Path, folder: &Path) -> PathBuf {
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn each_private_record_meets_a_server_of_its_own_within_the_time_that_the_sample_gives() {
     let Some(folder) = package("", |_| ()) else { return };
     let builder = builder(&folder);
@@ -234,6 +239,7 @@ async fn each_private_record_meets_a_server_of_its_own_within_the_time_that_the_
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn a_model_that_is_too_slow_for_a_server_a_record_is_refused_with_the_reason() {
     let Some(folder) = package("", |_| ()) else { return };
     let mut builder = builder(&folder);

@@ -113,6 +113,7 @@ fn strings<'a>(events: &'a [Value], path: &'a str) -> impl Iterator<Item = &'a s
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn requests_that_together_exceed_the_context_wait_and_one_that_never_fits_is_invalid() {
     let Some(fixture) = Fixture::start().await else {
         return;
@@ -139,6 +140,7 @@ async fn requests_that_together_exceed_the_context_wait_and_one_that_never_fits_
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn several_choices_fit_although_every_slot_holds_an_earlier_prompt() {
     let Some(fixture) = Fixture::start().await else {
         return;
@@ -155,6 +157,7 @@ async fn several_choices_fit_although_every_slot_holds_an_earlier_prompt() {
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn concurrent_responses_without_a_limit_may_each_fill_the_context() {
     let Some(fixture) = Fixture::start().await else {
         return;
@@ -189,6 +192,7 @@ async fn concurrent_responses_without_a_limit_may_each_fill_the_context() {
 }
 
 #[tokio::test]
+#[ignore = "slow: real language models"]
 async fn streams_without_a_limit_run_concurrently_and_release_their_tokens_when_cancelled() {
     let Some(fixture) = Fixture::start().await else {
         return;

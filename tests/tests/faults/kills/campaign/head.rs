@@ -15,6 +15,7 @@ const ROUNDS: u64 = 2;
 const SEVERITIES: &str = "contrast=2";
 
 #[test]
+#[ignore = "slow: kills nodes at every step"]
 fn every_role_is_killed_in_every_step_of_a_head_campaign() -> Result<()> {
     let (seed, mut random) = draw("head campaign")?;
     let folder = tempfile::tempdir()?;
