@@ -34,6 +34,7 @@ use run::Run;
 
 /// As shells report a program ended by Ctrl-C.
 pub const INTERRUPTED: u8 = 130;
+const ISOLATION: &str = "FIELDMARK_ISOLATION";
 
 /// How the demo ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,8 +73,11 @@ pub struct Options {
 /// # Errors
 /// When a step fails, or the board is not as good as it has to be.
 pub fn run(programs: &Path, usual: &Path, options: &Options) -> Result<Ended> {
+    let mut programs = Programs::in_folder(programs)?;
     // The models are built into this binary, so they may run on any machine.
-    let mut programs = Programs::in_folder(programs)?.with_env("FIELDMARK_ISOLATION", "best-effort");
+    if std::env::var_os(ISOLATION).is_none_or(|chosen| chosen != "full") {
+        programs = programs.with_env(ISOLATION, "best-effort");
+    }
     if options.verbose {
         programs = programs.traced(|line| say(format_args!("    $ {line}")));
     }

@@ -287,10 +287,13 @@ impl Default for RunnerArgs {
 }
 
 impl RunnerArgs {
-    /// Whether nothing is stated.
+    /// Whether a node can run the models in place of the command, provided that `isolation::check_node` passes.
     pub(crate) fn is_default(&self) -> bool {
         self.allowance() == Allowance::default()
-            && matches!(self.isolation, None | Some(IsolationArg::Required))
+            && matches!(
+                self.isolation,
+                None | Some(IsolationArg::Auto | IsolationArg::Full)
+            )
             && self.python == Path::new("python3")
     }
 

@@ -98,10 +98,8 @@ pub(crate) enum IsolationArg {
     /// The strongest level that this machine has; refuses a model that could read your files at that level
     Auto,
     /// Run models only if every sandbox layer is available
+    #[value(alias = "required")]
     Full,
-    /// The former name of `full`. It was the default, so commands that leave the models to a node accept it.
-    #[value(hide = true)]
-    Required,
     /// The strongest level that this machine has, even if the model can then read your files
     BestEffort,
     /// No sandbox; unsafe for untrusted models

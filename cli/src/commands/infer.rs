@@ -130,6 +130,7 @@ fn on_node(
         out.warning("options for runners do not apply to a release: the node runs it, with its own --isolation and limits");
     }
     let client = Client::connect(global)?;
+    super::isolation::check_node(&client, asked.question.runner.isolation)?;
     let release = pull::here(&client, &args.reference, out)?;
     let id = release.row.id;
     if asked.text.is_none() && asked.question.input.is_none() {

@@ -1,11 +1,12 @@
 //! `--isolation`: the sandbox of a command. `off` needs the permission of the data directory.
 
 use anyhow::bail;
+use fieldmark_api::node::Status;
 use fieldmark_node::home::{self, Home, HomeError};
 use fieldmark_supervisor::{Isolation, IsolationLevel, Sandbox, SupervisorConfig};
 
 use crate::args::{Global, IsolationArg};
-use crate::client::data_dir;
+use crate::client::{Client, data_dir};
 use crate::output::Output;
 
 /// What permits it, in `config.toml`.
@@ -19,11 +20,28 @@ pub(crate) fn supervisor(global: &Global, asked: Option<IsolationArg>) -> anyhow
     let chosen = match asked {
         None => None,
         Some(IsolationArg::Auto) => Some(Isolation::Auto),
-        Some(IsolationArg::Full | IsolationArg::Required) => Some(Isolation::Full),
+        Some(IsolationArg::Full) => Some(Isolation::Full),
         Some(IsolationArg::BestEffort) => Some(Isolation::BestEffort),
         Some(IsolationArg::Off) => Some(off(Home::open(&data_dir(global)?))?),
     };
     Ok(home::supervisor(data_dir(global).ok().as_deref(), chosen)?)
+}
+
+/// Refuses to leave models to a node without the full level, if the user requires that level.
+pub(crate) fn check_node(client: &Client, asked: Option<IsolationArg>) -> anyhow::Result<()> {
+    let is_required = match asked {
+        Some(asked) => asked == IsolationArg::Full,
+        None => fieldmark_supervisor::isolation_from_environment()? == Isolation::Full,
+    };
+    if is_required
+        && let Some(level) = client.get::<Status>("status")?.isolation
+        && level < IsolationLevel::Full
+    {
+        bail!(
+            "full isolation was requested, but the node that would run the models has the level {level}; see `fieldmark doctor`"
+        );
+    }
+    Ok(())
 }
 
 /// A level as a node reports it.

@@ -288,16 +288,18 @@ pub(crate) fn task(
     mode: Mode,
 ) -> Result<Result<(), CommandError>, StoreError> {
     let mut verdict = ctx.shared.policy.company.allows_mode(mode);
-    // A challenge in trusted mode is scored by the command, which has its own sandbox.
-    let is_replayed = task.recurrence.is_some() && !task.reports_ratings();
-    let runs_models = mode == Mode::Isolated || is_replayed || task.training.is_some();
     for id in &task.statistics.releases {
         verdict = verdict.and(release(ctx, id)?);
-        if runs_models {
+        if runs_models(task, mode) {
             verdict = verdict.and(isolation(ctx, id)?);
         }
     }
     Ok(verdict)
+}
+
+/// Whether the node itself runs a task's models. In trusted mode the command does, in its own sandbox, except for feedback windows.
+pub(crate) fn runs_models(task: &Task, mode: Mode) -> bool {
+    mode == Mode::Isolated || task.recurrence.is_some() && !task.reports_ratings()
 }
 
 /// Whether this node may run a release at its isolation level.

@@ -35,7 +35,10 @@ thread_local! {
 
 /// Runs the state machines of a data directory.
 pub(crate) fn start(home: &Arc<Home>) -> NodeHandle {
-    let (store, core) = (home.open_ledger().unwrap(), run::core(home).unwrap());
+    let (store, core) = (
+        home.open_ledger().unwrap(),
+        run::core(home, fieldmark_supervisor::Sandbox::default()).unwrap(),
+    );
     let ((inputs, queue), (outputs, mut replies)) = (mpsc::channel(16), mpsc::channel(1024));
     let node = run::handle(home, &RunOptions::default(), &store, inputs.clone()).unwrap();
     let thread = std::thread::spawn(move || drop(core_thread::run(core, store, queue, &outputs)));

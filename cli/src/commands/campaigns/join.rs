@@ -37,7 +37,10 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let mode = joining.mode()?;
     let features = match mode {
         Mode::Trusted => Some(joining.features()?),
-        Mode::Isolated if args.runner.is_default() => None,
+        Mode::Isolated if args.runner.is_default() => {
+            crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
+            None
+        }
         Mode::Isolated => {
             let message = "options for devices and runners apply only with --trust-models; in isolated mode the node runs \
                            the model on the CPU, with the limits in its config.toml";

@@ -132,6 +132,9 @@ impl<'a> Joining<'a> {
                 runs the models on the CPU, with its own --isolation and the limits in its config.toml";
             return Err(Failure::usage(message).into());
         }
+        if mode == Mode::Isolated {
+            isolation::check_node(&client, args.runner.isolation)?;
+        }
         Ok(Self {
             global,
             args,

@@ -10,7 +10,7 @@ use fieldmark_api::datasets::Dataset;
 use fieldmark_api::failure::Refusal;
 use fieldmark_node_core::committee::UNCERTIFIED;
 use fieldmark_node_core::contributor;
-use fieldmark_supervisor::FileAccess;
+use fieldmark_supervisor::{FileAccess, IsolationLevel};
 use serde_json::{Value, json};
 
 use super::dataset::Named;
@@ -31,6 +31,7 @@ pub(in crate::commands) const TRUSTED: &str = "Trusted mode: one assumption repl
   aggregator sees your report, the committee adds its noise, and the budget is charged the same.";
 const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU";
 const CONFINED: &str = "The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
+const OBSERVABLE: &str = "Without namespaces, other processes see how many records run: serve no untrusted Python model here meanwhile.";
 const UNCONFINED: &str = "These models could read your files at this isolation level, so your records are private only if the models are honest.";
 
 pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()> {
@@ -174,8 +175,11 @@ fn mode(found: &JoinPreview) -> String {
     match found.mode {
         Mode::Trusted if found.isolation.is_none() => TRUSTED.to_owned(),
         Mode::Trusted => format!("{TRUSTED}\n  {level}"),
-        Mode::Isolated if found.models.iter().all(is_confined) => {
+        Mode::Isolated if found.isolation == Some(IsolationLevel::Full) => {
             format!("{ISOLATED}\n  {level}\n  {CONFINED}")
+        }
+        Mode::Isolated if found.models.iter().all(is_confined) => {
+            format!("{ISOLATED}\n  {level}\n  {CONFINED}\n  {OBSERVABLE}")
         }
         Mode::Isolated => format!("{ISOLATED}\n  {level}\n  {UNCONFINED}"),
     }

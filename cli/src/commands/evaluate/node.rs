@@ -37,6 +37,7 @@ pub(super) fn asked(global: &Global, args: &Evaluate, out: &Output) -> anyhow::R
     if !known.iter().any(|dataset| dataset.name == args.data()) {
         return Ok(None);
     }
+    crate::commands::isolation::check_node(&client, args.runner.isolation)?;
     for reference in &args.references {
         pull::here(&client, reference, out)?;
     }

@@ -100,6 +100,7 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
             pull::here(&client, &release.to_string(), out)?;
         }
     }
+    crate::commands::isolation::check_node(&client, None)?;
     let body = EnrolRelease {
         epsilon: args.epsilon,
         delta: args.delta,

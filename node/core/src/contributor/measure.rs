@@ -189,7 +189,8 @@ impl Contributor {
             state: State::Charged { values },
             schedule: contribution.schedule.done(ctx.now, &view.task),
             detail,
-            isolation: (!view.task.reports_ratings()).then(|| ctx.shared.policy.sandbox.level()),
+            isolation: crate::company_policy::runs_models(&view.task, contribution.mode)
+                .then(|| ctx.shared.policy.sandbox.level()),
             counts,
             ..contribution
         };

@@ -56,23 +56,26 @@ pub fn probe_isolation(config: &SupervisorConfig) -> Result<Vec<LayerProbe>, Pro
     Ok([probe(&config.launcher)?, vec![cgroup::probe()]].concat())
 }
 
+/// The choice in `FIELDMARK_ISOLATION`.
+///
+/// # Errors
+/// If it has an unknown value.
+pub fn isolation_from_environment() -> Result<Isolation, ConfigError> {
+    let value = std::env::var_os(VARIABLE).unwrap_or_default();
+    match value.to_string_lossy().as_ref() {
+        "" | "auto" => Ok(Isolation::Auto),
+        "full" => Ok(Isolation::Full),
+        "best-effort" => Ok(Isolation::BestEffort),
+        other => Err(ConfigError::Isolation {
+            variable: VARIABLE,
+            value: other.to_owned(),
+        }),
+    }
+}
+
 /// The strongest level of this machine, with the choice that the environment states.
 pub(crate) fn detect(launcher: &Path) -> Result<Sandbox, ConfigError> {
-    let chosen = match std::env::var_os(VARIABLE)
-        .unwrap_or_default()
-        .to_string_lossy()
-        .as_ref()
-    {
-        "" | "auto" => Isolation::Auto,
-        "full" => Isolation::Full,
-        "best-effort" => Isolation::BestEffort,
-        other => {
-            return Err(ConfigError::Isolation {
-                variable: VARIABLE,
-                value: other.to_owned(),
-            });
-        }
-    };
+    let chosen = isolation_from_environment()?;
     // A broken probe never weakens the sandbox: starting a runner then reports what is wrong.
     let available = probe(launcher).map_or(IsolationLevel::Full, |layers| strongest(&layers));
     Ok(Sandbox { available, chosen })

@@ -55,7 +55,7 @@ pub use fieldmark_gpus::{Device, Gpu, Machine, Memory, NoDevice, WSL_NODE};
 pub use fieldmark_proto::v1::RunnerFailureCode as FailureCode;
 pub use fieldmark_protocol::Runtime;
 pub use fieldmark_results::isolation::{FileAccess, Isolation, IsolationLevel, Sandbox};
-pub use isolation::{IsolationPolicy, LayerProbe, probe_isolation};
+pub use isolation::{IsolationPolicy, LayerProbe, isolation_from_environment, probe_isolation};
 pub use language::{Answers, Endpoint, LanguageRelease, Listener, LlamaServer, NoLlamaServer};
 pub use limits::Limits;
 pub use probe::{probe_gpu, probe_runtime};

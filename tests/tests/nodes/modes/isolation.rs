@@ -93,6 +93,13 @@ fn an_old_kernel_in_a_container_contributes_and_states_its_level_everywhere() ->
             LEVEL
         );
 
+        refused(
+            network,
+            ACME,
+            &join(ACME, "tickets", "--isolation full"),
+            &[LEVEL],
+        )?;
+
         let policy = network.people.named(ACME)?.data.join("policy.toml");
         fs::write(&policy, "isolation = 'full'")?;
         for line in [

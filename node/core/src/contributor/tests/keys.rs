@@ -52,6 +52,7 @@ fn assert_refused(node: &mut Node, task: RecordId, cause: &str) {
         assert!(matches!(reply, Ok(Reply::Previewed(preview)) if preview.refusal.as_ref() == Some(&error)));
     }
     let scored = ScoredSums {
+        isolation: None,
         task,
         version: "1".into(),
         values: vec![40, 40],

@@ -18,7 +18,7 @@ async fn a_model_changes_no_file_and_signals_no_process_of_its_user() {
     std::fs::write(&file, "private").unwrap();
     let code = format!(
         "
-import fcntl, os, struct
+import fcntl, os, struct, time
 FILE = {file:?}
 ATTEMPTS = [
     lambda: open(FILE, 'a'),
@@ -33,6 +33,7 @@ ATTEMPTS = [
     lambda: os.unlink(FILE),
     lambda: fcntl.fcntl(os.pipe()[0], fcntl.F_SETOWN, os.getppid()),
     lambda: fcntl.fcntl(os.pipe()[0], 15, struct.pack('ii', 1, os.getppid())),
+    lambda: time.clock_gettime(~os.getppid() << 3 | 2),
 ]
 def works(attempt):
     try:
@@ -45,8 +46,8 @@ def predict(model, inputs):
 "
     );
     let folder = package("python", "predict.py", code.as_bytes(), "FP32");
-    let worked = fixture.ask(folder.path(), x(&[0.0; 12])).await.unwrap();
-    assert_eq!(worked[0].numbers(), [0.0; 12]);
+    let worked = fixture.ask(folder.path(), x(&[0.0; 13])).await.unwrap();
+    assert_eq!(worked[0].numbers(), [0.0; 13]);
     assert_eq!(std::fs::read_to_string(file).unwrap(), "private");
 }
 

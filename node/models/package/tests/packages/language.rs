@@ -172,7 +172,7 @@ async fn a_file_that_lies_about_its_sizes_ends_one_process() {
     assert!(matches!(error, StartError::Crashed { .. }), "{error}");
 
     // The server reliably prints its reason only through a wrapper script, which the sandbox would not execute.
-    builder.config.isolation = Isolation::Off;
+    builder.config.sandbox.chosen = Isolation::Off;
     let server = &mut Arc::make_mut(spec.language.as_mut().unwrap()).server;
     server.program = with_flushed_log(&server.program, folder.path());
     let error = Runner::start(&builder.config, spec).await.unwrap_err();

@@ -13,9 +13,17 @@ use std::process::ExitCode;
 
 const MOUNTS: &str = "mounts";
 
-/// Prints the lines. Always succeeds: a missing layer is an answer.
+/// Prints the lines. A missing layer is an answer; a lack of processes or memory is a failure, because it passes.
 pub(crate) fn run() -> ExitCode {
     let failure = enter_namespaces().err();
+    let passing = [libc::EAGAIN, libc::ENOMEM, libc::EMFILE, libc::ENFILE]
+        .map(|code| io::Error::from_raw_os_error(code).to_string());
+    if let Some(LayerFailure { message, .. }) = &failure
+        && passing.iter().any(|cause| message.ends_with(cause))
+    {
+        say(message);
+        return ExitCode::FAILURE;
+    }
     for namespace in &NAMESPACES {
         let alone = failure.as_ref().map_or(Ok(()), |_| try_alone(namespace));
         report(namespace.layer, plain(alone));

@@ -486,7 +486,7 @@ async fn shutting_down_and_dropping_end_the_process() {
 
 #[test]
 fn the_layers_of_this_machine_are_listed() {
-    let probes = probe_isolation(&config()).await.unwrap();
+    let probes = probe_isolation(&config()).unwrap();
     assert!(
         probes
             .iter()

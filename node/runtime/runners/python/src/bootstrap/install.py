@@ -42,11 +42,21 @@ def main(settings):
     return 0
 
 
+def is_denied(directory: str) -> bool:
+    """At the reduced level, directories that are not granted are visible, and pip fails when it lists one."""
+    try:
+        os.listdir(directory)
+    except OSError as error:
+        return isinstance(error, PermissionError)
+    return False
+
+
 def find_pip():
     import importlib.util
     import site
 
     site.main()
+    sys.path[:] = [entry for entry in sys.path if not is_denied(entry)]
     if importlib.util.find_spec("pip") is not None:
         return True
     folders = ["/usr/share/python-wheels"]

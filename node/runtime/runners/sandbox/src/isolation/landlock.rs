@@ -145,7 +145,10 @@ fn grant(
 ) -> Result<RulesetCreated, LayerError> {
     let fail =
         |error: &dyn std::fmt::Display| LayerError::new(LAYER, format!("granting {}", path.display()), error);
-    let folder = stat(path).map_err(|error| fail(&error))?;
+    let folder = stat(path).map_err(|error| match error {
+        Errno::ACCESS => fail(&"permission denied; a runner has none of root's privileges, so run Fieldmark as the owner of this path"),
+        _ => fail(&error),
+    })?;
     let access = match FileType::from_raw_mode(folder.st_mode) {
         FileType::Directory => access,
         // Rights that only folders have are refused for a file.

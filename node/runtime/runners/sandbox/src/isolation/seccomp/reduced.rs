@@ -18,6 +18,15 @@ const OPEN: &[(c_long, u8)] = &[
 ];
 /// The calls whose first argument can name another process.
 const ON_PROCESS: [c_long; 2] = [libc::SYS_sched_setaffinity, libc::SYS_get_robust_list];
+/// The calls whose first argument is a clock. A negative one is the CPU time of any process, such as a private record's fork.
+const ON_CLOCK: [c_long; 4] = [
+    libc::SYS_clock_gettime,
+    libc::SYS_clock_getres,
+    libc::SYS_clock_nanosleep,
+    libc::SYS_timer_create,
+];
+/// A filter cannot see the flags of `openat2`. Only pip has `truncate`, which Landlock covers only on recent kernels.
+const ALWAYS: [c_long; 2] = [libc::SYS_openat2, libc::SYS_truncate];
 /// The calls of [`lists::WRITE`] that change no file.
 const HARMLESS: [c_long; 3] = [libc::SYS_chdir, libc::SYS_umask, libc::SYS_flock];
 const F_SETOWN_EX: c_int = 15;
@@ -36,8 +45,10 @@ pub(super) fn filter(plan: &Plan<'_>) -> Result<BpfProgram, LayerError> {
 }
 
 fn denied(plan: &Plan<'_>) -> Result<Rules, BackendError> {
-    // A filter cannot see the flags of `openat2`.
-    let mut rules = Rules::from([(libc::SYS_openat2, Vec::new())]);
+    let mut rules = Rules::from(ALWAYS.map(|call| (call, Vec::new())));
+    for call in ON_CLOCK {
+        rules.insert(call, vec![argument(0, MaskedEq(1 << 31), c_int::MIN)?]);
+    }
     let signalling = SIGNALLING.into_iter().map(|command| argument(1, Eq, command));
     rules.insert(libc::SYS_fcntl, signalling.collect::<Result<_, _>>()?);
     for call in ON_PROCESS {
