@@ -190,7 +190,7 @@ impl Contribution {
     /// More for people: its detail, and what keeps its report from the leader.
     #[must_use]
     pub fn explained(&self) -> String {
-        if self.state != State::Outbox || self.obstacle.is_empty() {
+        if !self.waits() || self.obstacle.is_empty() {
             return self.detail.clone();
         }
         let lasts = if self.schedule.held_back {

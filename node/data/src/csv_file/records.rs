@@ -123,6 +123,7 @@ impl Records {
 
     fn row(&mut self, text: &mut Vec<u8>) -> Result<bool, Broken> {
         let (mut state, mut started, mut quote) = (State::Start, false, 0);
+        let mut spans_lines = false;
         self.line = self.next_line;
         loop {
             if self.at == self.held && !self.fill()? {
@@ -144,6 +145,7 @@ impl Records {
                 State::Start if self.spaced && rest[0] == b' ' => (started, self.at) = (true, self.at + 1),
                 State::Start if rest[0] == b'"' => {
                     (state, started, quote) = (State::Quoted, true, self.next_line);
+                    spans_lines = false;
                     self.at += 1;
                 }
                 State::Quote if rest[0] == b'"' => {
@@ -152,7 +154,7 @@ impl Records {
                     self.at += 1;
                 }
                 // A stray quote has swallowed the rows up to the next quoted value.
-                State::Quote if self.next_line > quote && !self.ends_value(rest[0]) => {
+                State::Quote if spans_lines && !self.ends_value(rest[0]) => {
                     return Err(Broken::Quote(quote));
                 }
                 State::Start | State::Plain | State::Quote => {
@@ -179,6 +181,7 @@ impl Records {
                     let length = rest.iter().position(|byte| *byte == b'"').unwrap_or(rest.len());
                     let inside = &rest[..length];
                     self.next_line += inside.iter().filter(|byte| **byte == b'\n').count() as u64;
+                    spans_lines |= memchr::memchr2(b'\n', b'\r', inside).is_some();
                     text.extend_from_slice(inside);
                     state = if length < rest.len() { State::Quote } else { state };
                     self.at += length + usize::from(length < rest.len());
@@ -190,9 +193,9 @@ impl Records {
         }
     }
 
-    /// Whether a byte may follow a closing quote.
+    /// Whether a byte may follow the closing quote of a value with several lines.
     fn ends_value(&self, byte: u8) -> bool {
-        byte == self.separator || byte.is_ascii_whitespace()
+        [self.separator, b'\n', b'\r'].contains(&byte)
     }
 
     /// Takes a row without quotes, if the buffer holds one to its end.
@@ -251,6 +254,14 @@ mod tests {
             rows.push((records.line, records.values().map(str::to_owned).collect()));
         }
         Ok(rows)
+    }
+
+    #[test]
+    fn a_stray_quote_is_refused_with_any_line_ending() {
+        for end in ["\n", "\r\n", "\r"] {
+            let text = ["id,text", "99,\"so good", "1,poor", "2,a 27\" screen"].join(end);
+            assert!(matches!(rows(text.as_bytes()), Err(Broken::Quote(2))), "{end:?}");
+        }
     }
 
     proptest::proptest! {

@@ -106,6 +106,10 @@ impl<'p> Runs<'p> {
     }
 
     fn read_csv(&mut self, start: impl std::io::Read, file: File) -> Result<bool, ScoresError> {
+        // The reader of tables refuses a stray quote, with which one record would swallow others.
+        if self.is_raw {
+            return Ok(false);
+        }
         let mut start = csv::Reader::from_reader(start);
         let Some(places) = start.headers().ok().and_then(|names| Places::of(names.iter())) else {
             return Ok(false);
