@@ -178,14 +178,28 @@ fn the_files_of_tools_have_the_scores_that_are_compared() {
         options.reading.id = position.map(str::to_owned);
         let found = read_raw(&files, &options, &[]).unwrap();
         assert_eq!(found.models, samples.models);
+        // promptfoo ran each test twice. Only `read` infers that, because it takes all records to see it.
+        let record_id = |score: &RawScore| match position {
+            Some("testIdx") => (score.id.parse::<usize>().unwrap() / 2 * 2).to_string(),
+            _ => score.id.clone(),
+        };
         for score in &found.scores {
+            let is_same =
+                |other: &&RawScore| other.model == score.model && record_id(other) == record_id(score);
+            let repetitions: Vec<f64> = found
+                .scores
+                .iter()
+                .filter(is_same)
+                .map(|other| other.score)
+                .collect();
+            let mean = repetitions.iter().sum::<f64>() / repetitions.len() as f64;
             let record = samples
                 .records
                 .iter()
-                .find(|record| record.id == score.id)
+                .find(|record| record.id == record_id(score))
                 .unwrap();
             assert!(
-                (f64::from(record.score(score.model)) - score.score).abs() < 1e-6,
+                (f64::from(record.score(score.model)) - mean).abs() < 1e-6,
                 "{file}"
             );
         }

@@ -218,8 +218,12 @@ async fn adapters_come_with_a_model_of_their_architecture() {
 #[test]
 fn other_weights_of_the_same_name_are_not_taken_for_these() {
     let desk = Desk::new();
-    let [source, equal] = ["a", "b"].map(|name| desk.file(name, &Example::model("llama")));
-    put(&source, &equal).unwrap();
-    let other = desk.file("c", &Example::model("qwen3"));
-    assert!(matches!(put(&source, &other), Err(PackageError::Exists { .. })));
+    let [source, _] = ["a", "b"].map(|name| desk.file(name, &Example::model("llama")));
+    let check = |name: &str| {
+        let files = [(source.clone(), name.to_owned())];
+        crate::starter::destination::check(&source, desk.0.path(), &Runtime::Gguf, &files)
+    };
+    check("b").unwrap();
+    desk.file("c", &Example::model("qwen3"));
+    assert!(check("c").unwrap_err().to_string().contains("c (differs)"));
 }
