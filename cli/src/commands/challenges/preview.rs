@@ -31,7 +31,7 @@ pub(in crate::commands) const TRUSTED: &str = "Trusted mode: one assumption repl
   aggregator sees your report, the committee adds its noise, and the budget is charged the same.";
 const ISOLATED: &str = "Isolated mode: every record gets its own process and a fixed time, on the CPU";
 const CONFINED: &str = "The guarantee holds against hostile models. If you trust them, --trust-models is faster and can use a GPU.";
-const OBSERVABLE: &str = "Without namespaces, other processes see how many records run: serve no untrusted Python model here meanwhile.";
+const OBSERVABLE: &str = "Without namespaces, other processes can count the records. Do not serve untrusted Python models during the evaluation.";
 const UNCONFINED: &str = "These models could read your files at this isolation level, so your records are private only if the models are honest.";
 
 pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()> {

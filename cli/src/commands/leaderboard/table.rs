@@ -213,7 +213,7 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         ),
         ("cosigned by", cosigners.join(", ")),
         ("metric", board.metric.clone()),
-        ("aggregation phase", board.phase.clone()),
+        ("phase", board.phase.clone()),
         ("abort", board.abort.clone().unwrap_or_default()),
         (
             "contributors",

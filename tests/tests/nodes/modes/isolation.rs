@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::{ACME, COMPANIES, EXAMPLE, FIXTURES, at, join, mentions, refused, write_tickets};
 
 const MANIFEST: &str = "[model]\nname = 'script'\nversion = '1.0.0'\nruntime = 'python'\nartifact = 'predict.py'\n\
-                        [[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1]\n[[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1]\n";
+                        [[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1]\n[[output]]\nname = 'y'\ndatatype = 'FP64'\nshape = [-1]\n";
 
 /// Runs a test on a network whose processes are denied these system calls. Nobody has consented to a weak sandbox.
 fn without(calls: &[libc::c_long], test: fn(&Consortium) -> Result<()>) -> Result<()> {

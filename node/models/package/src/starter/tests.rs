@@ -147,7 +147,14 @@ fn watched(folder: &Path) -> SupervisorConfig {
         "fieldmark-runner-python",
     ] {
         let program = folder.join(name);
-        fs::write(&program, format!("#!/bin/sh\ntouch {}/ran\n", folder.display())).unwrap();
+        fs::write(
+            &program,
+            format!(
+                "#!/bin/sh\n[ \"$1\" = probe ] || touch {}/ran\n",
+                folder.display()
+            ),
+        )
+        .unwrap();
         fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
     }
     SupervisorConfig::in_folder(folder).unwrap()

@@ -76,3 +76,22 @@ def predict(child, inputs):
     runner.shutdown().await;
     assert!(test_kill_process(child).is_err());
 }
+
+/// These functions read or run whichever system files they can see.
+#[tokio::test]
+async fn the_standard_library_works_although_system_files_are_visible() {
+    let Some(fixture) = Fixture::start(IsolationLevel::Reduced).await else {
+        return;
+    };
+    let code = "
+import ctypes.util, getpass, mimetypes
+def predict(model, inputs):
+    ctypes.util.find_library('dl')
+    return [float(mimetypes.guess_type('a.png')[0] == 'image/png'), float(getpass.getuser() == 'fieldmark')]
+";
+    let folder = package("python", "predict.py", code.as_bytes(), "FP32");
+    assert_eq!(
+        fixture.ask(folder.path(), x(&[0.0; 2])).await.unwrap()[0].numbers(),
+        [1.0; 2]
+    );
+}

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use fieldmark_sandbox::Device;
 use fieldmark_sandbox::isolation::{Files, Grant, RANDOM};
+use fieldmark_sandbox::{Device, IsolationMode};
 
 /// Folders of the system's libraries and the loader, where they are.
 const LIBRARIES: [&str; 4] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64"];
@@ -80,7 +80,7 @@ pub(crate) fn places(files: &Files) -> Vec<&Path> {
 }
 
 /// The environment of the interpreter: threads of numerical libraries, and texts as UTF-8.
-pub(crate) fn variables(threads: &str) -> BTreeMap<String, String> {
+pub(crate) fn variables(threads: &str, level: IsolationMode) -> BTreeMap<String, String> {
     let counted = [
         "OMP_NUM_THREADS",
         "OPENBLAS_NUM_THREADS",
@@ -93,6 +93,12 @@ pub(crate) fn variables(threads: &str) -> BTreeMap<String, String> {
         .collect();
     variables.insert("OMP_WAIT_POLICY".to_owned(), "passive".to_owned());
     variables.insert("LC_ALL".to_owned(), "C.UTF-8".to_owned());
+    if level != IsolationMode::Off {
+        // At the reduced levels programs are visible but cannot run. `ctypes.util.find_library` fails if it sees a compiler.
+        variables.insert("PATH".to_owned(), String::new());
+        // There is no /etc/passwd to look it up in.
+        variables.insert("USER".to_owned(), "fieldmark".to_owned());
+    }
     // Which of its kernels a library takes is the machine's matter; it is found out wrongly on some processors.
     for name in ["OPENBLAS_CORETYPE", "OPENBLAS_L2_SIZE"] {
         variables.extend(std::env::var(name).map(|value| (name.to_owned(), value)));

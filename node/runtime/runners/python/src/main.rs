@@ -129,7 +129,7 @@ fn run(arguments: &Arguments, mut reach: Reach) -> LayerError {
         executable,
         writable: Vec::new(),
     };
-    let mut variables = grants::variables(&options.threads.to_string());
+    let mut variables = grants::variables(&options.threads.to_string(), level);
     variables.extend(grants::device(options.device, level.has_landlock()));
     variables.extend(arguments.adapter.variables(&places.0));
     variables.extend(std::mem::take(&mut reach.variables));
@@ -186,7 +186,7 @@ fn build(arguments: &Arguments, folder: &Path) -> LayerError {
         ..Plan::new(&arguments.options)
     };
     let work = inside.join("work").display().to_string();
-    let mut variables = grants::variables("1");
+    let mut variables = grants::variables("1", plan.level);
     variables.extend(order.variables);
     for name in ["HOME", "TMPDIR"] {
         variables.insert(name.to_owned(), work.clone());

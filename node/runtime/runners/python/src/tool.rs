@@ -28,7 +28,7 @@ pub(crate) fn run(arguments: &Arguments, work: &Path) -> LayerError {
         "environment": environment.inside,
         "work": work.inside,
     });
-    let mut variables = grants::variables(&options.threads.to_string());
+    let mut variables = grants::variables(&options.threads.to_string(), options.isolation);
     for name in ["HOME", "TMPDIR"] {
         variables.insert(name.to_owned(), work.inside.display().to_string());
     }

@@ -165,7 +165,8 @@ fn inherited_descriptors() -> io::Result<c_long> {
 /// Succeeds, as an attempt, if the environment holds anything beyond what the launcher sets and passes on, and
 /// what a runner sets for its framework.
 fn inherited_secrets() -> io::Result<c_long> {
-    const KNOWN: [&str; 16] = [
+    const KNOWN: [&str; 17] = [
+        "ORT_DISABLE_TELEMETRY",
         "HIP_VISIBLE_DEVICES",
         "HSA_OVERRIDE_GFX_VERSION",
         "OMP_NUM_THREADS",

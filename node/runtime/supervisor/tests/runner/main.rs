@@ -162,6 +162,9 @@ async fn a_runner_process_is_stripped_of_rights() {
     }
     assert_eq!(field("NoNewPrivs:"), ["1"]);
     assert_eq!(field("Seccomp:"), ["2"]);
+    if lacks_full_level() {
+        return;
+    }
     assert!(field("Uid:").iter().all(|id| id != "0"), "{:?}", field("Uid:"));
 }
 
