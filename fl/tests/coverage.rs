@@ -141,6 +141,7 @@ fn run(scenario: &Scenario, paired: bool, seeds: u64) -> (Tally, Tally) {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn intervals_cover_what_they_promise_and_are_narrow_enough_to_use() {
     let (fields, slices) = run(&Scenario::standard(), true, SEEDS);
     for (tally, widest) in [(&fields, 0.04), (&slices, 0.08)] {

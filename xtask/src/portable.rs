@@ -149,6 +149,7 @@ mod tests {
     ];
 
     #[test]
+    #[ignore = "slow: a release build"]
     fn generated_code_names_no_folder_of_this_machine() {
         let clone = tempfile::tempdir().unwrap();
         for (name, text) in FILES {

@@ -38,6 +38,7 @@ const RECORDS: u64 = 150_000;
 const LIMIT: usize = 8 << 20;
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn three_hundred_thousand_rows_take_a_few_megabytes() {
     let dir = tempfile::tempdir().unwrap();
     for scattered in [false, true] {

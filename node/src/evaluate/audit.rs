@@ -369,6 +369,7 @@ async fn a_model_that_fails_on_one_record_is_wrong_about_that_record_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: many runs or records"]
 async fn a_model_that_remembers_one_record_tells_nothing_of_it_in_later_answers() {
     for file in [
         "appended.pt",

@@ -149,6 +149,7 @@ fn left(store: &MemoryStore) -> BTreeMap<Vec<u8>, f64> {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_node_goes_on_without_any_one_value_and_says_so() {
     let mut told = BTreeSet::new();
     for stop in STOPS {

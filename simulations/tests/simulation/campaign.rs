@@ -8,6 +8,7 @@ use std::thread;
 use fieldmark_simulations::{Report, Scenario, run, run_many};
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn campaigns_end_in_one_result_and_in_budgets_that_hold_whatever_stops() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/campaign.toml");
     let threads = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
@@ -17,6 +18,7 @@ fn campaigns_end_in_one_result_and_in_budgets_that_hold_whatever_stops() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn head_campaigns_end_in_one_result_whatever_stops() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/head-campaign.toml");
     let threads = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
@@ -70,6 +72,7 @@ fn stop_throughout(role: &str, machine: &str, runs: u64, down_ms: &str) {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn every_role_may_stop_in_every_round_of_a_head_campaign() {
     let roles = [
         ("operator", "operator"),

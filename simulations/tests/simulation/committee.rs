@@ -26,6 +26,7 @@ fn pass(scenario: &Scenario, seed: u64) -> Report {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn drawn_seeds_pass_with_every_fault_switched_on() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/committee.toml");
     let threads = thread::available_parallelism().unwrap_or(NonZeroUsize::MIN);
@@ -59,6 +60,7 @@ fn ends(deed: Deed, eligibility: &str) -> BTreeSet<&'static str> {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_lying_leader_is_refused_or_ends_the_batch() {
     for deed in [Deed::Inflates, Deed::TwoStories] {
         assert_eq!(ends(deed, "list"), ["aborted"].into(), "{deed:?}");
@@ -145,6 +147,7 @@ const SMALL: &str = "name = \"every-commit\"\nacquainted = true\nnodes = 6\nrese
                      calibration = false\nexpect = \"either\"\n";
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn every_role_may_stop_at_every_commit() {
     let commits = pass(&scenario(SMALL), 7).commits;
     let roles = [

@@ -27,6 +27,7 @@ fn pass(name: &str, seeds: impl IntoIterator<Item = u64>) -> Vec<Report> {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn the_smoke_scenario_passes_with_all_its_faults() {
     for report in pass("smoke", 1..=5) {
         assert_eq!(

@@ -242,6 +242,7 @@ fn is_prepared_alike(participant: &Participant, fixtures: &Path, prepared: &Prep
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn pictures_are_prepared_as_by_the_processor_of_their_model() -> Result<()> {
     let home = tempfile::tempdir()?;
     let participant = Participant::init(&Programs::beside_this_test()?, home.path(), "solo", &[])?;

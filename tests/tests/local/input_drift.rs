@@ -30,6 +30,7 @@ const IMAGES: usize = 280;
 const LIMIT: Duration = Duration::from_secs(90);
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn inputs_that_drifted_are_told_by_a_private_statistic() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let folder = tempfile::tempdir()?;

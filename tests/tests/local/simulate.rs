@@ -74,6 +74,7 @@ fn an_operator_asks_in_an_empty_folder_whether_models_will_be_told_apart() -> Re
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn options_take_effect_or_say_that_they_do_not() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();

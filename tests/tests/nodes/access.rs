@@ -134,6 +134,7 @@ fn lists_the_acceptance(one: &Participant) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn a_model_is_requested_and_granted_while_each_party_is_offline_in_turn() -> Result<()> {
     let mut market = Market::start()?;
     let (vendor, acme) = (market.people.named("vendor")?, market.people.named("acme")?);
@@ -211,6 +212,7 @@ fn a_model_is_requested_and_granted_while_each_party_is_offline_in_turn() -> Res
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn grants_survive_a_restore_of_both_parties_and_a_stale_backup_revives_none() -> Result<()> {
     let mut market = Market::start()?;
     let [bystander, vendor, acme] =

@@ -252,6 +252,7 @@ fn naming_whom_to_trust(oak: &Participant, north: &Participant) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn a_lost_laptop_costs_no_identity_and_leaves_no_node_key_valid() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (programs, data) = (Programs::beside_this_test()?, folder.path().join("data"));

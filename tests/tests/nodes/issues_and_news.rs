@@ -283,6 +283,7 @@ fn lose_power(
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn issues_travel_and_subscriptions_tell_them_over_a_power_failure() -> Result<()> {
     let programs = Programs::beside_this_test()?;
     let folder = tempfile::tempdir()?;

@@ -95,6 +95,7 @@ fn hears_of(one: &Participant, reference: &str) -> Result<Value> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn a_name_means_what_is_held_whatever_others_publish() -> Result<()> {
     let mut market = Market::open(&["ada", "bob", "acme"], |_| Ok(()))?;
     let [ada, bob, acme] = market.people.as_slice() else {

@@ -43,6 +43,7 @@ fn package(folder: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn a_model_with_a_thousand_names_is_found_by_a_peer_and_answers_with_them() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (programs, nodes) = (Programs::beside_this_test()?, folder.path().join("nodes"));

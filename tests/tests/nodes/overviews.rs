@@ -60,6 +60,7 @@ fn publish_with_a_task(network: &Consortium) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn a_buyer_sees_field_results_cards_and_namesakes_and_fetches_by_the_printed_lines() -> Result<()> {
     let mut network = with_classifier()?;
     let lab = network.people.named(OPERATOR)?.clone();

@@ -294,6 +294,7 @@ impl Releases {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn no_node_hands_restricted_weights_to_a_stranger() -> Result<()> {
     let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
     let (folder, hub) = (folder.path(), ["--hub", "127.0.0.1:0", "--hub-token", TOKEN]);

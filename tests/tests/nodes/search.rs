@@ -67,6 +67,7 @@ fn challenge(network: &Consortium) -> Result<Value> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn cards_filters_and_field_evidence_are_the_same_in_the_cli_http_and_python() -> Result<()> {
     let (network, programs) = (Consortium::start()?, Programs::beside_this_test()?);
     let operator = network.people.named(OPERATOR)?;

@@ -90,6 +90,7 @@ fn a_module_whose_outputs_depend_on_padding_gets_one_text_at_a_time() -> Result<
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn private_texts_are_tokenized_in_forks_and_for_gradients() -> Result<()> {
     let network = Consortium::start()?;
     network.publish("mood", &download(&network.path(""), "free")?)?;

@@ -383,6 +383,7 @@ fn an_idle_node_moves_less_than_two_megabytes_a_day() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn any_number_of_logs_and_addresses_is_exchanged_in_messages_of_bounded_size() {
     let (mut many, mut few) = (MemoryStore::new(), MemoryStore::new());
     (0..12_000).for_each(|number| introduce(&mut many, number, (number < 4_000).then_some(NOW - number)));

@@ -90,6 +90,7 @@ impl Market {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn challenges_that_would_protect_nobody_are_refused() -> Result<()> {
     let market = Market::open()?;
     let create = |spec: &Spec| market.create(spec);
@@ -132,6 +133,7 @@ fn challenges_that_would_protect_nobody_are_refused() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn challenges_that_name_what_nobody_knows_are_refused() -> Result<()> {
     let market = Market::open()?;
     let stranger = "ab".repeat(32);

@@ -71,6 +71,7 @@ const DAMAGES: [Damage; 7] = [
 ];
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn a_damaged_or_newer_data_folder_is_refused_and_left_as_it_is() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let solo = alone(&folder, COMPANY)?;

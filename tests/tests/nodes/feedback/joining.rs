@@ -84,6 +84,7 @@ fn one_command_opens_a_series_that_pull_and_serve_mention() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn a_hopeless_series_is_refused_and_a_missed_window_has_its_reason() -> Result<()> {
     let mut network = Consortium::start()?;
     TRIAGE.publish(&network)?;

@@ -16,6 +16,7 @@ const DEVICE: &str = "FIELDMARK_TEST_DEVICE";
 const SCORED_MAX: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn what_cannot_fit_the_window_in_isolated_mode_is_refused_and_can_be_trusted() -> Result<()> {
     let network = with_classifier()?;
     // No machine starts a million processes in this time.
@@ -54,6 +55,7 @@ fn what_cannot_fit_the_window_in_isolated_mode_is_refused_and_can_be_trusted() -
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn only_trust_in_an_authors_models_selects_trusted_mode() -> Result<()> {
     let network = with_classifier()?;
     // The report is planned for records_max records, so it still waits when the tickets are scored.

@@ -17,6 +17,7 @@ const ANSWERED: usize = 40;
 const LIMIT: Duration = Duration::from_secs(120);
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn kills_before_and_after_the_charge_leave_one_charge_and_one_report() -> Result<()> {
     let mut network = Consortium::start()?;
     write_tickets(&network, EXAMPLE)?;

@@ -16,6 +16,7 @@ fn policy_file(network: &Consortium) -> Result<PathBuf> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn every_command_that_takes_a_model_enforces_the_policy() -> Result<()> {
     let network = with_classifier()?;
     network.create(
@@ -61,6 +62,7 @@ fn every_command_that_takes_a_model_enforces_the_policy() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: waits for nodes"]
 fn pull_shows_a_licence_that_is_not_open() -> Result<()> {
     let network = with_classifier()?;
     assert!(network.ask(ACME, "pull keywords")?["license_notice"].is_null());

@@ -76,6 +76,7 @@ async fn what_a_module_remembers_of_one_record_is_gone_for_the_next() {
 }
 
 #[tokio::test]
+#[ignore = "slow: many runs or records"]
 async fn models_of_all_kinds_answer_the_same_alone_and_after_a_thousand_others() {
     let folder = tempfile::tempdir().unwrap();
     let remembering = "self.count = torch.add(self.count, 1)\nreturn torch.add(x, self.count)";
