@@ -151,7 +151,6 @@ fn hold(shelf: &mut Shelf, id: RecordId) {
 }
 
 #[test]
-#[ignore = "slow: waits for nodes"]
 fn a_name_means_what_is_held_whatever_others_publish() {
     let mut shelf = shelf();
     let digits_2 = shelf.digits_2;
