@@ -476,6 +476,7 @@ async fn only_python_reads_files_at_level_reduced_without_landlock() {
 }
 
 /// Runs the suite at a level, and compares the outcome with the threat model.
+#[expect(clippy::print_stdout, reason = "the parent process reads it")]
 async fn check(level: IsolationLevel) {
     let Some(fixture) = Fixture::start(level).await else {
         return;
