@@ -8,6 +8,7 @@ use fieldmark_fuzz::{Options, TARGETS, fuzz};
 const RUNS: u64 = 3_000;
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn no_target_panics_or_takes_memory_out_of_proportion() {
     let options = Options {
         runs: RUNS,

@@ -71,7 +71,7 @@ pub(crate) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> 
         built?;
         tests.envs(variables?);
     }
-    if everything && !options.slow && options.arguments.is_empty() {
+    if everything && (options.slow || options.all) && options.arguments.is_empty() {
         let mut documentation = workspace.cargo();
         documentation.args(["test", "--workspace", "--doc", "--quiet"]);
         stages.stage("doctests", || process::run(&mut documentation))?;

@@ -3,6 +3,7 @@
 use fieldmark_accounting::reference;
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn every_reference_row_is_inside_its_band() {
     let rows = reference::read(include_bytes!("data/dp_reference.csv")).unwrap();
     assert_eq!(rows.len(), 37);
@@ -22,6 +23,7 @@ fn every_reference_row_is_inside_its_band() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn the_loss_distribution_alone_is_inside_where_it_has_a_bound() {
     let rows = reference::read(include_bytes!("data/dp_reference.csv")).unwrap();
     let mut seen = 0;

@@ -268,6 +268,7 @@ fn doubled_sensitivity_is_found_in_every_mechanism() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn fresh_noise_for_two_releases_passes() {
     for subject in subjects() {
         let (found, claim) = (subject.two(false), subject.claim_of_two);
@@ -276,6 +277,7 @@ fn fresh_noise_for_two_releases_passes() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_reused_seed_is_found_in_every_mechanism() {
     for subject in subjects() {
         let found = subject.two(true);

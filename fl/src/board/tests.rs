@@ -292,6 +292,7 @@ fn large(schema: &Schema) -> Schema {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn the_worst_report_moves_a_score_by_what_the_board_states() {
     for missing_views in [false, true] {
         let used = Worst::new(missing_views, 20).used();

@@ -76,6 +76,7 @@ fn simulated(rehearsed: &Rehearsed) -> (f64, Vec<f64>) {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_plan_for_unequal_hospitals_says_what_a_thousand_simulations_show() {
     let mut unreliable = hospitals(2.0, 0.012);
     for site in &mut unreliable.sites {

@@ -254,6 +254,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow: many runs or records"]
     fn nodes_that_saw_different_parts_converge_by_exchanging_frontiers(
         deeds in deeds(), order in any::<u64>(), split in 0usize..40,
     ) {

@@ -269,6 +269,7 @@ const IN_BOTH_MODES: &[&str] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: many runs or records"]
 async fn a_record_adds_only_its_own_term_for_every_output_role_of_classes() {
     let lone = Lone::start();
     let word = "'yes' if x > 0 else 'rare-disease'";
@@ -309,6 +310,7 @@ async fn a_record_adds_only_its_own_term_for_every_output_role_of_classes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: many runs or records"]
 async fn a_set_of_labels_that_only_one_record_has_changes_no_other() {
     let lone = Lone::start();
     let role = |role| format!("{SCORES}\nrole = 'independent-{role}'");

@@ -25,6 +25,7 @@ const MEETING: &str = "name = \"meeting\"\nbootstrap = { stops_ms = [6000, 9000]
                        window_ms = 40000\n";
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_network_goes_on_without_the_node_through_which_it_met() {
     for seed in 1..=4 {
         let ended = run(
@@ -53,6 +54,7 @@ fn a_network_goes_on_without_the_node_through_which_it_met() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn models_of_nodes_that_nobody_can_dial_are_fetched() {
     let hidden = "nodes = 24\ncompanies = 5\nhidden = [\"researcher\"]\n";
     for seed in 1..=3 {
@@ -65,6 +67,7 @@ fn models_of_nodes_that_nobody_can_dial_are_fetched() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn released_nodes_and_new_ones_finish_a_challenge_together() {
     let mixed = "name = \"mixed\"\nnodes = 20\ncompanies = 6\nequivocators = 1\n[network]\nloss_percent = 5\n\
                  [challenge]\nslices = 2\nrecords = 12\ncalibration = false\nmin_batch = 3\n";

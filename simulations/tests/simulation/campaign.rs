@@ -89,12 +89,14 @@ fn every_role_may_stop_in_every_round_of_a_head_campaign() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn an_author_or_company_that_is_offline_until_a_round_is_overdue_names_nobody() {
     stop_throughout("operator", "operator", 8, "[30000, 40000]");
     stop_throughout("company", "company-", 4, "[30000, 40000]");
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn an_aggregator_that_withholds_its_share_is_named_and_the_round_is_repeated() {
     for seed in 1..=6 {
         let report = head_campaign(2 + seed % 3, "[[adversary]]\ndeed = \"withholds-share\"", seed);

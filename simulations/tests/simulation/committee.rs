@@ -89,6 +89,7 @@ fn a_false_aggregate_share_is_not_seen_and_one_that_was_not_promised_never_count
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_bad_report_costs_its_contributor_and_nobody_else() {
     for deed in [Deed::InvalidProof, Deed::OutOfRange, Deed::TwoReports] {
         assert_eq!(ends(deed, "list"), ["released"].into(), "{deed:?}");
@@ -96,6 +97,7 @@ fn a_bad_report_costs_its_contributor_and_nobody_else() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn ten_identities_in_one_body_count_where_anyone_may_and_nowhere_else() {
     for eligibility in ["list", "endorsed", "open"] {
         assert_eq!(ends(Deed::Sybils, eligibility), ["released"].into());
@@ -119,12 +121,14 @@ fn liars(aggregators: u64, liars: usize, more: &str) -> Scenario {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn an_abort_towards_contributors_alone_hides_nothing_from_their_budgets() {
     let runs = (1..=12).map(|seed| pass(&liars(2 + seed % 4, 1, ""), seed).outcome);
     assert!(runs.filter(|outcome| *outcome == "released").count() >= 6);
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn refunds_at_the_first_abort_are_found_out() {
     let unsafely = "refunds_at_first_abort = true";
     let runs = (1..=12).map(|seed| run(&liars(2 + seed % 4, 1, unsafely), seed).unwrap());

@@ -55,6 +55,7 @@ fn one_seed_gives_one_run_and_another_gives_another() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn the_smoke_scenario_gives_the_same_hash_twice() {
     let hashes: Vec<String> = pass("smoke", [3, 3])
         .into_iter()
@@ -78,6 +79,7 @@ fn everyone_may_stop_once() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn restricted_weights_need_a_grant_and_grants_survive_crashes() {
     let reports = pass("access", 1..=6);
     assert!(reports.iter().all(|report| report.crashes == 5));
@@ -121,6 +123,7 @@ fn what_cannot_be_read_or_written_is_an_error() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_challenge_that_collects_every_statistic_is_released() {
     for report in pass("statistics", 1..=2) {
         assert_eq!(report.outcome, "released");

@@ -173,6 +173,7 @@ fn the_next_step_after_import_succeeds() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn the_next_steps_after_join_succeed() -> Result<()> {
     let terminal = Terminal::new(PathBuf::new())?;
     let local = "--listen /ip4/127.0.0.1/udp/0/quic-v1 --api 127.0.0.1:0 --no-mdns";

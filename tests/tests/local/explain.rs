@@ -295,6 +295,7 @@ fn pictures_get_a_map_and_the_answer_of_their_framework() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_record_needs_no_label() -> Result<()> {
     let desk = Desk::new()?;
     let labelled = "fixtures/frameworks/pipeline/data.csv";

@@ -191,11 +191,13 @@ fn texts_become_the_tokens_that_their_model_learnt() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_resnet_sees_pictures_as_its_own_preprocessing_makes_them() -> Result<()> {
     pictures_are_answered_as_by("resnet")
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_keras_network_gets_channels_last_and_pixels_up_to_255() -> Result<()> {
     pictures_are_answered_as_by("keras")
 }

@@ -78,6 +78,7 @@ fn typed(folder: &Path, words: &[&str]) -> Result<Option<CommandOutput>> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_python_model_gets_the_gpu_that_was_named_and_otherwise_none() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let package = folder.path().join("looks");
@@ -137,6 +138,7 @@ fn a_chosen_gpu_that_fails_is_passed_over_with_a_word_and_a_named_one_is_not() -
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn doctor_names_the_gpu_and_what_each_runtime_lacks_for_it() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let Some(told) = typed(folder.path(), &["doctor", "--json"])? else {

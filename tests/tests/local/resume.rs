@@ -70,6 +70,7 @@ fn outcome(folder: &Path) -> Result<(f64, bool)> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_packaged_model_resumes_once_and_only_if_it_is_unchanged() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();

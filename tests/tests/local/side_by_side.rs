@@ -51,6 +51,7 @@ fn commands_share_a_home_in_which_no_node_has_run() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn commands_share_a_release_and_a_registered_dataset_without_a_node() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let ada = user(folder.path())?;

@@ -49,6 +49,7 @@ fn page(one: &Participant, query: &str) -> Result<Value> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn changes_are_logged_with_their_user_and_exports_verify() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (acme, other) = (acme(folder.path())?, "ab".repeat(32));
@@ -159,6 +160,7 @@ fn permission_to_send_records_is_logged_before_the_first_one_leaves() -> Result<
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_truncated_backup_still_restores_the_identity() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (acme, backup, secret) = (

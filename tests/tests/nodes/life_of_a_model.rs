@@ -141,6 +141,7 @@ fn a_name_means_what_is_held_whatever_others_publish() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_model_comes_when_it_is_asked_and_leaves_with_what_nothing_needs() -> Result<()> {
     let market = Market::open(&["ada", "acme"], |_| Ok(()))?;
     let [ada, acme] = market.people.as_slice() else {
@@ -196,6 +197,7 @@ fn a_model_comes_when_it_is_asked_and_leaves_with_what_nothing_needs() -> Result
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn what_does_not_fit_in_is_refused_at_once_and_says_how_to_make_room() -> Result<()> {
     let small = |one: &Participant| {
         let path = one.data.join("config.toml");
@@ -226,6 +228,7 @@ fn what_does_not_fit_in_is_refused_at_once_and_says_how_to_make_room() -> Result
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn ctrl_c_stops_a_pull_and_says_how_to_go_on() -> Result<()> {
     let mut market = Market::open(&["acme", "ada"], |_| Ok(()))?;
     let [acme, ada] = market.people.as_slice() else {

@@ -423,6 +423,7 @@ fn check_released_node(old: Member, vendor: &Participant, closed: RecordId) -> R
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_gated_or_restricted_model_never_becomes_public_by_default() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let vendor = Member::new(&Programs::beside_this_test()?, folder.path(), "vendor", None, &[])?;

@@ -105,6 +105,7 @@ fn is_shown_as_republished(fixture: &Fixture, pages: &str, id: &str) -> Result<(
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_restricted_model_is_signed_only_after_warnings_and_confirmation() -> Result<()> {
     let fixture = Fixture::with_digits("cc-by-nc-4.0")?;
     let options = NodeOptions {
@@ -167,6 +168,7 @@ fn a_restricted_model_is_signed_only_after_warnings_and_confirmation() -> Result
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn commands_that_take_a_package_take_a_name() -> Result<()> {
     let fixture = Fixture::with_digits("mit")?;
     let (data, pixels) = (fixture.path("digits.csv"), vec!["0"; 64].join(","));

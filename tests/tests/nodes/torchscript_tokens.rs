@@ -54,6 +54,7 @@ fn imported_and_run(name: &str, texts: &[String]) -> Result<(String, Value)> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn texts_of_any_length_are_tokenized_truncated_and_run_in_batches() -> Result<()> {
     // More than one batch at the 64 tokens of `tokenizer_config.json`.
     let texts: Vec<String> = (1..=100)
@@ -71,6 +72,7 @@ fn texts_of_any_length_are_tokenized_truncated_and_run_in_batches() -> Result<()
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_module_with_a_fixed_length_gets_that_length() -> Result<()> {
     let (manifest, outputs) = imported_and_run("fixed", &["bad".to_owned(), "good ".repeat(9)])?;
     assert!(

@@ -208,6 +208,7 @@ fn every_advised_command_parses_or_is_run_by_a_test() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn every_page_that_a_message_names_exists() {
     let page = Regex::new(r"\bdocs/[a-z/-]+\.md").unwrap();
     for text in sources::all() {

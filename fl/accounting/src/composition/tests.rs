@@ -114,6 +114,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
     #[test]
+    #[ignore = "slow: many runs or records"]
     fn more_uses_cost_more_and_the_parts_pay_for_the_whole(
         a in any_mechanism(), b in any_mechanism(), n in 1u64..30, m in 1u64..30, exponent in 2i32..12,
     ) {

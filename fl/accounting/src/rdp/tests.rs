@@ -72,6 +72,7 @@ fn laplace_noise_has_the_curve_of_its_losses() {
 
 proptest! {
     #[test]
+    #[ignore = "slow: many runs or records"]
     fn bounds_grow_with_use_and_fall_with_noise(
         sigma in 0.4f64..20.0, rate in 1e-4f64..0.5, count in 1u64..5000, more in 1.01f64..3.0,
     ) {

@@ -105,6 +105,7 @@ fn a_changed_copy_is_about_the_same_records() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn tables_numbered_from_one_have_only_their_ids_in_common() {
     for seed in 0..20 {
         for records in [12, 60, 400, 3_000] {
@@ -182,6 +183,7 @@ fn a_source_knows_all_that_was_ever_added() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn large_tables_keep_the_same_records() {
     let large = ward(1, 0..90_000);
     let all = sketch(&large);

@@ -353,6 +353,7 @@ impl Net {
 
 /// A day of a node with 20 peers in a network of 1,000 logs and as many nodes, where nobody does anything.
 #[test]
+#[ignore = "slow: many runs or records"]
 fn an_idle_node_moves_less_than_two_megabytes_a_day() {
     let mut store = MemoryStore::new();
     (0..979).for_each(|number| introduce(&mut store, number, Some(NOW - HOUR_MS)));

@@ -100,6 +100,7 @@ fn the_page_loads_nothing_and_runs_its_own_script_alone() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn few_records_are_drawn_and_a_bounded_number_is_held() {
     let mut found = found("a");
     found.disagreements_file = Some("a.disagree.csv".into());

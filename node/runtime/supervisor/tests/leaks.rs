@@ -36,6 +36,7 @@ async fn once(kill: bool) {
 }
 
 #[tokio::test]
+#[ignore = "slow: many runs or records"]
 async fn runners_leave_neither_descriptors_nor_zombies() {
     once(false).await;
     let before = open_descriptors();

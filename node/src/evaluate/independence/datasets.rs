@@ -79,6 +79,7 @@ fn a_row_changes_no_other_in_a_table_of_classes() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_row_changes_no_other_in_a_regression() {
     let header = "id|label|dose";
     check(
@@ -103,6 +104,7 @@ fn a_row_changes_no_other_in_a_regression() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_row_changes_no_other_in_a_table_of_free_text() {
     let rows = ["99|Who?|Ada", "1|Why?|So", "2|How many?|4", "3|Where?|NA"];
     check(&TABLES, TargetKind::Text, "id|text|label", &rows);

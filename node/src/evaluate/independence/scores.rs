@@ -125,6 +125,7 @@ fn a_row_changes_no_other_score_in_any_table_format() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_row_changes_no_other_score_in_any_table_layout() {
     for (header, rows) in [
         ("id|m|other", &["r|1|1", "a|1|", "b|0|"][..]),
@@ -202,6 +203,7 @@ fn a_record_changes_no_other_score_in_json_tables() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_record_changes_no_other_score_from_lm_eval() {
     let record = |at, id: &str, score| {
         let line = |filter, score: u8| json!({ "doc_id": at, "doc": { "id": id }, "filter": filter, "f1": score, "rouge": 3 });
@@ -212,6 +214,7 @@ fn a_record_changes_no_other_score_from_lm_eval() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_record_changes_no_other_score_from_inspect() {
     let record = |_, id: &str, score| {
         let epoch = |epoch, score: u8| json!({ "id": id, "epoch": epoch, "scores": { "f1": { "value": score }, "rouge": { "value": 3 } } });
@@ -242,6 +245,7 @@ fn a_record_changes_no_other_score_from_every_eval_ever() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_record_changes_no_other_score_from_promptfoo() {
     let record = |at, id: &str, score| {
         vec![

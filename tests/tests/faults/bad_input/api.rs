@@ -8,6 +8,7 @@ use fieldmark_tests::{Node, NodeOptions, Participant};
 use super::{COMPANY, FAILED, NO_NODE, alone, refused};
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_command_without_a_node_says_how_to_start_one() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let solo = alone(&folder, COMPANY)?;

@@ -8,6 +8,7 @@ use fieldmark_tests::{Digits, Node, NodeOptions, user_cache};
 use super::{COMPANY, FAILED, NOT_FOUND, alone, refused, trained_package};
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_dataset_that_does_not_fit_the_model_is_told_by_its_columns() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let solo = alone(&folder, COMPANY)?;

@@ -104,6 +104,7 @@ fn add_until_it_fails(solo: &Participant, folder: &Path) -> Result<Vec<String>> 
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_full_disk_stops_the_node_and_nothing_acknowledged_is_lost() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let Ok(disk) =

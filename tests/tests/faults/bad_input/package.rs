@@ -38,6 +38,7 @@ const DAMAGES: [Damage; 5] = [
 ];
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn packages_that_cannot_run_are_refused_before_anything_is_signed() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let solo = alone(&folder, COMPANY)?;

@@ -55,6 +55,7 @@ fn serve_mentions(network: &Consortium, phrases: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn one_command_opens_a_series_that_pull_and_serve_mention() -> Result<()> {
     let network = Consortium::start()?;
     TRIAGE.publish(&network)?;

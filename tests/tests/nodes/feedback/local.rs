@@ -151,6 +151,7 @@ fn imported_labels_give_the_known_accuracy_in_show_and_in_evaluate() -> Result<(
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn evaluate_reports_traffic_that_is_still_in_the_spool() -> Result<()> {
     const EVALUATE: &str = "evaluate ./packages/triage --dataset feedback:triage";
     let mut company = Company::start()?;
@@ -308,6 +309,7 @@ fn files_with(folder: &Path, marker: &str) -> Result<Vec<PathBuf>> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_forgotten_request_remains_in_no_file_of_the_data_directory() -> Result<()> {
     let mut company = Company::start()?;
     let mut random = Random::new(SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(), "markers");

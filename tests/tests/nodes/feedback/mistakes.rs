@@ -19,6 +19,7 @@ fn company(folder: &Path) -> Result<(Participant, Node)> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn the_wrong_column_is_refused_and_the_callers_ids_work_everywhere() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (user, node) = company(folder.path())?;

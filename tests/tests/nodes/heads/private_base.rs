@@ -9,6 +9,7 @@ use super::{LIMIT, PROJECT};
 use crate::modes::refused;
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_base_fitted_on_a_copy_of_records_that_are_registered_later_needs_consent() -> Result<()> {
     let network = Consortium::start()?;
     let fixture = format!("{PROJECT}/tests/fixtures/compress/rents");

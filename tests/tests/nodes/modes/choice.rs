@@ -85,6 +85,7 @@ fn only_trust_in_an_authors_models_selects_trusted_mode() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn a_trusted_task_has_the_same_sums_on_the_device_as_on_the_cpu() -> Result<()> {
     let device = std::env::var(DEVICE).unwrap_or_else(|_| "cpu".to_owned());
     let (network, encoder) = (Consortium::start()?, Path::new(FIXTURES).join("frameworks/texts"));

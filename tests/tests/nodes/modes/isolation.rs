@@ -85,7 +85,7 @@ fn an_old_kernel_in_a_container_contributes_and_states_its_level_everywhere() ->
         )?;
         network.create(
             "tickets",
-            "models = ['keywords']\nrecords_max = 100\nwindow_seconds = 86400",
+            "models = ['keywords']\nrecords_max = 100\nwindow_seconds = 600",
         )?;
         assert_eq!(network.ask(ACME, "ps")?["node"]["isolation"], LEVEL);
         assert_eq!(

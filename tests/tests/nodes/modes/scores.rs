@@ -82,6 +82,7 @@ fn supplied_scores_are_matched_by_id_and_clamped() -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: starts many processes"]
 fn scores_stand_in_for_the_models_of_an_accuracy_challenge_at_the_same_charge() -> Result<()> {
     let network = with_classifier()?;
     let keys = "models = ['keywords']\nrecords_max = 100\nwindow_seconds = 600";

@@ -17,6 +17,7 @@ fn in_separate_passes(path: &Path, options: &ReadOptions) -> Result<DatasetFile,
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn rows_after_the_first_decide_as_in_a_separate_survey() {
     // The first rows, then the later rows and how many there are. `#` is the row's number.
     let (usual, many) = ("#;1;#;0.5;7;Kiel", START_ROWS + 100);

@@ -194,6 +194,7 @@ fn log_probabilities_are_read_where_the_file_says_so() {
 
 proptest! {
     #[test]
+    #[ignore = "slow: many runs or records"]
     fn any_answer_has_a_score(answer in "(?s).{0,200}", words in proptest::collection::vec("[A-D]|refund|C\\+\\+|退款|\\{\"a\": 1\\}|</?think>|\\*\\*|not|\n|: ", 0..12)) {
         let fields = record(json!({
             "text": "x", "label": "refund", "question": "?", "con text": "c", "choices": ["refund", "B"], "answer": "refund",

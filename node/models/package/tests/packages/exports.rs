@@ -209,6 +209,7 @@ async fn pooling_can_be_added_to_a_model_that_was_imported_without_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts many processes"]
 async fn a_text_has_one_vector_whatever_stands_beside_it() {
     // Its tokens' vectors are (3, -4), (1, 2) and (1, 2).
     let text = "good bad bad";

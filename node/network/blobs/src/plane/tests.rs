@@ -236,6 +236,7 @@ async fn progress_ends_at_the_whole_blob() {
 }
 
 #[tokio::test]
+#[ignore = "slow: many runs or records"]
 async fn a_killed_download_refetches_at_most_one_group_per_stream() {
     for after in [0, 1, 7, 30] {
         let quitter = adversary(Deed::Quit(after));

@@ -65,6 +65,7 @@ async fn a_model_that_mixes_records_is_told_not_to_be_batched() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts many processes"]
 async fn a_full_queue_refuses_and_the_hanging_process_is_replaced() {
     let options = PoolOptions {
         queue_max: 2,
@@ -142,6 +143,7 @@ async fn what_was_begun_is_answered_when_the_server_stops() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow: starts many processes"]
 async fn a_swap_under_load_fails_no_request() {
     let server = Arc::new(Server::with(models::SQUARE, PoolOptions::default()).await);
     let first = server.repository.snapshot().versions[0].replicas[0].pid.unwrap();

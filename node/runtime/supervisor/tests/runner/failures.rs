@@ -37,6 +37,7 @@ async fn a_hang_is_killed_and_the_next_request_works() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts many processes"]
 async fn a_runaway_is_ended_by_its_cpu_time_and_the_next_request_works() {
     let mut config = config();
     config.limits.cpu_seconds_max = 2;

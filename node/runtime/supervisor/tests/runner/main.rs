@@ -121,6 +121,7 @@ fn traced_network(folder: &TempDir, config: &SupervisorConfig, kind: &str) -> Pa
 }
 
 #[tokio::test]
+#[ignore = "slow: starts many processes"]
 async fn a_traced_network_runs_behind_every_layer() {
     let (folder, mut config) = (tempfile::tempdir().unwrap(), config());
     config.limits.threads = 2;

@@ -185,6 +185,7 @@ fn input(name: &str, datatype: Datatype, shape: &[i64], values: &[u8]) -> Vec<Te
 }
 
 #[tokio::test]
+#[ignore = "slow: starts many processes"]
 async fn ordinary_models_answer_as_elsewhere() {
     let picture = |side: i64| {
         let count = u16::try_from(3 * side * side).unwrap();
@@ -220,6 +221,7 @@ async fn ordinary_models_answer_as_elsewhere() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts many processes"]
 async fn the_demos_models_answer_private_records() {
     let (folder, config) = (tempfile::tempdir().unwrap(), config());
     for kind in ["logistic", "mlp", "cnn"] {

@@ -99,6 +99,7 @@ async fn shared_memory_outlives_a_process_that_hangs() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts many processes"]
 async fn a_caller_that_goes_away_leaves_no_half_exchange() {
     let (_folder, arena, runner) = start(&config(), archive::SQUARE).await;
     for _ in 0..20 {

@@ -136,6 +136,7 @@ async fn what_cannot_be_trained_is_refused_with_the_reason() {
 }
 
 #[tokio::test]
+#[ignore = "slow: starts many processes"]
 async fn a_private_record_has_the_same_gradient_alone_and_after_others() {
     let own = expected("classes", "weights");
     let ask = |class| vec![images(1), weights(&own), classes(&[class])];

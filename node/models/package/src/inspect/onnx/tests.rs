@@ -89,6 +89,7 @@ fn a_graph_names_its_inputs_outputs_and_free_sizes() {
 }
 
 #[test]
+#[ignore = "slow: many runs or records"]
 fn a_graph_that_unfolds_to_gigabytes_is_refused_before_it_is_decoded() {
     let holding = |tag: u8, inner: &[u8]| {
         let mut bytes = vec![tag];
