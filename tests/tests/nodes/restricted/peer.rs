@@ -57,15 +57,20 @@ impl Peer {
             .worker_threads(1)
             .enable_all()
             .build()?;
-        let (handle, mut events) = runtime.block_on(fieldmark_libp2p::start(NetConfig::new(KEY, "main")))?;
+        // Several peers run at once, and with one key their connections would count as duplicates.
+        let own = *blake3::keyed_hash(&KEY, node.node_key.as_bytes()).as_bytes();
+        let (handle, mut events) = runtime.block_on(fieldmark_libp2p::start(NetConfig::new(own, "main")))?;
         let addr = node.multiaddrs.first().context("no address")?.parse()?;
         handle.commands.blocking_send(Command::Dial { addr })?;
         let (commands, key) = (handle.commands.clone(), *node.node_key.as_bytes());
         let (sender, responses) = mpsc::channel(4);
         runtime.spawn(async move {
+            let mut is_first = true;
             while let Some(event) = events.recv().await {
                 match event {
-                    Event::Connected { peer, .. } if peer == key => drop(sender.send(None).await),
+                    Event::Connected { peer, .. } if peer == key && std::mem::take(&mut is_first) => {
+                        drop(sender.send(None).await)
+                    }
                     Event::Response { result, .. } => drop(sender.send(result.ok()).await),
                     Event::Request { inbound, .. } => drop(commands.send(Command::Refuse { inbound }).await),
                     _ => {}
