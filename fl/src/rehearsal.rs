@@ -15,7 +15,6 @@ mod answers;
 mod draw;
 mod expect;
 mod moments;
-mod population;
 
 pub use answers::{Answers, Division, Pool};
 pub use draw::{Attendance, Window, uniform};
@@ -71,9 +70,8 @@ impl Site {
 
 /// What is assumed of models and records.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
 pub struct Assumed {
-    /// A typical field score, 0 to 1. With a ranking metric, the AUROC of a classifier or the R² of a regression model.
+    /// A typical field score, 0 to 1.
     pub score: f64,
     /// Difference of field scores between models next in rank.
     pub gap: f64,
@@ -81,10 +79,6 @@ pub struct Assumed {
     pub view_correlation: f64,
     /// Correlation between two models' being right on one view, 0 to 1.
     pub model_correlation: f64,
-    /// With a ranking metric, the fraction of records that have the positive class, or each label.
-    pub prevalence: f64,
-    /// Whether bin edges are at the quantiles of the models' scores, rather than the default ones.
-    pub has_quantile_edges: bool,
 }
 
 impl Default for Assumed {
@@ -94,8 +88,6 @@ impl Default for Assumed {
             gap: 0.02,
             view_correlation: VIEW_CORRELATION,
             model_correlation: MODEL_CORRELATION,
-            prevalence: 0.1,
-            has_quantile_edges: false,
         }
     }
 }

@@ -428,7 +428,6 @@ pub(crate) fn release(name: &str) -> Release {
         described: false,
         trained: None,
         measured_from: 0,
-        decision: Default::default(),
         origin: None,
         restriction: None,
         languages: Vec::new(),

@@ -1,6 +1,5 @@
 //! What a site's records add up to on average, and how much the difference of two models varies.
 
-use super::population::Population;
 use super::{Rehearsed, Site};
 use crate::schema::{CONFIDENCE_MAX, EntryKind, SQUARE_STEPS, pairs_of};
 
@@ -36,7 +35,6 @@ impl Rehearsed {
         let mut found: Vec<Totals> = Vec::with_capacity(self.sites.len());
         let weights = self.slice_weights();
         let mut before: Option<&Site> = None;
-        let mut population = Population::of(self);
         for site in &self.sites {
             let alike = before.filter(|other| {
                 Site {
@@ -48,7 +46,7 @@ impl Rehearsed {
                 (Some(_), Some(last)) => last.clone(),
                 _ => match &self.answers {
                     Some(answers) if !site.dishonest => answers.totals(self, site),
-                    _ => self.of_site(site, &weights, population.as_mut()),
+                    _ => self.of_site(site, &weights),
                 },
             };
             found.push(totals);
@@ -76,14 +74,11 @@ impl Rehearsed {
         (0..slices).map(weight).collect()
     }
 
-    fn of_site(&self, site: &Site, weights: &[f64], population: Option<&mut Population<'_>>) -> Totals {
-        let ranked = population
-            .map(|population| population.mean(site))
-            .unwrap_or_default();
+    fn of_site(&self, site: &Site, weights: &[f64]) -> Totals {
         let records = f64::from(self.counted(site));
         let rates = Rates::of(self, site);
-        let released = self.schema.entries().iter().enumerate().map(|(at, entry)| {
-            let value = rates.mean(entry.kind, site) + ranked.get(at).unwrap_or(&0.0);
+        let released = self.schema.entries().iter().map(|entry| {
+            let value = rates.mean(entry.kind, site);
             let centre = if entry.centred {
                 f64::from(entry.per_record_max)
             } else {
@@ -194,7 +189,7 @@ impl<'r> Rates<'r> {
                 let row = self.row(model.into());
                 f64::from(CONFIDENCE_MAX) * row.iter().sum::<f64>() / row.len().max(1) as f64
             }
-            EntryKind::Wins { .. } | EntryKind::Cell { .. } | EntryKind::Ranked { .. } => 0.0,
+            EntryKind::Wins { .. } | EntryKind::Cell { .. } => 0.0,
         }
     }
 }

@@ -12,7 +12,6 @@ pub mod boards;
 pub mod budgets;
 pub mod campaigns;
 pub mod challenges;
-pub mod contract;
 pub mod datasets;
 pub mod failure;
 pub mod feedback;

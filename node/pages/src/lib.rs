@@ -19,8 +19,6 @@ mod catalogue;
 mod challenge;
 mod challenges;
 mod comparison;
-mod contract;
-mod curves;
 mod evidence;
 mod explanation;
 mod feed;
@@ -29,7 +27,6 @@ mod issues;
 mod label;
 mod layout;
 mod leaderboard;
-pub mod metrics;
 mod model;
 mod phase;
 mod publisher;
@@ -63,9 +60,7 @@ pub use simulation::{Comparison, HalfWidth, SimulationPage, simulation};
 pub use site::{Links, Paths};
 pub use status::{ambiguous, not_found, status};
 pub use task::{task, tasks};
-pub use traffic::{
-    SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings, traffic_metrics,
-};
+pub use traffic::{SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings};
 pub use view::{
     Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, ChangeEntry, CommentEntry,
     FeedPage, Hidden, IssueEntry, IssueList, IssuePage, ModelPage, Site, SpeedView, StatusPage,

@@ -120,13 +120,11 @@ pub enum Statistic {
     InputDrift,
     /// The fraction of views for which a model timed out or failed.
     Failures,
-    /// The number of records without a usable label.
-    Unlabelled,
 }
 
 impl Statistic {
     /// Every statistic, in the order of their numbers, which start at 1.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 11] = [
         Self::Confusion,
         Self::CalibrationBins,
         Self::Brier,
@@ -138,7 +136,6 @@ impl Statistic {
         Self::Drift,
         Self::InputDrift,
         Self::Failures,
-        Self::Unlabelled,
     ];
 
     /// Its name in a challenge specification.
@@ -156,7 +153,6 @@ impl Statistic {
             Self::Drift => "drift",
             Self::InputDrift => "input-drift",
             Self::Failures => "failures",
-            Self::Unlabelled => "unlabelled",
         }
     }
 

@@ -138,10 +138,7 @@ fn rich() -> Task {
             .filter(|s| {
                 !matches!(
                     s,
-                    Statistic::Regression
-                        | Statistic::InputDrift
-                        | Statistic::Failures
-                        | Statistic::Unlabelled
+                    Statistic::Regression | Statistic::InputDrift | Statistic::Failures
                 )
             })
             .collect(),

@@ -67,10 +67,8 @@ impl Workload {
         };
         let further = Statistic::ALL
             .into_iter()
-            // They need a number as the target, or a data contract.
-            .filter(|statistic| {
-                plan.further && !matches!(statistic, Statistic::Regression | Statistic::Unlabelled)
-            });
+            // It needs a number as the target.
+            .filter(|statistic| plan.further && *statistic != Statistic::Regression);
         ChallengeSpec {
             name: "field".to_owned(),
             scenario: "Simulated records under simulated conditions.".to_owned(),

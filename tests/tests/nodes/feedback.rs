@@ -18,7 +18,6 @@ mod companies;
 mod joining;
 mod kills;
 mod local;
-mod metrics;
 mod mistakes;
 mod ratings;
 mod released;

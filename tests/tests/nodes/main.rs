@@ -3,7 +3,6 @@
 mod access;
 mod audit;
 mod browser;
-mod contracts;
 mod entering;
 mod feedback;
 mod gguf_in_use;

@@ -16,7 +16,6 @@ mod isolation;
 mod kills;
 mod language;
 mod policy;
-mod ranking;
 pub(crate) mod relay;
 mod scores;
 

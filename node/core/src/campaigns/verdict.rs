@@ -104,13 +104,7 @@ fn without_campaign(
 }
 
 fn least_favourable(verdicts: Vec<Verdict>) -> Option<Verdict> {
-    let order = |verdict: &Verdict| {
-        (
-            verdict.outcome,
-            verdict.difference.value.merit(verdict.ranking.as_ref()),
-            verdict.task,
-        )
-    };
+    let order = |verdict: &Verdict| (verdict.outcome, verdict.difference.value, verdict.task);
     verdicts.into_iter().min_by_key(order)
 }
 
@@ -141,10 +135,8 @@ fn of_comparison(
     let Some(difference) = difference(&step.task, &batch) else {
         return Ok(None);
     };
-    let ranking = crate::challenges::ranking::describe(&step.task.statistics.extra);
     Ok(Some(Verdict {
-        outcome: Outcome::of(&difference, ranking.as_ref()),
-        ranking,
+        outcome: Outcome::of(&difference),
         difference,
         release: *release,
         parent: named(store, *parent)?,

@@ -21,25 +21,8 @@ const NAMES_SHOWN_MAX: usize = 20;
 /// The leading bytes of the ids of a request's predictions: a keyed hash of its id.
 pub type Prefix = [u8; PREFIX_BYTES];
 
-/// The class that a label means.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Matched {
-    pub class: String,
-    /// Whether the label was read as a class index.
-    pub by_position: bool,
-}
-
-impl From<&str> for Matched {
-    fn from(class: &str) -> Self {
-        Self {
-            class: class.to_owned(),
-            by_position: false,
-        }
-    }
-}
-
-/// Finds the class that an item's label means. The shell passes the pipeline's rule.
-pub type Matcher = fn(&Feedback, &[String]) -> Option<Matched>;
+/// Finds the class that a label means. The shell passes the pipeline's rule.
+pub type Matcher = fn(&str, &[String]) -> Option<String>;
 
 /// Feedback on several requests.
 #[derive(Debug, Clone)]
@@ -121,12 +104,12 @@ impl Classes {
         &mut self,
         store: &dyn Read,
         kept: &Prediction,
-        item: &Feedback,
-    ) -> Result<Option<Matched>, StoreError> {
+        label: &str,
+    ) -> Result<Option<String>, StoreError> {
         let matcher = self.matcher;
         Ok(match self.model(store, kept.release)? {
-            Some(model) if !model.labels.is_empty() => matcher(item, &model.labels),
-            _ => item.label.as_deref().map(Matched::from),
+            Some(model) if !model.labels.is_empty() => matcher(label.trim(), &model.labels),
+            _ => Some(label.to_owned()),
         })
     }
 }
@@ -229,7 +212,7 @@ fn beyond(store: &dyn Read, prefix: &Prefix, row: u16) -> Result<Option<String>,
 }
 
 /// A prediction, and a label in the spelling of its model if that has it.
-type Addressed = (Prediction, Option<Matched>);
+type Addressed = (Prediction, Option<String>);
 
 /// The predictions that feedback is for, or why it cannot be used.
 fn addressed(
@@ -271,8 +254,11 @@ fn addressed(
                 origin.rows
             )));
         }
-        let label = classes.spelled(store, &kept, item)?;
-        found.push((kept, label));
+        let label = item
+            .label
+            .as_ref()
+            .map(|label| classes.spelled(store, &kept, label));
+        found.push((kept, label.transpose()?.flatten()));
     }
     if let Some(name) = item.model.as_ref().filter(|_| is_stored && found.is_empty()) {
         return Ok(classes.misnamed(store, name)?.map_or(Ok(found), Err));
@@ -307,20 +293,12 @@ fn apply(
     }
     for (mut kept, spelled) in found {
         let mut is_changed = false;
-        let given = item.label.as_deref().map(str::trim);
-        if let Some((given, matched)) = given.zip(spelled.as_ref()) {
-            outcome.add_mapped_label(given, matched.class.trim());
-        }
-        let label = spelled.or_else(|| given.map(Matched::from));
+        let label = spelled.or_else(|| Some(item.label.as_ref()?.trim().to_owned()));
         let is_newer = kept
             .truth
             .as_ref()
             .is_none_or(|old| old.at_ms <= at_ms || old.local);
-        if let Some(Matched {
-            class: label,
-            by_position,
-        }) = label.filter(|_| is_newer)
-        {
+        if let Some(label) = label.filter(|_| is_newer) {
             let old = kept.truth.take();
             is_changed |= old.as_ref().is_none_or(|old| old.label != label);
             is_corrected |= is_changed && old.is_some();
@@ -332,7 +310,6 @@ fn apply(
                 label,
                 at_ms,
                 local: false,
-                by_position,
             });
         }
         if let Some(satisfaction) = item
@@ -354,11 +331,7 @@ fn apply(
 }
 
 /// Stores the label that a person gives for one prediction. Unlike [`give`], it refuses what looks like a mistake.
-pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local: bool) -> CommandResult {
-    let Matched {
-        class: label,
-        by_position,
-    } = matched;
+pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, label: String, local: bool) -> CommandResult {
     let Some(mut kept) = prediction(&ctx.view, &id)? else {
         let message = format!("served prediction {id} not found on this node; it may have been pruned");
         return refuse("not-found", message);
@@ -396,7 +369,6 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local
         label,
         at_ms: ctx.now,
         local,
-        by_position,
     });
     let mut writes = Batch::new();
     put(&mut writes, &kept);

@@ -441,6 +441,5 @@ fn a_file_that_changes_between_passes_is_noticed() {
     assert!(records.any(|record| matches!(record, Err(DataError::Changed { .. }))));
 }
 
-mod exported;
 mod one_pass;
 mod saved;

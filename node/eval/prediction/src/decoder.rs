@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use fieldmark_fl::registry::Needs;
 use fieldmark_protocol::manifest::Role;
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY, COSINE, EXACT_MATCH, Scorer};
 use fieldmark_tensors::Tensor;
@@ -81,11 +80,11 @@ impl Decoder {
         }
     }
 
-    /// Whether predictions are displayed with probabilities. Metrics follow the stricter [`Self::provides`].
+    /// Whether predictions come with probabilities.
     #[must_use]
     pub fn has_probabilities(&self) -> bool {
         match self {
-            Self::Class(classifier) => classifier.has_scores() && classifier.provides() != Needs::Scores,
+            Self::Class(classifier) => classifier.has_scores(),
             other => matches!(other, Self::Labels(_)),
         }
     }
@@ -113,9 +112,7 @@ impl Decoder {
                 classifier.read(outputs)?.into_iter().map(class).collect()
             }
             Self::Labels(independent) => {
-                let labels = |probabilities| {
-                    Prediction::Labels(Arc::clone(&classes), probabilities, independent.cutoff)
-                };
+                let labels = |probabilities| Prediction::Labels(Arc::clone(&classes), probabilities);
                 independent.read(outputs)?.into_iter().map(labels).collect()
             }
             Self::Value(regressor) => regressor

@@ -60,10 +60,7 @@ pub fn answer(signature: &Signature) -> Value {
         let name = found
             .name
             .map(|name| json!({ "output": name.output, "by_label": name.by_label }));
-        let threshold = found
-            .threshold
-            .map(|(class, at)| json!({ "class": class, "cutoff": at.cutoff() }));
-        return json!({ "kind": "classes", "labels": found.classes, "scores": scores, "name": name, "threshold": threshold });
+        return json!({ "kind": "classes", "labels": found.classes, "scores": scores, "name": name });
     }
     match Regressor::new(signature) {
         Ok(found) => json!({ "kind": "number", "output": found.output }),

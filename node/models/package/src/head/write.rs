@@ -153,9 +153,7 @@ fn editable(package: &Package) -> Result<DocumentMut, PackageError> {
         .get_mut("model")
         .and_then(|model| model.as_table_like_mut())
     {
-        for key in ["reference", "positive", "threshold"] {
-            model.remove(key);
-        }
+        model.remove("reference");
     }
     Ok(manifest)
 }

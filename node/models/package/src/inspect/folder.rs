@@ -61,7 +61,6 @@ impl Folder {
             outputs: returned(&code).into_iter().map(Slot::open).collect(),
             labels: Vec::new(),
             facts,
-            conversion: None,
         };
         Ok(Self { finding, files })
     }
