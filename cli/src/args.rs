@@ -11,8 +11,10 @@ pub(crate) mod export;
 pub(crate) mod issues;
 pub(crate) mod language;
 pub(crate) mod leaderboard;
+pub(crate) mod metrics;
 pub(crate) mod models;
 pub(crate) mod network;
+pub(crate) mod scopes;
 pub(crate) mod serve;
 pub(crate) mod serving;
 pub(crate) mod simulate;
@@ -329,12 +331,14 @@ pub(crate) struct Evaluate {
     /// hf:OWNER/NAME.
     #[arg(required_unless_present_any = ["scores", "forget", "save_task", "example"], value_name = "MODEL")]
     pub(crate) references: Vec<String>,
-    /// Registered dataset, a data file or directory, or feedback:MODEL
+    /// Registered dataset, file, directory, - for stdin, or feedback:MODEL
     #[arg(long, value_name = "NAME|PATH", required_unless_present_any = ["scores", "forget", "task", "example"])]
     pub(crate) dataset: Option<String>,
     /// Evaluate on N evenly spaced records, for a quick test
     #[arg(long, value_name = "N", value_parser = text::record_count)]
     pub(crate) limit: Option<u32>,
+    #[command(flatten)]
+    pub(crate) metrics: metrics::MetricArgs,
     #[command(flatten)]
     pub(crate) reading: datasets::Reading,
     #[command(flatten)]

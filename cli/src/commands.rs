@@ -7,6 +7,7 @@ pub(crate) mod budgets;
 pub(crate) mod campaigns;
 pub(crate) mod challenges;
 pub(crate) mod compress;
+mod contract;
 pub(crate) mod datasets;
 pub(crate) mod demo;
 pub(crate) mod doctor;

@@ -20,6 +20,7 @@ use std::process::ExitCode;
 
 use clap::FromArgMatches as _;
 
+use args::scopes::Invocation;
 use args::{Cli, Command, Global, Model, ModelAction, NodeAction, NodeView};
 use failure::Exit;
 use output::Output;
@@ -27,17 +28,23 @@ use output::Output;
 /// Runs the command that the process was started with. `--version` prints `version`.
 #[must_use]
 pub fn run(version: &'static str) -> ExitCode {
-    let parsed = args::command()
-        .version(version)
-        .try_get_matches()
-        .and_then(|found| Cli::from_arg_matches(&found));
-    let cli = match parsed {
-        Ok(cli) => cli,
+    let mut command = args::command().version(version);
+    let parsed = command
+        .try_get_matches_from_mut(std::env::args_os())
+        .and_then(|found| Ok((Cli::from_arg_matches(&found)?, Invocation::new(&command, &found))));
+    let (cli, invocation) = match parsed {
+        Ok(parsed) => parsed,
         Err(error) => return misused(&error),
     };
-    let out = Output::new(cli.global.json, cli.global.quiet).with_progress(cli.global.progress);
+    let out = Output::new(cli.global.json, cli.global.quiet)
+        .with_progress(cli.global.progress)
+        .with_invocation(invocation);
+    out.warn_unused();
     match dispatch(&cli, &out) {
-        Ok(()) => ExitCode::from(Exit::Ok.code()),
+        Ok(()) => {
+            out.succeeded();
+            ExitCode::from(Exit::Ok.code())
+        }
         Err(error) => {
             let (exit, code) = failure::classify(&error);
             out.error(code, &error);

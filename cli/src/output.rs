@@ -3,12 +3,14 @@
 //! ends the output, not with an error.
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::args::scopes::{Fact, Invocation};
 use crate::text::{inert, inert_json, plain};
 
 /// Times a second that a program is told of progress.
@@ -22,6 +24,7 @@ pub(crate) struct Output {
     terminal: bool,
     /// Whether a program wants to hear of progress.
     progress: bool,
+    invocation: Arc<Mutex<Invocation>>,
 }
 
 impl Output {
@@ -31,12 +34,47 @@ impl Output {
             quiet,
             terminal: io::stderr().is_terminal(),
             progress: false,
+            invocation: Arc::default(),
         }
     }
 
     /// With `--json`, progress as lines of JSON on standard error.
     pub(crate) fn with_progress(self, progress: bool) -> Self {
         Self { progress, ..self }
+    }
+
+    /// Warns about the options of this command line that have no effect.
+    pub(crate) fn with_invocation(self, invocation: Invocation) -> Self {
+        Self {
+            invocation: Arc::new(Mutex::new(invocation)),
+            ..self
+        }
+    }
+
+    /// Records what decides whether options apply.
+    pub(crate) fn observe(&self, facts: &[(Fact, bool)]) {
+        let mut invocation = self.invocation.lock().unwrap_or_else(PoisonError::into_inner);
+        for (fact, holds) in facts {
+            invocation.observe(*fact, *holds);
+        }
+    }
+
+    /// Warns before the work starts. Each fact must have been observed for all models, or for none.
+    pub(crate) fn warn_unused(&self) {
+        // With plain --json, the standard error of a failure is one JSON document.
+        if !self.json || self.progress {
+            self.succeeded();
+        }
+    }
+
+    /// The command has ended, or its server is ready: prints the remaining warnings about options.
+    pub(crate) fn succeeded(&self) {
+        let mut invocation = self.invocation.lock().unwrap_or_else(PoisonError::into_inner);
+        for warning in invocation.take_warnings() {
+            self.clone()
+                .with_progress(self.progress || !self.quiet)
+                .warning(&warning);
+        }
     }
 
     pub(crate) fn is_json(&self) -> bool {

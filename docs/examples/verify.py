@@ -10,7 +10,7 @@ confidence intervals: `fieldmark verify` handles both. Compare the printed keys 
 import json
 import sys
 from dataclasses import dataclass
-from math import floor, isqrt, sqrt
+from math import copysign, floor, inf, isnan, isqrt, log, nan, sqrt
 from pathlib import Path
 from typing import Any
 
@@ -186,6 +186,117 @@ class Proof:
         return transcript, share.data(3)
 
 
+def varints(data: bytes) -> list[int]:
+    reader, values = Reader(data), []
+    while reader.rest:
+        values.append(reader.varint())
+    return values
+
+
+def divide(numerator: float, denominator: float, least: float) -> float:
+    """A denominator that is lost in noise counts as zero, which hides the score."""
+    return numerator / (denominator if denominator > least else 0)
+
+
+def of_counts(metric: str, classes: list[list[float]], least: float) -> float:
+    """Returns a metric of the counts TN, FP, FN and TP of each class."""
+    if metric in ("f1-micro", "mcc"):
+        least *= sqrt(len(classes))
+    if metric == "f1-micro":
+        classes = [[sum(column) for column in zip(*classes, strict=True)]]
+    if metric == "mcc":
+        n = sum(fn + tp for _, _, fn, tp in classes)
+        covariance = sum(tp - (tp + fn) * (tp + fp) / n for _, fp, fn, tp in classes)
+        a, b = (divide(covariance, sum((c[3] + c[k]) * (1 - (c[3] + c[k]) / n) for c in classes), least) for k in (1, 2))
+        return copysign(sqrt(a * b), covariance)
+    total = 0.0
+    for tn, fp, fn, tp in classes:
+        rates = {
+            "precision": (tp, fp),
+            "recall": (tp, fn),
+            "balanced-accuracy": (tp, fn),
+            "specificity": (tn, fp),
+            "npv": (tn, fn),
+        }
+        hits, misses = rates.get(metric, (tp, (fp + fn) / 2))
+        total += divide(hits, hits + misses, least)
+    return total / len(classes)
+
+
+def of_histogram(metric: str, counts: list[float], least: float) -> float:
+    """Returns the midpoint of the areas that the order within the bins allows."""
+
+    def precision(fp: float, tp: float) -> float:
+        return max(tp, 0) / (max(tp, 0) + fp) if fp > 0 else 1
+
+    negatives, positives, least = counts[: len(counts) // 2], counts[len(counts) // 2 :], least * sqrt(len(counts) / 4)
+    area = fp = tp = 0.0
+    for n, p in zip(reversed(negatives), reversed(positives), strict=True):
+        height = 1 - divide(fp + n / 2, sum(negatives), least)
+        if metric == "average-precision":
+            worst = sum(weight * precision(fp + n, tp + part * p) for weight, part in ((1 / 8, 0), (1 / 2, 1 / 4), (3 / 8, 1)))
+            height = (worst + precision(fp, tp + p)) / 2
+        area, fp, tp = area + divide(p, sum(positives), least) * height, fp + n, tp + p
+    return area
+
+
+class Ranking:
+    """The sums of a ranking metric for one model and slice."""
+
+    def __init__(self, statistics: Message) -> None:
+        ranking, classes = Message(statistics.data(20)), len(statistics.repeated(8))
+        self.metric = metric = ranking.data(1).decode()
+        low, high = (end >> 1 ^ -(end & 1) for end in (Message(statistics.data(12)).integer(number, 64) for number in (1, 2)))
+        self.width = width = (high - low) / 1e6
+        self.bounds = {"accuracy": 1, "log-loss": 23 * log(2), "brier": 2, "mae": width, "rmse": width**2, "r2": width**2}
+        ranges = {
+            "mcc": (-1, 1),
+            "log-loss": (0, 23 * log(2)),
+            "brier": (0, 2),
+            "mae": (0, inf),
+            "rmse": (0, inf),
+            "r2": (-inf, 1),
+        }
+        self.range = ranges.get(metric, (0, 1))
+        if metric in ("auroc", "average-precision"):
+            require(ranking.repeated(3), "no bin edges")
+            shape = "histogram", 2 * (len(varints(Message(ranking.repeated(3)[0]).data(1))) + 1), 1, 1
+        elif metric in self.bounds:
+            shape = ("means", 14, 2, 4096) if metric == "r2" else ("means", 7, 1, 4096)
+        elif metric == "ece":
+            shape = "calibration", 21, 1, 4096
+        else:
+            is_of_one = metric in ("precision", "recall", "specificity", "npv", "f1")
+            is_known = is_of_one or metric in ("balanced-accuracy", "f1-macro", "f1-micro", "mcc")
+            require(is_known and classes >= 2, f"cannot compute the metric {metric!r}; use `fieldmark verify`")
+            labels = 1 if is_of_one and statistics.data(9) else classes * ranking.integer(2)
+            shape = ("binary", 4, 1, 1) if classes == 2 else ("classes", 3 * classes, 2, 1)
+            shape = ("labels", 4 * labels, labels, 1) if labels else shape
+        self.shape, self.cells, self.tables, self.steps = shape
+
+    def value(self, sums: list[float], least: float) -> float:
+        """Returns the metric, or raises ZeroDivisionError if it divides by a count below `least`."""
+        n = sum(sums) - sum(sums[2::3]) if self.shape == "classes" else sum(sums[: self.cells // self.tables])
+        each = divide(1, n, least)
+        if self.shape == "histogram":
+            return of_histogram(self.metric, sums, least)
+        if self.shape == "calibration":
+            return each * sum(abs(sums[at] - sums[at + 1]) for at in range(0, 20, 2))
+        if self.shape == "classes":
+            triples = (sums[at : at + 3] for at in range(0, self.cells, 3))
+            return of_counts(self.metric, [[n - tp - fn - fp, fp, fn, tp] for tp, fn, fp in triples], least)
+        if self.shape != "means":
+            tables = [sums[::-1], sums] if self.shape == "binary" else [sums[at : at + 4] for at in range(0, self.cells, 4)]
+            return of_counts(self.metric, tables, least)
+        mean = each * self.bounds[self.metric] * sum(sums[knot] * 4.0 ** (knot - 6) for knot in range(1, 7))
+        if self.metric == "r2":
+            n = sum(sums[7:])
+            centre = sum(knot * sums[7 + knot] for knot in range(7)) / n
+            variance = sum((knot - centre) ** 2 * sums[7 + knot] for knot in range(7)) / n - 1 / 4
+            return 1 - divide(mean / (self.width / 5) ** 2, variance, 0.001 + least * max(centre, 6 - centre) ** 2 / n)
+        return copysign(sqrt(abs(mean)), mean) if self.metric == "rmse" else mean
+
+
 class Layout:
     """The length and weights of a task's vector."""
 
@@ -194,16 +305,19 @@ class Layout:
         self.slices = s = len(statistics.repeated(2))
         paired, calibration, by_slice, self.missing = (bool(statistics.integer(number)) for number in (4, 5, 13, 14))
         require(1 <= m <= 16 and 1 <= s <= 32 and not (self.missing and (paired or calibration)), "invalid statistics")
-        kind, packed, collected = statistics.integer(6), Reader(statistics.data(7)), set()
-        while packed.rest:
-            collected.add(packed.varint())
+        kind, collected = statistics.integer(6), set(varints(statistics.data(7)))
         classes, groups, bins = len(statistics.repeated(8)), len(statistics.repeated(10)), statistics.integer(11)
-        require(kind <= 6 and collected <= set(range(1, 12)), "unknown score kind or statistic")
+        require(kind <= 6 and collected <= set(range(1, 13)), "unknown score kind or statistic")
         steps = [2 if self.missing else 1, 64, 64, 2 * max(m - 1, 1), 2, 1000, 1000][kind]
 
         pairs, t = m * (m - 1) // 2, s if by_slice else 1
         cells = {1: classes**2, 2: 3 * bins, 3: 1, 4: 1, 6: 2 * bins, 9: classes or bins, 10: 10, 11: 1}
-        sizes = {key: m * t * count for key, count in cells.items()} | {5: (3 * m + 2) * t, 7: 2 * pairs, 8: 4 * m * groups}
+        sizes = {key: m * t * count for key, count in cells.items()} | {
+            5: (3 * m + 2) * t,
+            7: 2 * pairs,
+            8: 4 * m * groups,
+            12: 1,
+        }
         self.length = 1 + m * s + paired * (m * (s > 1 or steps > 1) + pairs) + calibration * m + self.missing * s
         self.length += sum(sizes[key] for key in collected)
 
@@ -213,6 +327,12 @@ class Layout:
             while 4 * (r * r + m * s * w * w) <= 2**38:
                 r, w = 2 * r, 2 * w
         self.records_weight, self.views_weight, self.amplitude = r, w, max(1, w // steps) * steps
+
+        self.ranking, self.ranking_start = Ranking(statistics) if statistics.repeated(20) else None, self.length
+        if ranking := self.ranking:
+            self.length += m * s * ranking.cells
+            weight = isqrt(4 * (r * r + m * s * w * w) // (m * s * ranking.tables))
+            self.ranking_amplitude = max(1, weight // ranking.steps) * ranking.steps
 
     def total(self, shares: list[bytes], groups: int) -> list[int]:
         """Adds the shares of all aggregators and replicate groups."""
@@ -233,18 +353,30 @@ class Layout:
             is_estimable = value >= max(1, 5 * deviation)
             return value, is_estimable, is_estimable and value - 1.959963984540054 * deviation >= 20
 
-        def score(offset: float) -> float:
-            return floor(min(max(0.5 + offset, 0), 1) * 1e6 + 0.5) / 1e6
+        def score(value: float) -> float | None:
+            low, high = self.ranking.range if self.ranking else (0, 1)
+            return None if isnan(value) else floor(min(max(value, low), high) * 1e6 + 0.5) / 1e6
 
-        records, offsets, slices, is_shown = count(0, self.records_weight), [], [], True
+        def ranked(ranking: Ranking, copy: int) -> float:
+            sums = total[self.ranking_start + copy * ranking.cells :][: ranking.cells]
+            try:
+                return ranking.value([one / self.ranking_amplitude for one in sums], 6 * sigma / self.ranking_amplitude)
+            except ZeroDivisionError:
+                return nan
+
+        records, values, slices, is_shown = count(0, self.records_weight), [], [], True
         for at in range(self.slices):
             views, is_estimable, is_enough = (
                 count(1 + self.models * self.slices + at, self.views_weight) if self.missing else records
             )
-            offsets.append(total[1 + model * self.slices + at] / (2 * self.amplitude) / max(views, 1))
-            slices.append(score(offsets[-1]) if is_enough else None)
-            is_shown &= is_estimable
-        return score(sum(offsets) / self.slices) if is_shown and records[2] else None, slices
+            copy = model * self.slices + at
+            if self.ranking:
+                values.append(ranked(self.ranking, copy))
+            else:
+                values.append(0.5 + total[1 + copy] / (2 * self.amplitude) / max(views, 1))
+                is_shown &= is_estimable
+            slices.append(score(values[-1]) if is_enough else None)
+        return score(sum(values) / self.slices) if is_shown and records[2] else None, slices
 
 
 def verify(data: bytes) -> dict[str, Any]:
@@ -254,7 +386,7 @@ def verify(data: bytes) -> dict[str, Any]:
     operator_records = proof.check_chain(challenge.log)
     task_id = challenge.body().data(3)
     task = proof.get(task_id, TASK).body()
-    require(1 <= task.integer(2) <= 8, "unknown task version")
+    require(1 <= task.integer(2) <= 9, "unknown task version")
     seats, statistics, groups = [Message(seat) for seat in task.repeated(3)], Message(task.data(4)), max(1, task.integer(22))
     require(2 <= len(seats) == len({seat.data(1) for seat in seats}) <= 5, "a committee has 2 to 5 different aggregators")
 

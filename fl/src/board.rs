@@ -10,15 +10,19 @@ use crate::interval::{
 };
 use crate::normal::Z95;
 use crate::rank::{Comparison, RankSet, Ranking, rank};
+use crate::registry::Ranked;
+use crate::registry::released::Reader;
 use crate::schema::{Schema, SchemaError, SchemaParams};
 use libm::sqrt;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
+mod balance;
 mod change;
 mod groups;
 mod series;
 
+pub use balance::majority_share;
 use change::across_deviations;
 pub use change::{Direction, FieldChange, Participation, Turnover, field_change};
 pub use groups::{Group, without_each};
@@ -90,7 +94,7 @@ pub struct Row {
     pub field: Score,
     /// One per slice, in the task's order.
     pub slices: Vec<SliceScore>,
-    /// Index of the slice with the lowest point estimate (the first of equals) among those shown.
+    /// Index of the slice with the worst point estimate (the first of equals) among those shown.
     pub worst_slice: Option<usize>,
     /// 95% interval of the lowest rate on any slice shown, which also holds for the worst slice; see [`lowest_interval`].
     pub worst_interval: Option<Interval>,
@@ -126,8 +130,11 @@ pub struct ScoreTable {
     pub contributors: u64,
     /// The most by which one contributor can have moved any score with a report that its proof lets pass, 1 at most: its
     /// largest share cap/n of the records, and half as much again where views may be missing; nothing if scores are not
-    /// estimable.
+    /// estimable, or come from a ranking metric, for which the proofs give no such bound.
     pub influence: Option<Micro>,
+    /// The metric of the scores, unless they are mean scores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranked: Option<Ranked>,
 }
 
 /// Makes the table.
@@ -157,6 +164,7 @@ pub fn weighted_board(input: &BoardInput, weights: &Weights) -> Result<ScoreTabl
 #[must_use]
 pub fn tabulate(release: &Release, input: &BoardInput) -> ScoreTable {
     let ranking = ranking(release);
+    let ranked = release.schema().params().statistics.extra.ranked;
     let rows = (0..).zip(input.models.iter().zip(&ranking.sets));
     ScoreTable {
         rows: rows
@@ -166,8 +174,15 @@ pub fn tabulate(release: &Release, input: &BoardInput) -> ScoreTable {
         separable: ranking.separable,
         records: count(&release.records()),
         contributors: input.contributors,
-        influence: influence(release),
+        influence: influence(release).filter(|_| ranked.is_none()),
+        ranked,
     }
+}
+
+/// Whether lower scores are better.
+#[must_use]
+pub fn is_lower_better(release: &Release) -> bool {
+    Reader::of(release).is_some_and(|ranked| ranked.metric().sign() < 0.0)
 }
 
 /// The rank sets; of models whose field scores are hidden every rank is possible.
@@ -206,6 +221,7 @@ pub struct ModelScores {
     pub field: Score,
     /// One per slice, in the task's order.
     pub slices: Vec<Score>,
+    is_lower_better: bool,
 }
 
 impl ModelScores {
@@ -214,6 +230,7 @@ impl ModelScores {
     pub fn of(release: &Release, model: u16) -> Self {
         let slices = 0..release.schema().params().slices;
         Self {
+            is_lower_better: is_lower_better(release),
             field: shown(release.shows_any(), field_score(release, model)),
             slices: slices
                 .map(|slice| shown(release.shows(slice), slice_score(release, model, slice)))
@@ -221,12 +238,15 @@ impl ModelScores {
         }
     }
 
-    /// Index of the slice with the lowest point estimate (the first of equals) among those shown.
+    /// Index of the slice with the worst point estimate (the first of equals) among those shown.
     #[must_use]
     pub fn worst_slice(&self) -> Option<usize> {
         let estimated = self.slices.iter().enumerate();
         let estimated = estimated.filter_map(|(at, score)| Some((score.value()?, at)));
-        estimated.min().map(|(_, at)| at)
+        let sign = if self.is_lower_better { -1 } else { 1 };
+        estimated
+            .min_by_key(|(score, _)| score.0.saturating_mul(sign))
+            .map(|(_, at)| at)
     }
 }
 

@@ -22,6 +22,7 @@ use std::ops::Range;
 use thiserror::Error;
 
 mod population;
+pub mod ranked;
 mod tally;
 
 pub use population::{STRUCTURES, Structure};

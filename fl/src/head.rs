@@ -15,9 +15,11 @@ mod kernel;
 mod model;
 pub mod plan;
 mod rounds;
+mod scoring;
 
 pub use fit::{Comparison, refit, score};
 pub use rounds::{HeadTraining, Start, noise};
+pub use scoring::Scoring;
 
 /// A head that cannot be built or planned.
 #[derive(Clone, Debug, PartialEq, Error)]

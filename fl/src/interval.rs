@@ -22,6 +22,7 @@
 //! scores is the business of [`crate::rank`].
 
 use crate::normal::{Z95, cdf, upper_quantile};
+use crate::registry::released::Reader;
 use libm::{exp, sqrt};
 use serde::{Deserialize, Serialize};
 
@@ -129,9 +130,16 @@ impl Score {
     }
 }
 
-/// A model's rate on one slice.
+/// A model's rate on one slice, or its value of the task's ranking metric.
 pub fn slice_score(release: &Release, model: u16, slice: u16) -> Score {
-    score(&release.cell(model, slice), &release.views(slice), 1.0, false)
+    slice_score_at(release, model, slice, Z95)
+}
+
+fn slice_score_at(release: &Release, model: u16, slice: u16, z: f64) -> Score {
+    match Reader::of(release) {
+        Some(ranked) => ranked.score(model, Some(slice), z),
+        None => score_at(&release.cell(model, slice), &release.views(slice), 1.0, false, z),
+    }
 }
 
 /// A 95% interval for the lowest of a model's rates on these slices, which also holds for the rate on the slice whose
@@ -140,13 +148,20 @@ pub fn slice_score(release: &Release, model: u16, slice: u16) -> Score {
 /// The lowest of several estimates is low by chance too, so the interval of that slice alone covers too little. All
 /// intervals here hold together with 95% (Bonferroni over the slices). Then no rate lies below the lowest of their lower
 /// ends, and the slice with the lowest estimate, like whatever is lower still, lies below its own upper end.
+///
+/// If lower values of the ranking metric are better, it is the interval of the highest value instead.
 pub fn lowest_interval(release: &Release, model: u16, slices: &[u16]) -> Option<Interval> {
     let z = upper_quantile(0.05 / (2.0 * slices.len().max(1) as f64));
-    let scores = slices.iter().map(|slice| {
-        let (sum, views) = (release.cell(model, *slice), release.views(*slice));
-        score_at(&sum, &views, 1.0, false, z)
-    });
+    let scores = slices
+        .iter()
+        .map(|slice| slice_score_at(release, model, *slice, z));
     let known: Vec<(Micro, Interval)> = scores.filter_map(|s| Some((s.value()?, s.full()?))).collect();
+    if Reader::of(release).is_some_and(|ranked| ranked.metric().sign() < 0.0) {
+        return Some(Interval {
+            low: known.iter().max_by_key(|(value, _)| *value)?.1.low,
+            high: known.iter().map(|(_, interval)| interval.high).max()?,
+        });
+    }
     let (_, lowest) = known.iter().min_by_key(|(value, _)| *value)?;
     let low = known.iter().map(|(_, interval)| interval.low).min()?;
     Some(Interval {
@@ -157,6 +172,14 @@ pub fn lowest_interval(release: &Release, model: u16, slices: &[u16]) -> Option<
 
 /// A model's field score: the mean of its rates over all slices.
 pub fn field_score(release: &Release, model: u16) -> Score {
+    match Reader::of(release) {
+        Some(ranked) => ranked.score(model, None, Z95),
+        None => mean_score(release, model),
+    }
+}
+
+/// The mean over slices of a model's per-record score, such as its accuracy, even if the task ranks by another metric.
+pub fn mean_score(release: &Release, model: u16) -> Score {
     if !release.estimable_slices() {
         return Score::NotEstimable {
             reason: NotEstimable::TooFewRecords,
@@ -176,6 +199,9 @@ pub fn field_score(release: &Release, model: u16) -> Score {
 pub fn field_interval(release: &Release, model: u16, z: f64) -> Option<Interval> {
     if !(release.shows_any() && release.estimable_slices()) {
         return None;
+    }
+    if let Some(ranked) = Reader::of(release) {
+        return ranked.score(model, None, z).full();
     }
     let effect = design_effect(release, model, z);
     let (sum, records) = (release.field(model), release.records());

@@ -32,6 +32,7 @@ pub mod normal;
 pub mod paired;
 pub mod privacy;
 pub mod rank;
+pub mod registry;
 pub mod regression;
 pub mod rehearsal;
 pub mod schema;

@@ -37,6 +37,8 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub use histogram::score_histogram;
+
 /// A metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -92,6 +94,8 @@ pub enum Metric {
     CorruptionDrop,
     /// Fraction of views for which the model timed out or failed.
     FailureRate,
+    /// Fraction of records whose label is missing or outside the data contract.
+    UnlabelledRate,
 }
 
 /// A metric's value with its intervals, or why there is none.
@@ -237,6 +241,10 @@ fn of_statistic(
         Statistic::Failures => {
             let rate = calibration::mean(release, ExtraTable::Failed, model, slice, |part| part);
             vec![(Metric::FailureRate, None, rate)]
+        }
+        Statistic::Unlabelled => {
+            let rate = calibration::mean(release, ExtraTable::Unlabelled, 0, None, |part| part);
+            vec![(Metric::UnlabelledRate, None, rate)]
         }
         Statistic::Wins => Vec::new(),
     }

@@ -271,47 +271,54 @@ impl Answers {
             let wins = |sign: f64| f64::midpoint(sums.squares(), sign * sums.sum()) / effect;
             tango(wins(sign), wins(-sign), rows / effect, z)
         };
-        let effort = (Z95 + upper_quantile(1.0 - POWER)) * deviation / value;
-        let needed = self.records() as f64 * effort.powi(2);
         Some(Difference {
             estimate,
             standard_error: deviation,
-            records_needed: needed
-                .is_finite()
-                .then_some(needed)
-                .filter(|needed| *needed > 0.0),
+            records_needed: records_needed(self.records() as f64, value, deviation),
         })
     }
 
     /// The ranks that each model can have, best and worst, counted from 1.
     #[must_use]
     pub fn ranks(&self) -> Vec<[usize; 2]> {
-        let models = self.models.len();
-        let pairs = (models * models.saturating_sub(1) / 2).max(1);
-        let z = upper_quantile(0.025 / pairs as f64);
-        let mut ranks = vec![[1, models]; models];
-        for first in 0..models {
-            for second in first + 1..models {
-                let Some(difference) = self
-                    .difference_at(first, second, z)
-                    .filter(|found| !found.is_open())
-                else {
-                    continue;
-                };
-                let (better, worse) = if difference.estimate.low > 0.0 {
-                    (first, second)
-                } else {
-                    (second, first)
-                };
-                ranks
-                    .get_mut(better)
-                    .into_iter()
-                    .for_each(|[_, worst]| *worst -= 1);
-                ranks.get_mut(worse).into_iter().for_each(|[best, _]| *best += 1);
-            }
-        }
-        ranks
+        rank_sets(self.models.len(), |first, second, z| {
+            self.difference_at(first, second, z)
+        })
     }
+}
+
+/// Records with which a difference of this size would be found with [`POWER`].
+pub(crate) fn records_needed(records: f64, difference: f64, standard_error: f64) -> Option<f64> {
+    let effort = (Z95 + upper_quantile(1.0 - POWER)) * standard_error / difference;
+    Some(records * effort.powi(2)).filter(|needed| needed.is_finite() && *needed > 0.0)
+}
+
+/// Rank sets from the differences of all pairs, each with an interval of the given number of standard deviations.
+pub(crate) fn rank_sets(
+    models: usize,
+    difference_at: impl Fn(usize, usize, f64) -> Option<Difference>,
+) -> Vec<[usize; 2]> {
+    let pairs = (models * models.saturating_sub(1) / 2).max(1);
+    let z = upper_quantile(0.025 / pairs as f64);
+    let mut ranks = vec![[1, models]; models];
+    for first in 0..models {
+        for second in first + 1..models {
+            let Some(difference) = difference_at(first, second, z).filter(|found| !found.is_open()) else {
+                continue;
+            };
+            let (better, worse) = if difference.estimate.low > 0.0 {
+                (first, second)
+            } else {
+                (second, first)
+            };
+            ranks
+                .get_mut(better)
+                .into_iter()
+                .for_each(|[_, worst]| *worst -= 1);
+            ranks.get_mut(worse).into_iter().for_each(|[best, _]| *best += 1);
+        }
+    }
+    ranks
 }
 
 fn around(value: f64, reach: f64) -> Estimate {

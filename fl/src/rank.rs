@@ -17,6 +17,7 @@ use crate::interval::{
     raised, weighted_deviation,
 };
 use crate::normal::upper_quantile;
+use crate::registry::released::Reader;
 use crate::schema::pairs_of;
 use libm::sqrt;
 use serde::{Deserialize, Serialize};
@@ -68,9 +69,18 @@ pub fn rank(release: &Release) -> Ranking {
     let compared = pairs
         .iter()
         .filter_map(|&(first, second)| compare(release, first, second, z));
-    let comparisons: Vec<_> = compared.collect();
+    let ranked = Reader::of(release);
+    let comparisons = ranked.map_or_else(|| compared.collect(), |ranked| ranked.comparisons(z));
+    let is_loss = ranked.is_some_and(|ranked| ranked.metric().sign() < 0.0);
     let sets = (0..models)
         .map(|model| rank_set(model, models, &comparisons))
+        .map(|set| match is_loss {
+            true => RankSet {
+                best: models + 1 - set.worst,
+                worst: models + 1 - set.best,
+            },
+            false => set,
+        })
         .collect();
     let separable = comparisons.iter().any(|comparison| better(comparison).is_some());
     Ranking {
@@ -80,7 +90,7 @@ pub fn rank(release: &Release) -> Ranking {
     }
 }
 
-/// The model that is significantly better, if either is.
+/// The model whose value is significantly higher, if either is.
 fn better(comparison: &Comparison) -> Option<u16> {
     if comparison.interval.low > Micro(0) {
         Some(comparison.first)

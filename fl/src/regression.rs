@@ -9,13 +9,16 @@
 //! releases' intervals on slices of equal name must be disjoint, each at half of the slice's error. That
 //! holds whatever the dependence. Other contributors must not explain the difference either ([`Turnover`]).
 //!
-//! In both cases the slices share [`FAMILY_ERROR`] (Bonferroni over the slices compared), so that all
+//! **With a ranking metric** the intervals must be disjoint on one board too, and across boards any turnover may explain a difference.
+//!
+//! In all cases the slices share [`FAMILY_ERROR`] (Bonferroni over the slices compared), so that all
 //! findings of one comparison hold together with 95%.
 
-use crate::board::{Participation, Turnover, count};
+use crate::board::{Participation, Turnover, count, is_lower_better};
 use crate::interval::{Estimate, Interval, Micro, Ratio, Release, Sampling, showable};
 use crate::normal::upper_quantile;
 use crate::rank::FAMILY_ERROR;
+use crate::registry::released::Reader;
 use libm::sqrt;
 
 /// A slice on which the newer model is significantly worse or better.
@@ -27,13 +30,14 @@ pub struct Difference {
     pub difference: Micro,
     /// Interval of the difference at the family's level; zero lies outside.
     pub interval: Interval,
+    is_lower_better: bool,
 }
 
 impl Difference {
     /// Whether the newer model is the worse one.
     #[must_use]
     pub fn is_worse(&self) -> bool {
-        self.interval.high < Micro(0)
+        (self.interval.high < Micro(0)) != self.is_lower_better
     }
 }
 
@@ -48,6 +52,11 @@ pub fn on_one_board(release: &Release, newer: u16, older: u16) -> Vec<Difference
     }
     let z = upper_quantile(FAMILY_ERROR / (2.0 * f64::from(params.slices.max(1))));
     let slices = 0..params.slices;
+    if Reader::of(release).is_some() {
+        return slices
+            .filter_map(|slice| of_metric((release, newer, slice), (release, older, slice), z))
+            .collect();
+    }
     slices
         .filter_map(|slice| {
             let records = release.views(slice);
@@ -97,6 +106,19 @@ pub fn across_boards(newer: Standing<'_>, older: Standing<'_>, slices: &[(u16, u
     // Two ends of two intervals on every slice.
     let z = upper_quantile(FAMILY_ERROR / (4.0 * slices.len().max(1) as f64));
     let turnover = Turnover::between(&older.participation(), &newer.participation());
+    let [ours, theirs] = [newer, older].map(|one| one.release.schema().params().statistics.extra.ranked);
+    if ours.or(theirs).is_some() {
+        let comparable = slices.iter().filter(|_| ours == theirs && turnover.is_none());
+        return comparable
+            .filter_map(|&(slice, there)| {
+                of_metric(
+                    (newer.release, newer.model, slice),
+                    (older.release, older.model, there),
+                    z,
+                )
+            })
+            .collect();
+    }
     let score = |bounds: (f64, f64)| Interval {
         low: Micro::from_f64(0.5 + bounds.0),
         high: Micro::from_f64(0.5 + bounds.1),
@@ -108,6 +130,25 @@ pub fn across_boards(newer: Standing<'_>, older: Standing<'_>, slices: &[(u16, u
         certain(slice, value - before, (new.0 - old.1, new.1 - old.0)).filter(|_| !explained)
     });
     differences.collect()
+}
+
+/// The difference in the ranking metric, if the intervals are disjoint. Each side is a board, a model and a slice.
+fn of_metric(newer: (&Release, u16, u16), older: (&Release, u16, u16), z: f64) -> Option<Difference> {
+    let read = |(release, model, slice): (&Release, u16, u16)| {
+        let score = Reader::of(release)?.score(model, Some(slice), z);
+        score.value().zip(score.full()).filter(|_| release.shows(slice))
+    };
+    let ((value, new), (before, old)) = (read(newer)?, read(older)?);
+    let minus = |one: Micro, other: Micro| Micro(one.0.saturating_sub(other.0));
+    (new.high < old.low || old.high < new.low).then(|| Difference {
+        slice: newer.2,
+        difference: minus(value, before),
+        interval: Interval {
+            low: minus(new.low, old.high),
+            high: minus(new.high, old.low),
+        },
+        is_lower_better: is_lower_better(newer.0),
+    })
 }
 
 /// A model's rate on a slice less one half, with its interval from sampling and noise.
@@ -140,6 +181,7 @@ fn certain(slice: u16, difference: f64, bounds: (f64, f64)) -> Option<Difference
     (bounds.1 < 0.0 || bounds.0 > 0.0).then(|| Difference {
         slice,
         difference: clamp(difference),
+        is_lower_better: false,
         interval: Interval {
             low: clamp(bounds.0),
             high: clamp(bounds.1),

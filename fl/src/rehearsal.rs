@@ -15,6 +15,7 @@ mod answers;
 mod draw;
 mod expect;
 mod moments;
+mod population;
 
 pub use answers::{Answers, Division, Pool};
 pub use draw::{Attendance, Window, uniform};
@@ -70,8 +71,9 @@ impl Site {
 
 /// What is assumed of models and records.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Assumed {
-    /// A typical field score, 0 to 1.
+    /// A typical field score, 0 to 1. With a ranking metric, the AUROC of a classifier or the R² of a regression model.
     pub score: f64,
     /// Difference of field scores between models next in rank.
     pub gap: f64,
@@ -79,6 +81,10 @@ pub struct Assumed {
     pub view_correlation: f64,
     /// Correlation between two models' being right on one view, 0 to 1.
     pub model_correlation: f64,
+    /// With a ranking metric, the fraction of records that have the positive class, or each label.
+    pub prevalence: f64,
+    /// Whether bin edges are at the quantiles of the models' scores, rather than the default ones.
+    pub has_quantile_edges: bool,
 }
 
 impl Default for Assumed {
@@ -88,6 +94,8 @@ impl Default for Assumed {
             gap: 0.02,
             view_correlation: VIEW_CORRELATION,
             model_correlation: MODEL_CORRELATION,
+            prevalence: 0.1,
+            has_quantile_edges: false,
         }
     }
 }

@@ -34,6 +34,7 @@ mod tests;
 pub use block::{Block, ExtraTable, Family, LOG_LOSS_MAX, SQUARE_STEPS, STEPS, SUM_STEPS};
 pub use choice::{BINS_MAX, CLASSES_MAX, Collected, Extra, GROUPS_MAX, ScoreKind, Statistic};
 pub use measure::{MeasureError, Measurement};
+pub(crate) use measure::{bin_of, steps_of};
 pub use outcome::{Details, Preferred, RecordOutcome, ViewOutcome};
 
 /// Most models in one task.
@@ -120,6 +121,8 @@ pub enum EntryKind {
         /// Index of the other.
         loser: u16,
     },
+    /// A sum of the ranking metric.
+    Ranked { model: u16, slice: u16, cell: u16 },
     /// A cell of a statistic beyond scores.
     Cell {
         table: ExtraTable,
@@ -157,6 +160,9 @@ impl Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SchemaError {
+    /// The ranking metric is unknown, or lacks something.
+    #[error(transparent)]
+    Metric(#[from] crate::registry::MetricError),
     /// A count is outside its limits.
     #[error("{field} is {found}, must be between {least} and {most}")]
     OutOfRange {
@@ -208,7 +214,7 @@ impl Schema {
     /// with more than one slice or step) `square[m]`, (if paired) `difference[a][b]` for a < b,
     /// (if calibration) `confidence[m]`, (if views may be missing) `views[s]`, (if collected)
     /// `wins[a][b]` and `wins[b][a]` for a < b, then the tables of [`ExtraTable::ALL`] that are
-    /// collected, each model by model, slice by slice, cell by cell.
+    /// collected, each model by model, slice by slice, cell by cell, and likewise the sums of the ranking metric.
     ///
     /// # Errors
     /// A parameter outside its limits is named with its limits; statistics that do not fit
@@ -299,6 +305,11 @@ impl Schema {
                 let (model, slice) = (inside(model, models)?, inside(slice, slices)?);
                 (Family::Scores, model * slices + slice, 0)
             }
+            EntryKind::Ranked { model, slice, cell } => (
+                Family::Ranked,
+                inside(model, models)? * slices + inside(slice, slices)?,
+                usize::from(cell),
+            ),
             EntryKind::Square { model } => (Family::Squares, inside(model, models)?, 0),
             EntryKind::Difference { first, second } => (Family::Differences, pair(first, second, models)?, 0),
             EntryKind::Confidence { model } => (Family::Confidence, inside(model, models)?, 0),
@@ -402,6 +413,11 @@ fn entries(block: &Block, params: &SchemaParams) -> Vec<Entry> {
             model: narrow(copy / slices),
             slice: narrow(copy % slices),
         },
+        Family::Ranked => EntryKind::Ranked {
+            model: narrow(copy / slices),
+            slice: narrow(copy % slices),
+            cell: narrow(cell),
+        },
         Family::Squares => EntryKind::Square { model: narrow(copy) },
         Family::Confidence => EntryKind::Confidence { model: narrow(copy) },
         Family::Views => EntryKind::Views { slice: narrow(copy) },
@@ -466,6 +482,9 @@ fn check(params: &SchemaParams) -> Result<(), SchemaError> {
     in_range("cap", params.cap, 1, CAP_MAX)?;
     let statistics = &params.statistics;
     let extra = &statistics.extra;
+    if let Some(ranked) = extra.ranked {
+        ranked.metric()?;
+    }
     if extra.missing_views && (statistics.paired || statistics.calibration) {
         let what = if statistics.paired {
             "paired squares"

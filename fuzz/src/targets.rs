@@ -303,6 +303,12 @@ pub const TARGETS: &[Target] = &[
         local::references,
     ),
     named("csv", "a CSV dataset", files::csv, files::csvs),
+    named(
+        "json-table",
+        "a JSON or JSON Lines dataset",
+        files::json_table,
+        files::json_tables,
+    ),
     Target {
         // The crate reserves what a page's header announces, without touching it.
         held_max: BYTES_MAX + (2 << 30),

@@ -24,9 +24,15 @@ const ROWS_MAX: usize = 256;
 
 /// Adds a prediction that has a confidence and a label. Labels given in least-confident-first order are left out, because that
 /// order would bias the result.
-pub fn add_to_calibration(live: &mut Calibration, kept: &Prediction) {
+pub fn add_to_calibration(live: &mut Calibration, kept: &Prediction, labels: &[String]) {
     if let Some(truth) = kept.reported_truth().filter(|_| !kept.probabilities.is_empty()) {
-        live.add(kept.certainty().into(), truth.label == kept.answer);
+        // With a threshold, the predicted class need not be the likeliest.
+        let own = labels
+            .iter()
+            .zip(&kept.probabilities)
+            .find(|(label, _)| **label == kept.answer);
+        let confidence = own.map_or_else(|| kept.certainty(), |(_, probability)| *probability);
+        live.add(confidence.into(), truth.label == kept.answer);
     }
 }
 
@@ -167,13 +173,16 @@ mod tests {
                 label: label.into(),
                 at_ms: 0,
                 local,
+                by_position: false,
             }),
         }
     }
 
     fn calibration(served: &[Prediction], reference: Option<&Reference>) -> CalibrationDrift {
         let mut live = Calibration::default();
-        served.iter().for_each(|kept| add_to_calibration(&mut live, kept));
+        served
+            .iter()
+            .for_each(|kept| add_to_calibration(&mut live, kept, &[]));
         super::calibration(&live, reference)
     }
 

@@ -24,7 +24,9 @@ use crate::handle::NodeHandle;
 mod answers;
 #[cfg(test)]
 mod audit;
+pub mod conformance;
 mod declared;
+mod edges;
 mod heads;
 #[cfg(test)]
 mod independence;
@@ -43,12 +45,14 @@ mod trusted;
 
 pub use answers::{Answers, answers};
 pub(crate) use declared::without_sizes;
+pub(crate) use edges::place_edges;
+pub use edges::{open_public_rows, public_edges};
 use heads::Step;
 use judge::Question;
 pub use pace::Largest;
 pub(crate) use progress::Evaluations;
 pub(crate) use rounds::Learners;
-pub(crate) use runnable::runnable;
+pub(crate) use runnable::{check_outputs, runnable};
 pub(crate) use served::replayable;
 pub(crate) use split::{is_held_out, never_trains};
 pub(crate) use trial::{Tried, run_time};
@@ -61,6 +65,8 @@ pub(crate) async fn trial(
     statistics: &Statistics,
     lesson: Option<&Lesson>,
 ) -> Result<u64, CommandError> {
+    // A campaign must not charge for its rounds if its comparison cannot be measured.
+    check_outputs(node, &task_of(node, batch)?)?;
     let step = Box::pin(Step::find(node, batch, dataset)).await?;
     match (step, lesson) {
         (Some(step), _) => Box::pin(step.trial(node)).await,
@@ -137,7 +143,33 @@ pub(crate) fn warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> Vec<St
         .iter()
         .filter_map(|id| node.runners.signature(*id).ok());
     let run = signatures.filter(|_| question.needs_models() && statistics.extra.supplied.is_none());
-    run.filter_map(|signature| declared::unknown_labels(&question, &signature, data))
+    let run: Vec<_> = run.collect();
+    declared::label_notes(&question, run.iter().map(|signature| &**signature), data)
+}
+
+/// Reads a dataset for a dry run, and warns of the values that do not fit the task's models, as far as those are downloaded.
+pub(crate) fn input_warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> Vec<String> {
+    let statistics = &task.statistics;
+    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
+    let check = || {
+        let schema = declared::Declared::of(data)
+            .schema
+            .filter(|_| question.needs_models())?;
+        let fitted = |id: &RecordId| fit(node, *id, (&data.name, &schema), &question).ok();
+        let fits: Vec<Fit> = statistics.releases.iter().filter_map(fitted).collect();
+        fits.iter().find(|fit| fit.inputs.preparation.may_mismatch())?;
+        let file = registered(data)
+            .ok()?
+            .open(|reading| node.checked.open(&data.path, reading));
+        Some(file.map_or_else(
+            |error| vec![error.message],
+            |file| fieldmark_pipeline::input_warnings(&fits, file, &node.home.dataset_secret),
+        ))
+    };
+    check()
+        .into_iter()
+        .flatten()
+        .map(|text| format!("warning: {text}"))
         .collect()
 }
 

@@ -127,7 +127,8 @@ impl Served {
                 }
                 other => {
                     let values = other.as_array()?;
-                    numbers.extend(values.iter().map(Value::as_f64).collect::<Option<Vec<_>>>()?);
+                    let number = |value: &Value| value.as_f64().or(value.is_null().then_some(f64::NAN));
+                    numbers.extend(values.iter().map(number).collect::<Option<Vec<_>>>()?);
                     sizes.push(Some(values.len()));
                 }
             }

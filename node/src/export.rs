@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::boards::RankingMetric;
 use fieldmark_node_core::board::{Board, Cell, Fixed, MetricCell, ModelRow, Range};
 use fieldmark_protocol::RecordId;
 use fieldmark_tables::{Table, TableError, Values};
@@ -70,7 +71,24 @@ pub fn table(board: &Board, speeds: &BTreeMap<RecordId, Speed>) -> Result<Table,
         ("without_group_highest", without(&lines, |range| range.highest)),
         ("without_group_rank_changes", rank_changes(&lines)),
     ]);
+    columns.extend(metric_columns(board.ranking.as_ref(), lines.len()));
     named(columns)
+}
+
+/// `metric` and `lower_is_better`, which describe the field and slice scores. Only a ranking metric adds them.
+fn metric_columns(metric: Option<&RankingMetric>, rows: usize) -> Vec<(&'static str, Values)> {
+    metric.map_or_else(Vec::new, |metric| {
+        vec![
+            (
+                "metric",
+                Values::text(std::iter::repeat_n(metric.name.clone(), rows)),
+            ),
+            (
+                "lower_is_better",
+                Values::Flag(vec![metric.lower_is_better; rows]),
+            ),
+        ]
+    })
 }
 
 fn named(columns: Vec<(&str, Values)>) -> Result<Table, TableError> {
@@ -143,6 +161,12 @@ fn lines<'a>(board: &'a Board, speeds: &BTreeMap<RecordId, Speed>) -> Vec<Line<'
         }
         for metric in &row.metrics {
             add(metric.column(), of_metric(metric));
+            if metric.binning_error.is_some() {
+                add(
+                    metric.column().replacen("metric", "binning-error", 1),
+                    plain(metric.binning_error),
+                );
+            }
         }
         if let Some(against) = &row.against_parent {
             let cell = Cell {

@@ -20,7 +20,7 @@ use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, View, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Selection};
-use fieldmark_prediction::{DatasetSchema, Preparation, Signature};
+use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
 use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::manifest::HEAD_FILE;
 
@@ -97,6 +97,7 @@ pub fn vectors(
         name: &name,
         file,
         schema: DatasetSchema::of(file),
+        extra: &fieldmark_protocol::task::Extra::default(),
         slices,
         selection: Selection::limited(limit, usize::try_from(file.summary().records)?),
         secret: host.secret(),
@@ -213,10 +214,10 @@ fn cached_or_computed(
         }
         return Ok(Features::new(records, Vec::new()));
     }
-    let batched = Batched::registered(dataset, &file, &statistics.slices, host.secret());
+    let batched = Batched::registered(dataset, &file, statistics, host.secret());
     let checkpoints = cache(Mode::Trusted).checkpoints();
     let (records, notes) = batched.with_progress(host, &models, Some(&checkpoints), |source, vectors| {
-        base.record(source, &vectors, file.classes())
+        base.record(source, &vectors, LabelRules::of(file.reading()))
     })?;
     cache(Mode::Trusted).write(stamp, &records)?;
     Ok(Features::new(records, notes))

@@ -3,7 +3,9 @@
 
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{Source, Target};
-use fieldmark_prediction::{Classifier, DatasetSchema, Preparation, Record, Regressor, Signature, class_of};
+use fieldmark_prediction::{
+    Classifier, DatasetSchema, LabelRules, Preparation, Record, Regressor, Signature,
+};
 use fieldmark_protocol::campaign::Loss;
 use fieldmark_protocol::manifest::Role;
 use fieldmark_supervisor::{InferError, Runner, RunnerSpec, SupervisorConfig, Training};
@@ -136,8 +138,8 @@ impl Learner {
     /// A record as the model takes it, all its views in these slices together; nothing where it has none, or no truth that the
     /// model knows.
     #[must_use]
-    pub fn exercise(&self, source: &Source, slices: &[String]) -> Option<Exercise> {
-        let truth = self.truth(&source.target)?;
+    pub fn exercise(&self, source: &Source, slices: &[String], rules: LabelRules<'_>) -> Option<Exercise> {
+        let truth = self.truth(&source.target, rules)?;
         let words = &source.attributes;
         let views = slices.iter().filter_map(|slice| source.views.get(slice.as_str()));
         let records: Vec<Record<'_>> = views.map(|view| Record { view, words }).collect();
@@ -153,10 +155,10 @@ impl Learner {
         (!requests.is_empty()).then_some(Exercise { requests })
     }
 
-    fn truth(&self, target: &Target) -> Option<Truth> {
+    fn truth(&self, target: &Target, rules: LabelRules<'_>) -> Option<Truth> {
         match (&self.classes, target) {
             (Some(classes), Target::Class(label)) => {
-                let label = class_of(label, classes, &[])?;
+                let label = rules.class(label, classes)?;
                 let class = classes.iter().position(|class| class == label)?;
                 Some(Truth::Class(i64::try_from(class).ok()?))
             }

@@ -158,7 +158,7 @@ impl Lab {
             sources.into_iter().partition(never_trains);
         // Files are often sorted by class, and their beginning stands for nothing.
         training.sort_by_cached_key(|source| *blake3::hash(source.record_id.as_bytes()).as_bytes());
-        let exercise = |source: &Source| learners.first()?.exercise(source, &slices);
+        let exercise = |source: &Source| learners.first()?.exercise(source, &slices, Default::default());
         let training: Vec<Exercise> = training.iter().filter_map(exercise).take(records_max).collect();
         let fewest = training.len().min(held_out.len());
         if fewest < RECORDS_MIN {

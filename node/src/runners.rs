@@ -366,9 +366,17 @@ impl Runners {
         }
         let release = self.release(id)?;
         let manifest = self.manifest(&release);
-        let signature = Arc::new(Signature::new(&release, manifest.as_ref()));
-        // Without its manifest a release may have more to say later.
-        if manifest.is_some() {
+        let mut signature = Signature::new(&release, manifest.as_ref());
+        let artifact = manifest
+            .as_ref()
+            .and_then(|manifest| self.file_of(&release, &manifest.model.artifact));
+        if let (Some(manifest), Some(artifact)) = (&manifest, &artifact) {
+            signature.rules.inferred = fieldmark_pipeline::inferred_roles(manifest, artifact);
+            signature.strings = fieldmark_pipeline::string_inputs(&release, artifact);
+        }
+        let signature = Arc::new(signature);
+        // Without its manifest and its model file, a release may have more to say later.
+        if artifact.is_some() {
             known().insert(id, Arc::clone(&signature));
         }
         Ok(signature)

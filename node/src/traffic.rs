@@ -4,14 +4,15 @@
 
 pub mod dataset;
 pub mod import;
+pub(crate) mod metrics;
 mod recordable;
 
 use std::time::{Duration, Instant};
 
 use fieldmark_api::feedback::ErasedRequests;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
-use fieldmark_node_core::served::labels::Given;
-use fieldmark_prediction::class_of;
+use fieldmark_node_core::served::labels::{Given, Matched};
+use fieldmark_prediction::LabelRules;
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, Recorded};
 use fieldmark_spool::{Keys, Spool};
 
@@ -105,8 +106,20 @@ async fn read(node: &NodeHandle, may_rest: bool) -> Result<(), CommandError> {
 }
 
 /// The class that a label means, as in `evaluate`.
-pub(crate) fn matching_class(label: &str, classes: &[String]) -> Option<String> {
-    class_of(label, classes, &[]).cloned()
+pub(crate) fn matching_class(label: &str, classes: &[String], rules: LabelRules<'_>) -> Option<Matched> {
+    Some(Matched {
+        class: rules.class(label, classes)?.clone(),
+        by_position: rules.is_by_position(label, classes),
+    })
+}
+
+fn class_of_item(item: &Feedback, classes: &[String]) -> Option<Matched> {
+    let rules = LabelRules {
+        order: &[],
+        column: [item.column.as_deref().unwrap_or_default(); 2],
+        by_name: item.by_name,
+    };
+    matching_class(item.label.as_ref()?.trim(), classes, rules)
 }
 
 /// Stores labels and ratings, after the requests that were served before them.
@@ -128,7 +141,7 @@ async fn store(
     while items.peek().is_some() {
         let given = Given {
             items: items.by_ref().take(LABELS_AT_ONCE).collect(),
-            matcher: matching_class,
+            matcher: class_of_item,
             was_queued,
         };
         match node.command(Command::Feedback(given)).await? {

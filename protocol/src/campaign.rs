@@ -185,6 +185,10 @@ impl Campaign {
         if let Some(head) = &self.head {
             task.closes_at_ms = position.opens_at_ms.saturating_add(head.round_ms);
         }
+        if let Some(ranking) = &mut task.statistics.extra.ranking {
+            // The result is binned like its base.
+            ranking.edges.extend_from_within(..);
+        }
         if self.counts_held_out {
             task.statistics.records_max = task.counted(task.statistics.records_max);
         }

@@ -3,7 +3,9 @@
 use serde::Deserialize;
 
 use crate::card::{Card, CardError};
-use crate::release::{Artifact, LANGUAGE_BYTES_MAX, LANGUAGES_MAX, Release, ReleaseError};
+use crate::release::{
+    Artifact, ClassScores, Decision, LANGUAGE_BYTES_MAX, LANGUAGES_MAX, Release, ReleaseError, Threshold,
+};
 use crate::task::{HEAD_VERSION, SCORER_VERSION};
 use crate::{RecordId, Runtime};
 
@@ -94,6 +96,10 @@ pub struct Model {
     /// What the outputs' last dimension means, in order.
     #[serde(default)]
     pub labels: Vec<String>,
+    /// The label that precision, recall and AUROC describe, unless a command names another.
+    pub positive: Option<String>,
+    /// The probability from which `positive` is predicted.
+    pub threshold: Option<Threshold>,
     /// Release record that this one descends from, in hex; boards and subscriptions compare the two.
     pub parent: Option<RecordId>,
     /// Reference distribution of the answers, as weights: one per label, or one per equal bin of a
@@ -141,6 +147,7 @@ impl Manifest {
         manifest.model.check_python()?;
         manifest.inputs.iter().try_for_each(Input::check)?;
         manifest.check_tokenizer()?;
+        manifest.check_decision()?;
         manifest.check_head()?;
         manifest.check_language()?;
         Ok(manifest)
@@ -182,6 +189,7 @@ impl Manifest {
             described: self.is_described(),
             trained: None,
             measured_from: self.measured_from(),
+            decision: self.decision(),
             origin: None,
             restriction: None,
             languages: languages.take(LANGUAGES_MAX).collect(),
@@ -204,10 +212,51 @@ impl Manifest {
         self.tokenizer.is_some() || is_language || roles || self.inputs.iter().any(Input::is_described)
     }
 
+    /// The positive class, the threshold and the kind of scores.
+    #[must_use]
+    pub fn decision(&self) -> Decision {
+        let scores = if self.has_role(&[Role::Probabilities, Role::Logits]) {
+            ClassScores::Unstated
+        } else if self.has_role(&[Role::DecisionValues]) {
+            ClassScores::DecisionValues
+        } else if self.has_role(&[Role::Class, Role::Index]) && self.has_role(&[Role::Unscored]) {
+            ClassScores::Unusable
+        } else {
+            ClassScores::Unstated
+        };
+        Decision {
+            positive: self.model.positive.clone(),
+            threshold: self.model.threshold,
+            scores,
+        }
+    }
+
+    fn has_role(&self, roles: &[Role]) -> bool {
+        self.outputs
+            .iter()
+            .any(|output| output.role.is_some_and(|role| roles.contains(&role)))
+    }
+
+    fn check_decision(&self) -> Result<(), ReleaseError> {
+        if self.model.threshold.is_some() && !self.has_role(&[Role::Probabilities, Role::Logits]) {
+            return Err(ReleaseError::Decision(
+                "a threshold is a probability, so it needs an [[output]] with role = \"probabilities\" or \"logits\"",
+            ));
+        }
+        self.decision().check(&self.model.labels)
+    }
+
     /// The least version of tasks that measure what the release's other fields do not tell.
     fn measured_from(&self) -> u32 {
+        // Earlier versions cannot read such a manifest.
+        if self.decision() != Decision::default() || self.has_role(&[Role::DecisionValues]) {
+            return crate::task::METRIC_VERSION;
+        }
         if self.head.is_some() {
             return HEAD_VERSION;
+        }
+        if self.inputs.iter().any(Input::has_coded_categories) {
+            return crate::task::METRIC_VERSION;
         }
         // Earlier versions tokenize only for ONNX.
         if self.tokenizer.is_some() && self.model.runtime == Runtime::TorchScript {
@@ -321,6 +370,34 @@ shape = [-1, 10]
             (vec![1, 1], vec![2, 1])
         );
         assert_eq!(release.artifacts[0].path, "README.md");
+    }
+
+    #[test]
+    fn a_release_carries_its_threshold_and_needs_a_newer_task() {
+        let release = |keys: &str, role: &str| {
+            let text = TEXT.replace("[model]", &format!("[model]\nlabels = ['no', 'yes']\n{keys}"));
+            let manifest = Manifest::parse(&format!("{text}role = '{role}'"))?;
+            manifest.release(
+                "---\nlicense: mit\n---\n",
+                vec![artifact("model.pt")],
+                Counted::default(),
+            )
+        };
+        let both = "positive = 'yes'\nthreshold = 0.2";
+        for (keys, role) in [(both, "logits"), ("", "decision-values")] {
+            let release = release(keys, role).unwrap();
+            assert_eq!(release.task_version(), crate::task::METRIC_VERSION);
+            assert_eq!(Release::decode(&release.encode()).unwrap(), release);
+        }
+        for (keys, role, expected) in [
+            (both, "decision-values", "a threshold is a probability"),
+            ("threshold = 0.2", "logits", "needs a positive class"),
+            ("threshold = nan", "logits", "between 0 and 1"),
+            ("positive = 'maybe'", "logits", "not one of the model's labels"),
+        ] {
+            let error = release(keys, role).unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]

@@ -11,11 +11,13 @@ use crate::record::{PAYLOAD_BYTES_MAX, STORED_BYTES_MAX};
 use crate::text::{self, TextError};
 use crate::{RecordId, Runtime, wire};
 
+mod decision;
 mod example;
 mod labels;
 mod origin;
 mod restriction;
 
+pub use decision::{ClassScores, Decision, Threshold};
 pub use origin::HubOrigin;
 pub use restriction::{Access, LICENSE_BYTES_MAX, MIRRORS_MAX, Restriction};
 
@@ -111,6 +113,16 @@ pub enum ReleaseError {
     /// The terms of a restricted release contradict themselves or its files.
     #[error("invalid access terms: {0}")]
     Restriction(&'static str),
+    /// The positive class is not a label.
+    #[error("the positive class '{found}' is not one of the model's labels {labels:?}")]
+    Positive {
+        found: String,
+        /// The first labels.
+        labels: Vec<String>,
+    },
+    /// A threshold that cannot be applied.
+    #[error("{0}")]
+    Decision(&'static str),
     /// The entry is not among the artifacts.
     #[error("entry '{0}' is not among the artifacts")]
     Entry(String),
@@ -174,6 +186,8 @@ pub struct Release {
     pub restriction: Option<Restriction>,
     /// Language codes from the card.
     pub languages: Vec<String>,
+    /// The positive class, the threshold and the kind of scores, from the manifest.
+    pub decision: Decision,
 }
 
 impl Release {
@@ -226,6 +240,7 @@ impl Release {
         for language in &self.languages {
             text::free("a language", language, LANGUAGE_BYTES_MAX)?;
         }
+        self.decision.check(&self.labels)?;
         self.check_restriction()?;
         self.check_length()
     }
@@ -310,7 +325,9 @@ impl Release {
         };
         let answers = matches!(self.outputs.as_slice(), [output] if output.datatype == "FP32"
             && (self.labels.is_empty() || output.name.to_lowercase().contains("logit")));
-        let least = if takes_rows && answers && !self.described {
+        let least = if self.decision.changes_results() {
+            crate::task::METRIC_VERSION
+        } else if takes_rows && answers && !self.described {
             1
         } else {
             2
@@ -453,6 +470,7 @@ fn from_wire(wire: wire::Release) -> Result<Release, ReleaseError> {
         origin: wire.origin.map(Into::into),
         restriction: wire.restriction.map(TryInto::try_into).transpose()?,
         languages: wire.languages,
+        decision: Decision::from_wire(wire.decision.unwrap_or_default())?,
     })
 }
 
@@ -496,6 +514,7 @@ fn to_wire(release: &Release) -> wire::Release {
         described: release.described,
         trained: release.trained.map(RecordId::to_vec).unwrap_or_default(),
         measured_from: release.measured_from,
+        decision: release.decision.to_wire(),
         origin: release.origin.clone().map(Into::into),
         restriction: release.restriction.as_ref().map(Into::into),
         languages: release.languages.clone(),

@@ -11,15 +11,19 @@ use crate::record::PAYLOAD_BYTES_MAX;
 use crate::text::{self, TextError};
 use crate::{PublicKey, wire};
 
+mod contract;
 mod convert;
 mod example;
 mod kinds;
+mod ranking;
 mod recurrence;
 mod scoring;
 mod statistics;
 mod training;
 
+pub use contract::{CONTRACT_BYTES_MAX, ColumnKind, Contract, ContractClass, ContractColumn};
 pub use kinds::{ScoreKind, Statistic};
+pub use ranking::Ranking;
 pub use recurrence::{EXCHANGE_VERSION, FIELD_SLICE, PERIOD_MS, Recurrence, WINDOWS_MAX};
 pub use scoring::{ENGINES, ExternalModel, PROMPT_BYTES_MAX, PromptTask, SCORING_BYTES_MAX, SuppliedScore};
 pub use statistics::{
@@ -33,7 +37,10 @@ pub const PROTOCOL_VERSION: u32 = 1;
 /// Newest version of tasks. Those of version 2 are of models that programs of version 1 would measure differently; see
 /// [`crate::release::Release::task_version`]. For feedback windows of version 3 see [`EXCHANGE_VERSION`], for campaigns
 /// [`TRAINING_VERSION`] and [`HEAD_VERSION`], for models of pairs and of several labels [`crate::manifest::DESCRIPTION_VERSION`].
-pub const TASK_VERSION_MAX: u32 = 8;
+pub const TASK_VERSION_MAX: u32 = 9;
+/// Version of tasks with a ranking metric, a threshold or a data contract, and of those whose inputs, labels or outputs earlier
+/// nodes would read differently.
+pub const METRIC_VERSION: u32 = 9;
 /// Version of tasks that name a restricted release. Earlier nodes know neither such a release nor its publisher's terms.
 pub const RESTRICTED_VERSION: u32 = 7;
 /// Version from which a task scores every prediction as local evaluation does: free text by normalised exact match, and a tie
@@ -144,6 +151,9 @@ pub enum TaskError {
         /// Why there are no more.
         what: &'static str,
     },
+    /// A data contract contradicts itself or its task.
+    #[error("invalid data contract: {0}")]
+    Contract(&'static str),
     /// A part of the message is missing.
     #[error("the task has no {0}")]
     Missing(&'static str),

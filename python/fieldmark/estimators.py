@@ -1,153 +1,334 @@
-"""Converts scikit-learn, XGBoost and LightGBM estimators to ONNX."""
+"""Converts scikit-learn, XGBoost and LightGBM estimators to ONNX.
 
-import copy
+`fieldmark.publish` calls this in the user's process. The command embeds it and the modules that it imports, and runs them in
+the sandbox (`node/models/package/src/saved.rs`), so they import nothing else from this package.
+"""
+
+import json
 import sys
-from importlib import import_module
-from typing import Any
+import warnings
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import Any, TypeAlias
 
-from fieldmark.program import FieldmarkError
+import numpy
+import onnx
 
+from fieldmark import parity, trees
+from fieldmark.graphs import OPSETS, Column, ConversionError, Feature, Graph, MissingSchemaError, group_inputs, spelled
+from fieldmark.preprocessing import NESTED, delegate, mark_inputs, transform
 
-def as_fitted(model: Any, sample: Any) -> Any:
-    """Returns the sample with the columns that the model was fitted on, in the same order."""
-    import numpy
+# Runs a serialised graph on tensors, and returns its outputs in order.
+Runner: TypeAlias = Callable[[bytes, dict[str, Any]], list[Any]]
 
-    names = getattr(model, "feature_names_in_", None)
-    if names is None:
-        return sample if hasattr(sample, "columns") else numpy.asarray(sample)
-    if not hasattr(sample, "columns"):
-        import pandas
-
-        return pandas.DataFrame(numpy.asarray(sample), columns=names).infer_objects()
-    # LightGBM writes names without spaces.
-    known = {str(name).replace(" ", "_"): name for name in sample.columns} | {name: name for name in sample.columns}
-    if lacking := [str(name) for name in names if name not in known]:
-        raise FieldmarkError(f"sample= is missing columns that the model was fitted on: {', '.join(lacking)}", "usage")
-    return sample[[known[name] for name in names]]
+# The metadata from which `fieldmark import` writes the manifest.
+_DESCRIPTION_KEY = "fieldmark.conversion"
+# A manifest has a size limit. Categories that it lists only to report unknown ones are omitted beyond this.
+_CATEGORY_BYTES_MAX = 100_000
+_SAMPLE_ROWS_MAX = 1000
 
 
-def in_onnx(model: Any, rows: Any, precision: str) -> bytes:
-    """Converts an estimator to a serialised ONNX graph that accepts inputs like `rows`.
+@dataclass
+class _Classifier:
+    """The tensors of a converted classifier."""
 
-    `precision` is `single`, `double` or `mixed`. With `mixed`, the last step of a pipeline uses single precision, which is
-    the only precision that trees support.
+    # Probabilities or decision values, with one column for each class.
+    scores: str | None
+    is_probability: bool = True
+    # The predicted label, unless it follows from the scores.
+    label: str | None = None
+    # The index of the positive class, and the score from which it is predicted.
+    threshold: tuple[int, float] | None = None
+
+
+def convert(model: Any, run: Runner, sample: Any = None, stated: dict[str, list[Any]] | None = None) -> bytes:
+    """Returns an ONNX model that predicts as `model` does, on generated rows and on those of `sample`.
+
+    `stated` has the names and categories of the columns, for a model that does not record them.
     """
-    _register()
-    from skl2onnx import convert_sklearn
-    from skl2onnx.common import data_types
-    from sklearn.impute import SimpleImputer
-
-    model, parts = _convertible(model, precision)
-    kinds = {type(part).__name__ for part in parts}
-    number = data_types.FloatTensorType if precision == "single" else data_types.DoubleTensorType
-    words = _columns_of_words(rows, parts)
-    if "ColumnTransformer" in kinds or words and "Pipeline" in kinds:
-        types = [data_types.StringTensorType if name in words else number for name in rows.columns]
-        inputs = [(str(name), kind([None, 1])) for name, kind in zip(rows.columns, types, strict=True)]
-    else:
-        # One input for all columns, where a category is its number.
-        are_texts = not hasattr(rows, "columns") and rows.dtype.kind in "OUT"
-        width = 1 if rows.ndim == 1 else rows.shape[1]
-        inputs = [("X", (data_types.StringTensorType if are_texts else number)([None, width]))]
-    graph = convert_sklearn(
-        model,
-        initial_types=inputs,
-        # Probabilities as one array instead of a dictionary for each row.
-        options={"zipmap": False} if hasattr(model, "predict_proba") else None,
-        target_opset={"": 18, "ai.onnx.ml": 3},
-        custom_conversion_functions={SimpleImputer: _impute},
-    )
-    return bytes(graph.SerializeToString())
-
-
-def _columns_of_words(rows: Any, parts: list[Any]) -> set[Any]:
-    """Returns a DataFrame's string columns, and the columns that share a transformer with one."""
-    words = {name for name in getattr(rows, "columns", []) if rows[name].dtype.kind not in "biuf"}
-    for part in parts:
-        for places in getattr(part, "_transformer_to_input_indices", {}).values():
-            together = {rows.columns[place] for place in places}
-            words |= together if together & words else set()
-    return words
-
-
-def _convertible(model: Any, precision: str) -> tuple[Any, list[Any]]:
-    """Returns a copy of an estimator, patched to work around converter failures, and its components."""
-    import numpy
-    from skl2onnx.sklapi import CastTransformer
-
-    copies: dict[int, Any] = {}
-    copied = copy.deepcopy(model, copies)
-    parts = list(copies.values())
-    for part in parts:
-        kind = type(part).__name__
-        if kind == "Booster" and hasattr(part, "feature_names"):
-            # The converter of XGBoost knows columns by their numbers alone.
-            part.feature_names = None
-        elif kind == "SimpleImputer" and getattr(part, "statistics_", numpy.zeros(0)).dtype == object:
-            part.missing_values = ""
-            part.statistics_ = numpy.concatenate([_as_words([value]) for value in part.statistics_])
-        elif kind == "Pipeline" and precision == "mixed" and hasattr(part.steps[-1][1], "predict"):
-            part.steps.insert(-1, ("single", CastTransformer()))
-        elif any(words.dtype == object for words in getattr(part, "categories_", [])):
-            part.categories_ = [_as_words(words) for words in part.categories_]
-    return copied, parts
-
-
-def _as_words(values: Any) -> Any:
-    """Returns categories as the model receives them: "" for a missing value, and the shortest form if all are numeric."""
-    import numpy
-
-    words = ["" if value is None or value != value else str(value) for value in values]
-    try:
-        words = [word and repr(float(value)).removesuffix(".0") for word, value in zip(words, values, strict=True)]
-    except ValueError:
-        pass
-    return numpy.array(words, dtype=object)
-
-
-def _register() -> None:
-    """Registers the XGBoost and LightGBM converters with skl2onnx, if those libraries are imported."""
-    try:
-        from skl2onnx import update_registered_converter
-        from skl2onnx.common import shape_calculator
-    except ImportError as missing:
-        raise FieldmarkError("converting scikit-learn models to ONNX requires `pip install skl2onnx`") from missing
-    for library, module, names in (
-        ("xgboost", "XGBoost", ("XGBClassifier", "XGBRFClassifier", "XGBRegressor", "XGBRFRegressor")),
-        ("lightgbm", "LightGbm", ("LGBMClassifier", "LGBMRegressor")),
-    ):
-        if library not in sys.modules:
-            continue
+    model = _adapted(model)
+    if not hasattr(model, "predict") and not hasattr(model, "transform"):
+        raise ConversionError(f"an object of type {type(model).__name__} is not an estimator")
+    if sample is not None:
+        sample = getattr(sample, "iloc", sample)[:: -(-len(sample) // _SAMPLE_ROWS_MAX)]
+    if hasattr(sample, "columns"):
+        stated = {str(name): list(getattr(sample[name].dtype, "categories", [])) for name in sample.columns}
+    _register_trees()
+    errors: list[Exception] = []
+    # Only real rows can show that single precision is enough.
+    for precision in ("double", "mixed", "single") if sample is None else ("single", "double", "mixed"):
         try:
-            converters = import_module(f"onnxmltools.convert.{library}.operator_converters.{module}")
-        except ImportError as missing:
-            raise FieldmarkError(f"converting {library} models to ONNX requires `pip install onnxmltools`") from missing
-        for name in names:
-            is_classifier = name.endswith("Classifier")
-            update_registered_converter(
-                getattr(sys.modules[library], name),
-                f"{module}{name}",
-                shape_calculator.calculate_linear_classifier_output_shapes
-                if is_classifier
-                else shape_calculator.calculate_linear_regressor_output_shapes,
-                getattr(converters, f"convert_{library}"),
-                options={"nocl": [True, False], "zipmap": [True, False, "columns"]} if is_classifier else {"split": None},
-            )
+            with warnings.catch_warnings():
+                warnings.simplefilter("ignore")
+                return _attempt(model, Graph(precision), _features(model, stated or {}), run, sample)
+        except (MissingSchemaError, MemoryError, ImportError):
+            raise
+        except Exception as error:  # skl2onnx and ONNX Runtime have many types of their own.
+            errors.append(error)
+    cause = next((error for error in errors if isinstance(error, ConversionError)), errors[0])
+    raise ConversionError(str(cause).strip().partition("\n")[0]) from cause
 
 
-def _impute(scope: Any, operator: Any, container: Any) -> None:
-    """Imputes missing double-precision values, for which ONNX Runtime has no operator."""
-    from skl2onnx.common.data_types import DoubleTensorType
-    from skl2onnx.operator_converters.common import concatenate_variables
-    from skl2onnx.operator_converters.imputer_op import convert_sklearn_imputer
-    from skl2onnx.proto import onnx_proto
+def column_names(model: Any) -> list[str] | None:
+    """Returns the names of the columns that a model was fitted on, if it records them."""
+    model = _adapted(model)
+    names = getattr(model, "feature_names_in_", getattr(model, "feature_name_", None))
+    # LightGBM invents names for the columns of an array.
+    if names is None or all(name == f"Column_{index}" for index, name in enumerate(names)):
+        return None
+    return [str(name) for name in names]
 
-    if not isinstance(operator.inputs[0].type, DoubleTensorType):
-        convert_sklearn_imputer(scope, operator, container)
-        return
-    rows = concatenate_variables(scope, operator.inputs, container)
-    gaps, fillers = scope.get_unique_variable_name("gaps"), scope.get_unique_variable_name("fillers")
-    values = operator.raw_operator.statistics_.astype(float)
-    container.add_initializer(fillers, onnx_proto.TensorProto.DOUBLE, [1, len(values)], values)
-    container.add_node("IsNaN", [rows], [gaps], op_version=13)
-    container.add_node("Where", [gaps, fillers, rows], [operator.outputs[0].full_name], op_version=16)
+
+def _adapted(model: Any) -> Any:
+    is_native = type(model).__name__ == "Booster" and not isinstance(model, trees.Booster)
+    return trees.Booster(model) if is_native else getattr(model, "best_estimator_", model)
+
+
+def _features(model: Any, stated: dict[str, list[Any]]) -> list[Feature]:
+    # Vectorizers, which take one text, do not count their inputs.
+    count = getattr(model, "n_features_in_", 1)
+    names: list[Any] = column_names(model) or list(stated) or [None] * count
+    if len(names) != count:
+        raise MissingSchemaError(f"it takes {count} columns, but {len(names)} were named")
+    # LightGBM replaces the spaces in names.
+    spellings = {name.replace(" ", "_"): name for name in stated if hasattr(model, "booster_")}
+    names = [name if name in stated or getattr(model, "is_xgboost", False) else spellings.get(name, name) for name in names]
+    return [Feature(name, stated.get(name, []), is_coded=not hasattr(model, "steps")) for name in names]
+
+
+def _attempt(model: Any, graph: Graph, features: list[Feature], run: Runner, sample: Any) -> bytes:
+    """Converts a model in one precision, and compares the result with it."""
+    columns = [Column(feature) for feature in features]
+    if sample is not None:
+        dtypes = sample.dtypes if hasattr(sample, "columns") else [sample.dtype] * len(features)
+        for feature, dtype in zip(features, dtypes, strict=True):
+            feature.dtype = "float32" if dtype == "float32" else "float64"
+    classifier, scores = None, None
+    if _is_classifier(model):
+        classifier = _classifier(graph, model, columns)
+        outputs, description = _class_outputs(graph, classifier, _classes(model.classes_))
+        if classifier.scores is not None:
+            scores = model.predict_proba if classifier.is_probability else model.decision_function
+    else:
+        outputs, description = _other_outputs(graph, model, columns)
+    parts = model.get_params().values() if hasattr(model, "get_params") else []
+    inputs = group_inputs(features, any(type(part).__name__ == "ColumnTransformer" for part in [model, *parts]), set(outputs))
+    generated = parity.generate(model, features, scores)
+    batches = [(parity.as_input(features, generated), generated)]
+    if sample is not None:
+        batches.append((sample, numpy.asarray(sample.astype(object)).reshape(len(sample), -1)))
+    if description.get("roles") == {"variable": "value"}:
+        width = numpy.size(model.predict(batches[0][0])) // len(generated)
+        outputs["variable"] = (graph.add("Reshape", outputs["variable"][0], [-1, width]), graph.dtype, [width])
+        description = description if width == 1 else {}
+    converted = graph.finish(inputs, outputs)
+    description |= {"inputs": _describe_inputs(inputs), "notes": list(dict.fromkeys(graph.notes))}
+    onnx.helper.set_model_props(converted, {_DESCRIPTION_KEY: json.dumps(description)})
+    serialised = bytes(converted.SerializeToString())
+    for original, rows in batches:
+        found = run(serialised, parity.as_tensors(inputs, features, rows, graph.dtype))
+        if classifier is None:
+            method = model.predict if hasattr(model, "predict") else model.transform
+            parity.check_numbers("predictions", method(original), found[0])
+            continue
+        is_tied = numpy.zeros(len(rows), bool)
+        if scores is not None:
+            expected = scores(original)
+            is_tied = parity.ties(expected, parity.check_numbers(list(outputs)[1], expected, found[1]), classifier.threshold)
+        parity.check_classes(_labels(model.predict(original)), _labels(found[0]), is_tied)
+    return serialised
+
+
+def _is_classifier(model: Any) -> bool:
+    classes = getattr(model, "classes_", None)
+    return isinstance(classes, numpy.ndarray) and hasattr(model, "predict") and not getattr(model, "multilabel_", False)
+
+
+def _classes(values: Any) -> Any:
+    """Returns classes as the graph outputs them: as strings, or else as integers."""
+    values = numpy.ravel(values)
+    return values.astype(object if isinstance(values[0], str) else "int64")
+
+
+def _labels(values: Any) -> list[str]:
+    return [str(value) for value in _classes(values)]
+
+
+def _final_step(graph: Graph, model: Any, columns: list[Column]) -> tuple[Any, list[Column]]:
+    """Unwraps searches and pipelines, and returns the last estimator with its input."""
+    if type(model).__name__ == "FrozenEstimator":
+        return _final_step(graph, model.estimator, columns)
+    if hasattr(model, "best_estimator_"):
+        return _final_step(graph, model.best_estimator_, columns)
+    if not hasattr(model, "steps"):
+        return model, columns
+    for _, step in model.steps[:-1]:
+        columns = transform(graph, step, columns)
+    return _final_step(graph, model.steps[-1][1], columns)
+
+
+def _classifier(graph: Graph, model: Any, columns: list[Column], *, decision: bool = False) -> _Classifier:
+    """Converts a classifier. With `decision`, its scores are decision values even if it has probabilities."""
+    model, columns = _final_step(graph, model, columns)
+    kind, count = type(model).__name__, len(model.classes_)
+    if kind in ("FixedThresholdClassifier", "TunedThresholdClassifierCV"):
+        return _thresholded(graph, model, columns)
+    if kind == "CalibratedClassifierCV" and count == 2 and model.method in ("sigmoid", "isotonic"):
+        members = [_calibrated(graph, member, columns) for member in model.calibrated_classifiers_]
+        return _Classifier(trees.with_complement(graph, graph.add("Div", graph.add("Sum", *members), graph.real(len(members)))))
+    if kind == "VotingClassifier" and model.voting == "soft":
+        weights = graph.real(model._weights_not_none or [1] * len(model.estimators_))
+        votes = zip(model.estimators_, weights / weights.sum(), strict=True)
+        members = [graph.add("Mul", _classifier(graph, member, columns).scores, weight) for member, weight in votes]
+        return _Classifier(graph.add("Sum", *members))
+    if (tensor := trees.convert(graph, model, columns, decision=decision)) is not None:
+        return _Classifier(tensor, not decision)
+    is_probability = hasattr(model, "predict_proba") and not decision
+    if kind in ("SVC", "NuSVC") and count == 2 and not is_probability:
+        return _Classifier(graph.add("Mul", _kernel_machine(graph, model, columns), graph.real([-1, 1])), False)
+    options = {"raw_scores": True} if decision and hasattr(model, "predict_proba") else {}
+    options |= {} if kind == "LinearSVC" else {"zipmap": False}
+    (label, _, _), *others = delegate(graph, model, columns, **options).values()
+    is_pairwise = count > 2 and getattr(model, "decision_function_shape", None) == "ovo"
+    if not others or not is_probability and (is_pairwise or not hasattr(model, "decision_function")):
+        return _Classifier(None, False, label)
+    tensor = graph.cast(others[0][0])
+    if not is_probability and count == 2:
+        value = graph.add("Gather", tensor, [-1], axis=1)
+        return _Classifier(graph.add("Mul", value, graph.real([-1, 1])), False)
+    return _Classifier(tensor, is_probability, label)
+
+
+def _kernel_machine(graph: Graph, model: Any, columns: list[Column]) -> str:
+    """Returns the decision values of an SVM. ONNX Runtime's operator has single precision, and the opposite sign."""
+    mark_inputs(model, columns)
+    rows, gamma = graph.matrix(columns), graph.real(model._gamma)
+    vectors, weights = (graph.real(parity.dense(values)).T for values in (model.support_vectors_, model.dual_coef_))
+    kernel = graph.add("MatMul", rows, vectors)
+    if model.kernel == "rbf":
+        norms = graph.add("Add", graph.add("ReduceSumSquare", rows, [1]), (vectors**2).sum(axis=0))
+        kernel = graph.add("Exp", graph.add("Mul", graph.add("Sub", graph.add("Add", kernel, kernel), norms), gamma))
+    elif model.kernel != "linear":
+        kernel = graph.add("Add", graph.add("Mul", kernel, gamma), graph.real(model.coef0))
+        kernel = graph.add("Pow", kernel, graph.real(model.degree)) if model.kernel == "poly" else graph.add("Tanh", kernel)
+    return graph.add("Add", graph.add("MatMul", kernel, weights), graph.real(model.intercept_))
+
+
+def _thresholded(graph: Graph, model: Any, columns: list[Column]) -> _Classifier:
+    estimator = getattr(model, "estimator_", model.estimator)
+    inner = _classifier(graph, estimator, columns, decision=model.response_method == "decision_function")
+    if hasattr(model, "best_threshold_"):
+        threshold, positive = model.best_threshold_, model._curve_scorer._get_pos_label()
+    else:
+        threshold, positive = 0.5 * inner.is_probability if model.threshold == "auto" else model.threshold, model.pos_label
+    index = 1 if positive is None else model.classes_.tolist().index(positive)
+    score = "probability" if inner.is_probability else "decision value"
+    graph.notes.append(f"threshold: predicts '{_labels(model.classes_)[index]}' from a {score} of {threshold:.6g}")
+    return replace(inner, label=None, threshold=(index, float(threshold)))
+
+
+def _calibrated(graph: Graph, member: Any, columns: list[Column]) -> str:
+    """Returns the probability of the second class from one fold of a `CalibratedClassifierCV`."""
+    inner = _classifier(graph, member.estimator, columns, decision=hasattr(member.estimator, "decision_function"))
+    score, [calibrator] = graph.add("Gather", inner.scores, [1], axis=1), member.calibrators
+    if hasattr(calibrator, "a_"):
+        margin = graph.add("Sub", graph.add("Mul", score, graph.real(-calibrator.a_)), graph.real(calibrator.b_))
+        return trees.inverse_link(graph, margin, "logit")
+    # Linear interpolation: each segment adds its rise, times the fraction of it that lies below the score.
+    x, y = graph.real(calibrator.X_thresholds_), graph.real(calibrator.y_thresholds_)
+    fractions = graph.add("Div", graph.add("Sub", score, x[:-1]), numpy.diff(x))
+    rises = graph.add("MatMul", graph.add("Clip", fractions, graph.real(0), graph.real(1)), numpy.diff(y)[:, None])
+    return graph.add("Min", graph.add("Add", rises, y[0]), y[-1])
+
+
+def _class_outputs(graph: Graph, classifier: _Classifier, classes: Any) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Returns the outputs of a classifier and their description."""
+    description: dict[str, Any] = {"labels": _labels(classes), "roles": {"label": "class"}}
+    if classifier.threshold is not None:
+        index, threshold = classifier.threshold
+        # Trees return single precision, in which a forest's 3 of 10 votes must still reach 0.3.
+        score = graph.cast(graph.add("Gather", classifier.scores, index, axis=1), "float32")
+        is_positive = graph.cast(graph.add("GreaterOrEqual", score, numpy.float32(threshold)), "int64")
+        label = graph.add("Gather", classes[[1 - index, index]], is_positive)
+        if classifier.is_probability and 0 < threshold < 1:
+            description["threshold"] = classifier.threshold
+    elif classifier.label is None:
+        label = graph.add("Gather", classes, graph.add("ArgMax", classifier.scores, axis=1, keepdims=0))
+    else:
+        label = graph.add("Reshape", classifier.label, [-1])
+        label = label if classes.dtype == object else graph.cast(label, "int64")
+    outputs: dict[str, Any] = {"label": (label, classes.dtype.name, [])}
+    if classifier.scores is not None:
+        name, role = ("probabilities",) * 2 if classifier.is_probability else ("scores", "decision-values")
+        outputs[name], description["roles"][name] = (classifier.scores, graph.dtype, [len(classes)]), role
+    return outputs, description
+
+
+def _other_outputs(graph: Graph, model: Any, columns: list[Column]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Returns the outputs of a regressor, a transformer, a clustering or an outlier detector, and their description."""
+    if not hasattr(model, "predict"):
+        columns = transform(graph, model, columns)
+        return {"variable": (graph.matrix(columns), graph.dtype, [len(columns)])}, {}
+    model, columns = _final_step(graph, model, columns)
+    if type(model).__name__ == "IsolationForest":
+        scores = trees.isolation_scores(graph, model, columns)
+        label = graph.add("Where", graph.add("Less", scores, graph.real(0)), -1, 1)
+        return {"label": (label, "int64", [1]), "scores": (scores, graph.dtype, [1])}, {}
+    is_multi_label = hasattr(model, "classes_")
+    tensor = None if is_multi_label else trees.convert(graph, model, columns)
+    if type(model).__name__ in ("SVR", "NuSVR"):
+        tensor = _kernel_machine(graph, model, columns)
+    if tensor is None:
+        outputs = delegate(graph, model, columns, **({"zipmap": False} if is_multi_label else {}))
+        if len(outputs) > 1:
+            return outputs, {}
+        [(tensor, _, _)] = outputs.values()
+    return {"variable": (graph.cast(tensor), graph.dtype, [None])}, {"roles": {"variable": "value"}}
+
+
+def _describe_inputs(inputs: dict[str, list[Feature]]) -> dict[str, Any]:
+    described, size = {}, 0
+    for name, features in inputs.items():
+        categories, example = {}, {}
+        for index, feature in enumerate(features):
+            values = [spelled(value) for value in feature.categories]
+            is_coded = feature.is_native and feature.is_coded
+            if is_coded and feature.name is None:
+                raise MissingSchemaError("it has categorical features, but does not record the names of its columns")
+            if is_coded or values and feature.is_string and feature.name and size + len(str(values)) <= _CATEGORY_BYTES_MAX:
+                categories[feature.name], size = values, size + len(str(values))
+            if values and not is_coded:
+                example[index] = values[0] if feature.is_string else float(feature.categories[0])
+        columns = [feature.name for feature in features if feature.name is not None]
+        described[name] = {"columns": columns, "categories": categories, "example": example}
+    return described
+
+
+def _register_trees() -> None:
+    """Makes skl2onnx use `trees` inside its meta-estimators, such as `StackingClassifier`."""
+    from skl2onnx import update_registered_converter
+    from skl2onnx.common import shape_calculator
+    from sklearn import ensemble, tree
+
+    for module, prefix in ((tree, "DecisionTree"), (ensemble, "RandomForest"), (ensemble, "ExtraTrees")):
+        NESTED.update({getattr(module, prefix + kind): _nested_trees for kind in ("Classifier", "Regressor")})
+    for library, prefix in (("xgboost", "XGB"), ("xgboost", "XGBRF"), ("lightgbm", "LGBM")):
+        for kind in ("Classifier", "Regressor") if library in sys.modules else ():
+            shapes = getattr(shape_calculator, f"calculate_linear_{kind.lower()}_output_shapes")
+            options = {"zipmap": [True, False, "columns"], "nocl": [True, False], "raw_scores": [False]}
+            estimator = getattr(sys.modules[library], prefix + kind)
+            update_registered_converter(estimator, prefix + kind, shapes, _nested_trees, options=options)
+
+
+def _nested_trees(scope: Any, operator: Any, container: Any) -> None:
+    model, [source] = operator.raw_operator, operator.inputs
+    precision = "double" if type(source.type).__name__ == "DoubleTensorType" else "single"
+    graph = Graph(precision, scope.get_unique_variable_name("booster"))
+    tensors = [trees.convert(graph, model, graph.columns(source.full_name, model.n_features_in_))]
+    if _is_classifier(model):
+        tensors.insert(0, graph.add("Gather", _classes(model.classes_), graph.add("ArgMax", tensors[0], axis=1, keepdims=0)))
+    container.nodes.extend(graph.nodes)
+    container.initializers.extend(graph.constants)
+    container.node_domain_version_pair_sets.update(OPSETS.items())
+    for tensor, output in zip(tensors, operator.outputs, strict=True):
+        container.add_node("Identity", tensor, output.full_name, name=scope.get_unique_operator_name("Identity"))

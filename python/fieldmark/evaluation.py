@@ -30,6 +30,7 @@ class Evaluation(Table):
         """The predictions as a DataFrame, which `evaluate(scores=...)` accepts. Requires pandas.
 
         Its columns are id, model, prediction, score, latency, error, target, metric, slice, repetition and response.
+        Classifiers also fill positive_probability, and probabilities with a JSON object.
         """
         if self._file is None:
             raise FieldmarkError("predictions were not recorded; pass predictions=True to evaluate", "usage")
@@ -49,4 +50,5 @@ def _frame(suffix: str, content: bytes) -> "pandas.DataFrame":
     else:
         frame = pandas.DataFrame([json.loads(line) for line in content.splitlines() if line.strip()])
     others = [name for name in frame.columns if name not in _COLUMNS]
-    return frame.reindex(columns=[*_COLUMNS, *others]).astype(_NUMBERS)
+    numbers = _NUMBERS | {name: "float64" for name in others if name == "positive_probability"}
+    return frame.reindex(columns=[*_COLUMNS, *others]).astype(numbers)

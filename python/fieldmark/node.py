@@ -160,12 +160,15 @@ class Node:
         model: str | None = None,
         dry_run: bool = False,
         force: bool = False,
+        label_map: Mapping[Any, str] | None = None,
+        columns: Mapping[str, str] | None = None,
     ) -> Row:
         """Stores labels or ratings for recorded requests, and returns counts such as `accepted`, `unknown` and `empty`.
 
         `data` is a DataFrame, an Arrow table or a file. `id`, `label`, `rating` and `row` name its columns; without `label`
         and `rating`, the column "label" is used. Ratings are thumbs (1, 0 or -1), or run from 1 to `scale`. `row` addresses
-        the rows of a batch, and `model` names the model if several received the same ids.
+        the rows of a batch, and `model` names the model if several received the same ids. `label_map` and `columns` are as
+        in `evaluate`.
 
         Repeating a call changes nothing, and a later label corrects an earlier one. It raises an error if no id matches,
         or if most labels are not classes of the model, unless `force` is set. `dry_run` returns the counts and stores nothing.
@@ -180,7 +183,7 @@ class Node:
             label = "label"
         options = {"id": id, "label": label, "rating": rating, "scale": scale, "row": row, "model": model}
         words = [word for name, value in options.items() for word in _option(name, value)]
-        words += ["--dry-run"] * dry_run + ["--force"] * force
+        words += ["--dry-run"] * dry_run + ["--force"] * force + _mappings(label_map, columns)
         with exporting.scratch() as folder:
             outcome = dict(self._ask("feedback", "import", *words, "--", exporting.table(data, folder)))
         if not isinstance(data, str | os.PathLike):
@@ -222,6 +225,10 @@ class Node:
         predictions: bool | StrPath = False,
         scores: "Data | Iterable[Data] | None" = None,
         metric: str | None = None,
+        positive: object = None,
+        threshold: float | None = None,
+        label_map: Mapping[Any, str] | None = None,
+        columns: Mapping[str, str] | None = None,
         isolation: Isolation | None = None,
     ) -> Evaluation:
         """Evaluates models on private data, without spending privacy budget.
@@ -232,6 +239,12 @@ class Node:
         requests to a served model. `models` are releases, paths of model files or directories such as "./risk.onnx" (which
         need no node), or language models on a local server such as "qwen3:8b". GGUF files and releases are language models
         that Fieldmark runs itself. "hf:OWNER/NAME" is downloaded from the Hugging Face Hub.
+
+        Saved scikit-learn, XGBoost and LightGBM models and MLflow directories are converted in the sandbox.
+
+        `metric` ranks the models, such as "auroc" or "f1". `positive` is the positive class, and `threshold` the probability
+        from which it is predicted. `label_map` maps your labels to classes, as in `{1: "fraud", 0: "legit"}`, and `columns`
+        maps your column names to those of the models.
 
         For language models, `task` is a task file with the prompt, or a list of them: each model and prompt is then a row.
         `judge` is the model that grades responses for an LLM-judge score. `endpoint` lists server URLs, `send_data_to` lists
@@ -292,6 +305,9 @@ class Node:
             *_option("repeat", None if repeat == 1 else repeat),
             *_option("limit", limit),
             *_option("metric", metric),
+            *_option("positive", positive),
+            *_option("threshold", threshold),
+            *_mappings(label_map, columns),
         ]
         with sandboxed(isolation), exporting.scratch() as folder:
             dataset = None if data is None else exporting.table(data, folder)
@@ -299,7 +315,7 @@ class Node:
             written = folder / "predictions.jsonl" if predictions is True else Path(predictions) if predictions else None
             files = [*_option("dataset", dataset), *(f"--scores={file}" for file in saved), *_option("predictions", written)]
             result = self._ask_about(models, "evaluate", *files, *reading)
-            return Evaluation((_scores(model) for model in result["models"]), written)
+            return Evaluation((_scores(model, result.get("scoring", {})) for model in result["models"]), written)
 
     def publish(
         self,
@@ -321,8 +337,10 @@ class Node:
 
         `model` is a fitted scikit-learn, XGBoost or LightGBM estimator or pipeline, a PyTorch module, an ONNX model, or the
         path of a model file. `sample` holds example input rows. Its first row is published with the release, as are the
-        column names of a DataFrame. An estimator is rejected if the converted model's predictions on these rows differ from
-        its own `predict`. `card` is a one-sentence description, or a full model card with a YAML header.
+        column names of a DataFrame. An estimator is rejected if the converted model's probabilities or predictions differ from
+        its own, on these rows or on generated ones.
+
+        `card` is a one-sentence description, or a full model card with a YAML header.
 
         A package directory already contains all of this, so pass only its path. A name such as "hf:OWNER/NAME" or
         "ollama:NAME" is imported with its own card. If that model is gated, private or not openly licensed,
@@ -441,6 +459,8 @@ class Node:
         scores: StrPath | None = None,
         metric: str | None = None,
         label: str | None = None,
+        label_map: Mapping[Any, str] | None = None,
+        columns: Mapping[str, str] | None = None,
     ) -> None:
         """Joins a network with an invite from `fieldmark invite`, or joins a challenge with a dataset.
 
@@ -451,6 +471,7 @@ class Node:
         With `trust_models`, the records are scored as by `evaluate`, with a GPU, batches and your own servers; `scores` is a
         file of per-record scores from another tool. Both assume that a model scores each record from that record alone.
         `metric` selects the scores in that file, and `label` names its ground-truth column if it holds predictions.
+        `label_map` and `columns` map your labels and column names to the challenge's, as in `evaluate`.
 
         >>> fieldmark.join("digits-by-night", "till-9.csv", epsilon=8)
         """
@@ -464,14 +485,16 @@ class Node:
         dataset = os.fspath(data)
         mode = (["--trust-models"] if trust_models else []) + ([] if scores is None else ["--scores", os.fspath(scores)])
         mode += _option("metric", metric) + _option("label", label)
+        mappings = _mappings(label_map, columns)
         if mode and delta is None:
             # The command knows which columns the challenge's prompt needs.
             mode += _option("budget", epsilon)
         elif Path(dataset).exists():
             dataset, path = Path(dataset).stem, dataset
             budget = _option("epsilon", epsilon) + _option("delta", delta)
-            self._ask("data", "add", path, "--name", dataset, *budget)
-        self._ask("challenge", "join", what, "--dataset", dataset, *mode)
+            self._ask("data", "add", path, "--name", dataset, *budget, *mappings)
+            mappings = []
+        self._ask("challenge", "join", what, "--dataset", dataset, *mode, *mappings)
 
     def leaderboard(self, challenge: str, *, wait: int | None = None) -> Table:
         """Returns a challenge's leaderboard with 95% confidence intervals, waiting up to `wait` seconds for the result.
@@ -555,6 +578,13 @@ def _option(name: str, value: object) -> list[str]:
     return [] if value is None else [f"--{name}={value}"]
 
 
+def _mappings(label_map: Mapping[Any, str] | None, columns: Mapping[str, str] | None) -> list[str]:
+    pairs = [
+        (name, pair) for name, mapping in (("label-map", label_map), ("column", columns)) for pair in (mapping or {}).items()
+    ]
+    return ["=".join([f"--{name}", *(re.sub("[,=]", r"\\\g<0>", str(side)) for side in pair)]) for name, pair in pairs]
+
+
 def _leaderboard(board: Row) -> Table:
     return Table(
         {
@@ -596,9 +626,11 @@ def _outputs(outputs: list[Row]) -> list[Row]:
     return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=False)]
 
 
-def _scores(model: Row) -> Row:
+def _scores(model: Row, scoring: Row) -> Row:
     """Returns a model's row in the evaluation table."""
     overall = model.get("overall") or {}
+    is_stated = scoring.get("positive") and not scoring.get("positive_reason")
+    with_metrics = is_stated or any(scoring.get(key) for key in ("ranked_by", "threshold", "imbalanced"))
     errors = ("mean_absolute_error", "root_mean_squared_error")
     return {
         "model": model["name"],
@@ -607,6 +639,7 @@ def _scores(model: Row) -> Row:
         "score": model["score"],
         **{f"slice:{name}": score for name, score in model["slices"].items()},
         **{name: model[name] for name in errors if name in model},
+        **{name: metric["value"] for name, metric in model.get("metrics", {}).items() if with_metrics},
         **{name: value for name, value in model.get("answering", {}).items() if name in _ANSWERING},
     }
 

@@ -5,21 +5,15 @@ import json
 import os
 import re
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
 from fieldmark import exporting
-from fieldmark.estimators import as_fitted, in_onnx
 from fieldmark.program import FieldmarkError, ask
 
-# Rows of a sample on which an estimator is compared with what was made of it.
-_COMPARED_MAX = 1000
-# The part of them that may differ, because numbers are rounded otherwise.
-_DIFFERENT_MAX = 0.01
-# A difference that no score shows.
-_ROUNDED_MAX = 1e-4
 # Columns that a table for a given model may have beside its features.
-_NO_FEATURES = ("record_id", "id", "label", "target", "class", "y", "slice", "group")
+_NO_FEATURES = ("record_id", "id", "sample_id", "doc_id", "question_id", "label", "target", "class", "y", "slice", "group")
 
 
 def package(model: Any, sample: Any, name: str, scratch: Path) -> Path:
@@ -93,6 +87,9 @@ def _started(file: Path, sample: Any, folder: Path) -> Path:
     example = folder / "sample.json"
     inputs = json.loads(example.read_text("utf-8")) if example.exists() else {}
     rows = _numbers(sample) if sample is not None and len(inputs) == 1 else None
+    # A converted pipeline does not take the columns that it drops.
+    if stated and rows is not None and _numbers(*inputs.values()).size < len(sample.columns):
+        return folder
     if rows is not None and rows.dtype.kind in "biuf":
         whole = (row.tolist() for row in rows if (row == row).all())
         if (first := next(whole, None)) is not None:
@@ -119,54 +116,53 @@ def _numbers(sample: Any) -> Any:
 
 
 def _estimator(model: Any, sample: Any, name: str, scratch: Path) -> Path:
-    """Packages an estimator in the lowest precision that reproduces its predictions, or else in the closest one."""
+    """Converts and packages an estimator."""
     if sample is None:
         raise FieldmarkError("a scikit-learn model requires sample=: rows of example input")
-    rows = as_fitted(model, sample)
-    some = getattr(rows, "iloc", rows)[:: -(-len(rows) // _COMPARED_MAX)]
-    expected = model.predict(some) if hasattr(model, "predict") else None
-    made, problem = [], None
-    for precision in ("single", "mixed", "double"):
-        file = scratch / precision / "model.onnx"
-        file.parent.mkdir()
-        try:
-            file.write_bytes(in_onnx(model, rows, precision))
-            folder = _started(file, rows, file.parent / name)
-            difference = 0.0 if expected is None else _difference(folder, some, expected)
-        except Exception as error:  # Converters have many of their own.
-            problem = problem or error
-            continue
-        made.append((difference, folder))
-        if difference < _ROUNDED_MAX:
-            break
-    if not made:
-        reason = str(problem).partition("\n")[0]
-        raise FieldmarkError(f"this {type(model).__name__} cannot be converted to ONNX: {reason}") from problem
-    difference, folder = min(made)
-    if difference > _DIFFERENT_MAX:
-        raise FieldmarkError(
-            f"this {type(model).__name__} was not published: after conversion to ONNX, its predictions on the "
-            f"rows of sample= differ from its own predict() by {difference:.1%}"
-        )
-    return folder
+    if find_spec("skl2onnx") is None:
+        raise FieldmarkError("converting scikit-learn models to ONNX requires `pip install skl2onnx`")
+    from fieldmark.estimators import column_names, convert
+    from fieldmark.graphs import ConversionError, MissingSchemaError
+
+    try:
+        rows = _as_fitted(sample, column_names(model))
+        (scratch / "model.onnx").write_bytes(convert(model, _run, rows))
+    except ConversionError as error:
+        fix = "to run it without converting it, use the Python runtime (see docs/guides/python-models.md)"
+        fix = "pass a DataFrame like the training data as sample=" if isinstance(error, MissingSchemaError) else fix
+        raise FieldmarkError(f"this {type(model).__name__} cannot be converted to ONNX: {error}; {fix}") from error
+    return _started(scratch / "model.onnx", rows, scratch / name)
 
 
-def _difference(folder: Path, rows: Any, expected: Any) -> float:
-    """Returns the fraction of mismatched labels or, for regression, the mean absolute difference relative to the spread."""
+def _as_fitted(sample: Any, names: list[str] | None) -> Any:
+    """Returns the sample with the columns that the model was fitted on, in the same order."""
     import numpy
 
+    if names is None:
+        return sample if hasattr(sample, "columns") else numpy.asarray(sample)
+    if not hasattr(sample, "columns"):
+        import pandas
+
+        return pandas.DataFrame(numpy.asarray(sample), columns=names).infer_objects()
+    # LightGBM writes names without spaces.
+    known = {str(name).replace(" ", "_"): name for name in sample.columns} | {name: name for name in sample.columns}
+    if lacking := [name for name in names if name not in known]:
+        raise FieldmarkError(f"sample= is missing columns that the model was fitted on: {', '.join(lacking)}", "usage")
+    return sample[[known[name] for name in names]]
+
+
+def _run(model: bytes, tensors: dict[str, Any]) -> list[Any]:
+    """Runs an ONNX model in Fieldmark's runner, and returns its outputs."""
+    import numpy
+
+    request = []
+    for name, rows in tensors.items():
+        # Numbers are sent as bytes, which keeps NaN and every bit.
+        data = rows.tolist() if rows.dtype == object else {"bytes": list(rows.tobytes())}
+        request.append({"name": name, "shape": rows.shape, "data": data})
     with exporting.scratch() as scratch:
-        answers = ask(["run", folder, "--input", exporting.request(rows, scratch)])["predictions"]
-    expected = numpy.asarray(expected).ravel()
-    if len(answers) != len(expected):
-        return 0.0
-    if all("value" in answer for answer in answers):
-        off = numpy.abs(numpy.array([answer["value"] for answer in answers], float) - expected.astype(float)).mean()
-        return float(off / (expected.std() or numpy.abs(expected).mean() or 1))
-    pairs = zip(answers, expected, strict=True)
-    return sum(_class(answer.get("label")) != _class(label) for answer, label in pairs) / len(expected)
-
-
-def _class(label: object) -> str:
-    """Normalises a class label across types: 1.0 and True both become 1."""
-    return {"True": "1", "False": "0"}.get(str(label), str(label).removesuffix(".0"))
+        (scratch / "model.onnx").write_bytes(model)
+        (scratch / "rows.json").write_text(json.dumps(request, separators=(",", ":")), "utf-8")
+        ask(["import", "--no-run", "--from", scratch / "model.onnx", "--", scratch / "package"])
+        outputs = ask(["run", scratch / "package", "--input", scratch / "rows.json"])["outputs"]
+    return [numpy.array(output["data"]).reshape(output["shape"]) for output in outputs]

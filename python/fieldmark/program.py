@@ -17,7 +17,7 @@ from typing import Any, Literal, NoReturn, TypeAlias, get_args
 BESIDE = Path(__file__).resolve().parent / "bin"
 # What begins the names of temporary folders, which no message repeats.
 SCRATCH = "fieldmark-"
-_ARGUMENTS = {"slice": "slices", "dataset": "data", "columns-of": "sample", "api-key-env": "key_from"}
+_ARGUMENTS = {"slice": "slices", "column": "columns", "dataset": "data", "columns-of": "sample", "api-key-env": "key_from"}
 
 Isolation: TypeAlias = Literal["auto", "full", "best-effort"]
 _isolation: ContextVar[Isolation | None] = ContextVar("isolation", default=None)

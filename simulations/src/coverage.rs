@@ -14,8 +14,10 @@ use serde::Serialize;
 
 use crate::parallel;
 
+mod metrics;
 mod page;
 
+pub use metrics::MetricCoverage;
 pub(crate) use page::thousands;
 
 /// Challenges in one job: short enough that cores stay busy to the end.
@@ -93,6 +95,8 @@ pub struct Coverage {
     pub settings: Vec<CoverageRow>,
     /// One row per structure and setting.
     pub structures: Vec<CoverageRow>,
+    /// One row per ranking metric and scenario.
+    pub metrics: Vec<MetricCoverage>,
     /// Whether every row passed.
     pub passed: bool,
 }
@@ -123,11 +127,11 @@ impl Coverage {
         })?;
         let per_part = usize::try_from(options.challenges.div_ceil(BLOCK)).unwrap_or(usize::MAX);
         let parts: Vec<Vec<Tally>> = tallies.chunks(per_part.max(1)).map(summed).collect();
-        Ok(Self::of(options.challenges, &parts))
+        Ok(Self::of(options.challenges, &parts, metrics::run(options)?))
     }
 
     /// From the tallies of each structure and number of records, in that order.
-    fn of(challenges: u64, parts: &[Vec<Tally>]) -> Self {
+    fn of(challenges: u64, parts: &[Vec<Tally>], metrics: Vec<MetricCoverage>) -> Self {
         let (mut settings, mut structures) = (Vec::new(), Vec::new());
         for (at, records) in RECORDS.into_iter().enumerate() {
             for (which, protection) in protections().into_iter().enumerate() {
@@ -143,11 +147,13 @@ impl Coverage {
                 }
             }
         }
-        let passed = settings.iter().chain(&structures).all(|row| row.passed);
+        let passed =
+            settings.iter().chain(&structures).all(|row| row.passed) && metrics.iter().all(|row| row.passed);
         Self {
             challenges,
             settings,
             structures,
+            metrics,
             passed,
         }
     }
@@ -271,6 +277,15 @@ mod tests {
         let one = run(1);
         assert_eq!(one, run(3));
         assert_eq!((one.settings.len(), one.structures.len()), (27, 27 * 7));
+        for metric in fieldmark_fl::registry::ALL {
+            assert!(
+                one.metrics
+                    .iter()
+                    .any(|row| row.metric == metric.name && row.estimable > 0.0),
+                "{}",
+                metric.name
+            );
+        }
     }
 
     #[test]

@@ -57,7 +57,7 @@ mod world;
 
 use std::path::{Path, PathBuf};
 
-pub use coverage::{Coverage, CoverageOptions, CoverageRow, Range};
+pub use coverage::{Coverage, CoverageOptions, CoverageRow, MetricCoverage, Range};
 pub use error::SimulationError;
 pub use examples::{EXAMPLES, Example};
 pub use many::{FAILURES_MAX, Many, run_many};

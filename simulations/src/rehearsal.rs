@@ -7,8 +7,8 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use fieldmark_fl::board::{BoardInput, ScoreTable, WindowScores, tabulate};
-use fieldmark_fl::interval::{Release, ReleaseError};
+use fieldmark_fl::board::{BoardInput, ScoreTable, WindowScores, is_lower_better, tabulate};
+use fieldmark_fl::interval::{Micro, Release, ReleaseError, slice_score};
 use fieldmark_fl::noise::{DiscreteGaussian, NoiseError, Ratio};
 use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, Rehearsed, Window};
 use fieldmark_fl::schema::MeasureError;
@@ -297,7 +297,17 @@ impl Stage {
                 .map(|(right, records)| right / records.max(1.0))
                 .collect(),
         });
-        shown.add(&table, &rates.collect::<Vec<_>>());
+        let mut rates: Vec<Rates> = rates.collect();
+        if table.ranked.is_some() {
+            let expected = Release::with_noise(schema, &sum.window.expected, 0)?;
+            for (model, rates) in (0..).zip(&mut rates) {
+                [rates.clear, rates.truth] = [&clear, &expected].map(|sums| {
+                    let value = |slice| slice_score(sums, model, slice).value().map_or(0.0, Micro::to_f64);
+                    slices.clone().map(value).collect()
+                });
+            }
+        }
+        shown.add(&table, &rates, is_lower_better(&release));
         Ok(table)
     }
 }

@@ -428,6 +428,7 @@ pub(crate) fn release(name: &str) -> Release {
         described: false,
         trained: None,
         measured_from: 0,
+        decision: Default::default(),
         origin: None,
         restriction: None,
         languages: Vec::new(),

@@ -5,6 +5,7 @@
 //! baseline_name, ratio} for each: beside the whole script, and beside what of its time went into the model. Models and
 //! data are made by `evaluate/make.py`, the script is `evaluate/baseline.py`. Both must come to the same score.
 //! `table-file` and `wide-file` pass model and data by path, so the time includes loading the model and checking the data.
+//! In `table-file`, both sides also compute the AUROC of one class; `--only table-file` measures nothing else.
 //!
 //! `--only memory` prints the peak memory of `table-file` with ten times the rows, beside that with `--rows`
 //! (`evaluate/peak.py`).
@@ -34,6 +35,8 @@ const MEASURES: [(&str, Model, &str, usize); 5] = [
     ("pictures", Model::Published("pictures"), "photos", 1),
     ("texts", Model::Published("texts"), "texts.csv", 1),
 ];
+/// The workload that is scored by AUROC, and its positive class.
+const AUROC: (&str, &str) = ("table-file", "black");
 /// The arguments: numbers of rows, images and texts.
 const SIZES: usize = 3;
 /// Longest time for one evaluation.
@@ -67,12 +70,14 @@ fn main() -> ExitCode {
         .filter(|size| size.parse::<u64>().is_ok())
         .collect();
     if sizes.len() != SIZES {
-        eprintln!("usage: evaluate ROWS PICTURES TEXTS [memory] [--json]");
+        eprintln!("usage: evaluate ROWS PICTURES TEXTS [memory|table-file] [--json]");
         return ExitCode::from(2);
     }
     let as_json = arguments.iter().any(|argument| argument == "--json");
     let measured = if arguments.iter().any(|argument| argument == "memory") {
         memory(&sizes, as_json)
+    } else if arguments.iter().any(|argument| argument == AUROC.0) {
+        measure(sizes.get(..1).unwrap_or_default(), as_json)
     } else {
         measure(&sizes, as_json)
     };
@@ -85,6 +90,7 @@ fn main() -> ExitCode {
     }
 }
 
+/// With the number of rows as the only size, measures `table-file` alone.
 fn measure(sizes: &[&str], as_json: bool) -> Result<()> {
     let folder = tempfile::tempdir()?;
     eprintln!("making models and data");
@@ -94,6 +100,10 @@ fn measure(sizes: &[&str], as_json: bool) -> Result<()> {
     let participant = Participant::init(&programs, &folder.path().join("nodes"), "solo", &["contributor"])?;
     let (_node, _) = Node::started(&participant, folder.path(), &NodeOptions::default())?;
     for (name, model, data, rounds) in MEASURES {
+        let positive = (name == AUROC.0).then_some(AUROC.1);
+        if sizes.len() < SIZES && positive.is_none() {
+            continue;
+        }
         eprintln!("evaluating {name}");
         let (model, reference, dataset) = match model {
             Model::Published(model) => {
@@ -104,8 +114,11 @@ fn measure(sizes: &[&str], as_json: bool) -> Result<()> {
         };
         let mut found = Vec::new();
         for _ in 0..rounds {
-            let seconds = evaluate(&participant, &reference, &dataset)?;
-            let baseline: Baseline = serde_json::from_str(&python("baseline.py", &[&place, model])?)?;
+            let seconds = evaluate(&participant, &reference, &dataset, positive)?;
+            let baseline: Baseline = serde_json::from_str(&python(
+                "baseline.py",
+                &[&[place.as_str(), model], positive.as_slice()].concat(),
+            )?)?;
             ensure!(
                 (seconds.1 - baseline.score).abs() <= TOLERANCE,
                 "{name}: the score is {}, {} in Python",
@@ -172,12 +185,23 @@ fn add(participant: &Participant, folder: &Path, name: &str, data: &str) -> Resu
 }
 
 /// Seconds that an evaluation takes, and the score.
-fn evaluate(participant: &Participant, model: &str, dataset: &str) -> Result<(f64, f64)> {
+fn evaluate(
+    participant: &Participant,
+    model: &str,
+    dataset: &str,
+    positive: Option<&str>,
+) -> Result<(f64, f64)> {
+    let mut words = vec!["evaluate", model, "--dataset", dataset];
+    words.extend(
+        positive
+            .into_iter()
+            .flat_map(|class| ["--metric", "auroc", "--positive", class]),
+    );
     let started = Instant::now();
-    let answer = participant.run_within(&["evaluate", model, "--dataset", dataset], LIMIT)?;
+    let answer = participant.run_within(&words, LIMIT)?;
     let seconds = started.elapsed().as_secs_f64();
     let scores = answer.success()?.json()?;
-    let score = scores.pointer("/models/0/score").and_then(Value::as_f64);
+    let score = scores.pointer("/models/0/overall/value").and_then(Value::as_f64);
     Ok((seconds, score.with_context(|| format!("no score in {scores}"))?))
 }
 

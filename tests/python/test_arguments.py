@@ -40,6 +40,10 @@ class Arguments(unittest.TestCase):
         fieldmark.evaluate(models="m", task=Path("own.yaml"))
         self.assertEqual(self.words, ["evaluate", "--task=own.yaml", "--", "m"])
 
+    def test_the_positive_class_and_mappings_become_flags(self) -> None:
+        fieldmark.evaluate("a.csv", "m", positive=0, threshold=0.2, label_map={1: "<=50K"}, columns={"a,b": "c"})
+        self.assertEqual(self.words[2:-2], ["--positive=0", "--threshold=0.2", r"--label-map=1=<\=50K", r"--column=a\,b=c"])
+
     def test_predictions_keep_their_strings_and_have_every_column(self) -> None:
         folder = Path(self.enterContext(TemporaryDirectory()))
         for where in (True, folder / "kept.jsonl", str(folder / "kept.csv")):

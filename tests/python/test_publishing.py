@@ -12,14 +12,19 @@ import numpy
 import pandas
 from lightgbm import LGBMClassifier
 from people import data_folder, people, pipeline
-from sklearn.ensemble import HistGradientBoostingClassifier, RandomForestClassifier
+from sklearn.calibration import CalibratedClassifierCV
+from sklearn.compose import make_column_transformer
+from sklearn.ensemble import HistGradientBoostingClassifier, RandomForestClassifier, StackingClassifier
 from sklearn.impute import SimpleImputer
 from sklearn.linear_model import LinearRegression, LogisticRegression
+from sklearn.model_selection import TunedThresholdClassifierCV
 from sklearn.pipeline import make_pipeline
-from sklearn.preprocessing import FunctionTransformer
+from sklearn.preprocessing import FunctionTransformer, OneHotEncoder
 from xgboost import XGBClassifier, XGBRegressor
 
 import fieldmark
+from fieldmark import parity
+from fieldmark.graphs import ConversionError
 
 
 class Publishing(unittest.TestCase):
@@ -69,6 +74,26 @@ class Publishing(unittest.TestCase):
         categories = numbers.assign(group=regions)
         self.assert_same(LGBMClassifier(n_estimators=20, verbose=-1), categories, self.truth, "lgbm")
         self.assert_same(XGBClassifier(n_estimators=20, enable_categorical=True), categories, yes, "xgb-categories")
+
+    def test_strings_keep_their_zeros(self) -> None:
+        rows = self.rows.assign(group=self.rows.group.map({"north": "01067", "south": "250.00", "west": "1067"}))
+        self.assert_same(pipeline(LogisticRegression()), rows, self.truth, "postcodes")
+
+    def test_meta_estimators(self) -> None:
+        rows, boosted = self.rows[["age", "x", "y"]], LGBMClassifier(n_estimators=5, n_jobs=1, verbose=-1)
+        self.assert_same(TunedThresholdClassifierCV(boosted, cv=2), rows, self.truth, "tuned")
+        self.assert_same(CalibratedClassifierCV(boosted, cv=2, method="isotonic"), rows, self.truth, "calibrated")
+        self.assert_same(StackingClassifier([("boosted", boosted)], cv=2), rows, self.truth, "stacked")
+
+    def test_xgboost_reads_the_zeros_of_a_sparse_matrix_as_missing(self) -> None:
+        columns = make_column_transformer((OneHotEncoder(), ["group", "class"]), ("passthrough", ["y"]), sparse_threshold=1)
+        self.assert_same(make_pipeline(columns, XGBClassifier(n_estimators=5)), self.rows, (self.truth == "yes") * 1, "sparse")
+
+    def test_a_lost_rare_class_or_changed_small_probabilities_are_refused(self) -> None:
+        with self.assertRaisesRegex(ConversionError, "1 of the 1 rows that the original predicts as 'fraud'"):
+            parity.check_classes(["legit"] * 999 + ["fraud"], ["legit"] * 1000, numpy.ones(1000, bool))
+        with self.assertRaisesRegex(ConversionError, "probabilities differ"):
+            parity.check_numbers("probabilities", [[0.99999, 0.00001]], [[0.99998, 0.00002]])
 
     def test_a_model_that_onnx_would_change_is_refused(self) -> None:
         numbers = self.rows[["age", "y"]]

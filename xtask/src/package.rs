@@ -50,7 +50,6 @@ Requires-Dist: torch==2.11.*; extra == 'torch'
 Provides-Extra: sklearn
 Requires-Dist: scikit-learn; extra == 'sklearn'
 Requires-Dist: skl2onnx; extra == 'sklearn'
-Requires-Dist: onnxmltools; extra == 'sklearn'
 Requires-Dist: pandas; extra == 'sklearn'
 Provides-Extra: transformers
 Requires-Dist: transformers~=5.27.1; extra == 'transformers'

@@ -112,6 +112,12 @@ pub(crate) struct Join {
     /// Maximum ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison
     #[arg(long, value_name = "EPSILON", value_parser = text::finite)]
     pub(crate) epsilon_max: f64,
+    /// Check the dataset and the budget without joining
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    /// Do not ask for confirmation if values are outside the data contract
+    #[arg(long, hide_short_help = true)]
+    pub(crate) yes: bool,
     /// Compute the features now, with a GPU and batches (campaigns that train a head)
     ///
     /// The privacy guarantee then assumes that the model computes each record's features from that record alone, and does not
@@ -209,6 +215,15 @@ pub(crate) struct Plan {
         hide_short_help = true
     )]
     pub(crate) target_range: Option<[f64; 2]>,
+    /// Metric of the forecast and the comparison, such as auroc, f1 or log-loss [default: accuracy]
+    #[arg(long, value_name = "NAME", hide_short_help = true)]
+    pub(crate) metric: Option<String>,
+    /// Positive class
+    #[arg(long, value_name = "CLASS", hide_short_help = true)]
+    pub(crate) positive: Option<String>,
+    /// Probability from which the positive class is predicted
+    #[arg(long, value_name = "P", value_parser = text::finite, hide_short_help = true)]
+    pub(crate) threshold: Option<f64>,
     /// Name of the campaign and of its base model [default: from --out, or else from --dataset]
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub(crate) name: Option<String>,
@@ -238,7 +253,7 @@ impl Plan {
     }
 }
 
-fn target_range(text: &str) -> Result<[f64; 2], String> {
+pub(super) fn target_range(text: &str) -> Result<[f64; 2], String> {
     let ends = text.split_once("..").and_then(|(low, high)| {
         let (low, high) = (text::finite(low).ok()?, text::finite(high).ok()?);
         (low < high).then_some([low, high])

@@ -14,6 +14,11 @@ pub(crate) struct Challenge {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ChallengeAction {
+    /// Write a challenge file, with a data contract drafted from the models
+    #[command(
+        after_help = "Example:\n  fieldmark challenge new fraud-2027 --models fraud-a,fraud-b --metric auroc --positive fraud"
+    )]
+    New(Box<New>),
     /// Create, sign and open a challenge
     #[command(after_help = "Example:\n  fieldmark challenge create digits-in-the-field.toml")]
     Create(Spec),
@@ -75,6 +80,39 @@ pub(crate) enum ChallengeAction {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct New {
+    /// Challenge name
+    pub(crate) name: String,
+    /// Published models to compare
+    #[arg(long, value_name = "A,B", value_delimiter = ',', required = true)]
+    pub(crate) models: Vec<String>,
+    /// Metric that ranks the models, such as auroc or f1 [default: accuracy]
+    #[arg(long, value_name = "NAME")]
+    pub(crate) metric: Option<String>,
+    /// Positive class
+    #[arg(long, value_name = "CLASS")]
+    pub(crate) positive: Option<String>,
+    /// Probability from which every model predicts the positive class [default: each model decides]
+    #[arg(long, value_name = "P", requires = "positive", value_parser = crate::text::finite, hide_short_help = true)]
+    pub(crate) threshold: Option<f64>,
+    /// Class names, if the models only have 0 and 1 [default: from the models]
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) classes: Vec<String>,
+    /// Range of a numeric label, such as 0..100
+    #[arg(long, value_name = "LOW..HIGH", allow_hyphen_values = true, conflicts_with_all = ["classes", "positive"], value_parser = super::campaigns::target_range, hide_short_help = true)]
+    pub(crate) target_range: Option<[f64; 2]>,
+    /// Public rows from which the bin edges of AUROC and average precision are computed
+    #[arg(long, value_name = "FILE")]
+    pub(crate) public_rows: Option<PathBuf>,
+    /// Aggregators, leader first [default: left to fill in]
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) committee: Vec<String>,
+    /// File to write (must not exist) [default: NAME.toml]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) out: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct Spec {
     /// Challenge specification (TOML)
     #[arg(value_name = "SPEC.toml")]
@@ -106,8 +144,13 @@ pub(crate) struct Assumptions {
     #[arg(long, value_name = "FRACTION")]
     pub(crate) gap: Option<f64>,
     /// Typical field score, 0 to 1 [default: 0.8]
+    ///
+    /// With a ranking metric, this and --gap are the models' AUROC, or R² for regression. The metric's value follows from that.
     #[arg(long, value_name = "FRACTION")]
     pub(crate) score: Option<f64>,
+    /// Fraction of records in the positive class, for a ranking metric [default: 0.1]
+    #[arg(long, value_name = "FRACTION", hide_short_help = true)]
+    pub(crate) prevalence: Option<f64>,
     /// Mean correlation of correctness between two views of a record, 0 to 1 [default: 0.5]
     ///
     /// The default is typical of corrupted images. `fieldmark evaluate` reports the value for a dataset.
@@ -120,10 +163,11 @@ pub(crate) struct Assumptions {
 
 impl Assumptions {
     /// Options with their values, where they are given.
-    pub(crate) fn all(&self) -> [(&'static str, Option<f64>); 4] {
+    pub(crate) fn all(&self) -> [(&'static str, Option<f64>); 5] {
         [
             ("--gap", self.gap),
             ("--score", self.score),
+            ("--prevalence", self.prevalence),
             ("--view-correlation", self.view_correlation),
             ("--model-correlation", self.model_correlation),
         ]
@@ -152,6 +196,11 @@ pub(crate) struct Join {
     /// Shows what would be sent and to whom, the most it could reveal, its privacy cost, and how long it takes on this machine.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) mapping: super::datasets::MappingArgs,
+    /// Do not ask for confirmation if values are outside the data contract
+    #[arg(long, hide_short_help = true)]
+    pub(crate) yes: bool,
     /// Also join each later window when it opens, if its terms are the same
     ///
     /// Later windows may have other models. They are evaluated in isolated mode. `challenge leave` ends the consent.
@@ -221,6 +270,9 @@ pub(crate) struct Next {
     /// Window length [default: same as the previous window]
     #[arg(long, value_name = "SECONDS")]
     pub(crate) window_seconds: Option<u64>,
+    /// Public rows that place the bin edges of a binned metric [default: edges from earlier windows]
+    #[arg(long, value_name = "FILE")]
+    pub(crate) public_rows: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

@@ -22,6 +22,7 @@ pub(crate) struct Compress {
     ///
     /// Writes the smallest variant whose entire confidence interval is within this many points of the original. By default,
     /// writes the smallest variant that lost at most 1 point on these records, or the only variant if --method names just one.
+    /// The limit also applies to --metric or, on imbalanced labels, to AUROC, average precision, precision and recall.
     #[arg(long, value_name = "POINTS", value_parser = points)]
     pub(crate) keep_within: Option<f64>,
     /// Compression methods to try
@@ -51,6 +52,8 @@ pub(crate) struct Compress {
     /// data]
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub(crate) task: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) metrics: super::metrics::MetricArgs,
     #[command(flatten)]
     pub(crate) reading: Reading,
     #[command(flatten)]

@@ -20,7 +20,9 @@ pub(crate) enum DatasetAction {
     )]
     Add(DatasetAdd),
     /// Validate and summarise a dataset (no node needed)
-    #[command(after_help = "Example:\n  fieldmark data check ward-7.csv --labels 0,1,2 --range 0..16")]
+    #[command(
+        after_help = "Examples:\n  fieldmark data check ward-7.csv --labels 0,1,2 --range 0..16\n  fieldmark data check payments.parquet --for fraud-2027 --label-map 1=fraud,0=legit"
+    )]
     Check(DatasetCheck),
     /// List registered datasets
     #[command(after_help = "Example:\n  fieldmark data list")]
@@ -43,6 +45,22 @@ fn filler(text: &str) -> Result<f64, String> {
         .map_err(|_| "expected a number such as 0, or nan to pass missing values to the model".to_owned())
 }
 
+/// How the owner's column names and label values are translated.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct MappingArgs {
+    /// Classes of label values, such as 1=fraud,2=fraud,0=legit; VALUE= means unlabelled
+    #[arg(
+        long,
+        value_name = "VALUE=CLASS",
+        allow_hyphen_values = true,
+        hide_short_help = true
+    )]
+    pub(crate) label_map: Vec<String>,
+    /// Read the file's column THEIRS under the name OURS (repeatable); other options use the new name
+    #[arg(long, value_name = "THEIRS=OURS", hide_short_help = true)]
+    pub(crate) column: Vec<String>,
+}
+
 /// How a dataset is read.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Data options")]
@@ -58,6 +76,8 @@ pub(crate) struct Reading {
     /// For multi-label data, separate several columns with commas.
     #[arg(long, value_name = "COLUMN")]
     pub(crate) label: Option<String>,
+    #[command(flatten)]
+    pub(crate) mapping: MappingArgs,
     /// Text input column [default: text, or auto-detected]
     #[arg(long, value_name = "COLUMN")]
     pub(crate) text: Option<String>,
@@ -114,7 +134,7 @@ pub(crate) struct Reading {
 
 #[derive(Debug, Args)]
 pub(crate) struct DatasetAdd {
-    /// CSV, Excel, Parquet or NPZ file with IDs, labels and features, or an image directory
+    /// CSV, JSON Lines, Excel, Parquet or NPZ table with IDs, labels and features, an image directory, or - for stdin
     pub(crate) file: PathBuf,
     /// Dataset name
     #[arg(long)]
@@ -137,8 +157,11 @@ pub(crate) struct DatasetAdd {
 
 #[derive(Debug, Args)]
 pub(crate) struct DatasetCheck {
-    /// CSV, Excel, Parquet or NPZ file with IDs, labels and features, or an image directory
+    /// CSV, JSON Lines, Excel, Parquet or NPZ table with IDs, labels and features, an image directory, or - for stdin
     pub(crate) file: PathBuf,
+    /// Also list every mismatch with this challenge, series or campaign (needs a running node)
+    #[arg(long = "for", value_name = "NAME")]
+    pub(crate) task: Option<String>,
     #[command(flatten)]
     pub(crate) reading: Reading,
 }

@@ -103,6 +103,8 @@ pub(crate) struct Import {
     /// Model that the feedback is for, if several received the same ids
     #[arg(long, value_name = "NAME")]
     pub(crate) model: Option<String>,
+    #[command(flatten)]
+    pub(crate) mapping: super::datasets::MappingArgs,
     /// Sheet of a workbook [default: the only one with values]
     #[arg(long)]
     pub(crate) sheet: Option<String>,
@@ -124,6 +126,8 @@ pub(crate) struct Show {
     /// Also write the report, with plots, to a self-contained HTML file
     #[arg(long, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) metrics: super::metrics::MetricArgs,
 }
 
 #[derive(Debug, Args)]
@@ -161,6 +165,18 @@ pub(crate) struct RequestSeries {
     /// Measure users' ratings instead of accuracy
     #[arg(long)]
     pub(crate) ratings: bool,
+    /// Metric that ranks, such as auroc, f1 or log-loss [default: accuracy]
+    #[arg(long, value_name = "NAME", conflicts_with = "ratings")]
+    pub(crate) metric: Option<String>,
+    /// Positive class
+    #[arg(long, value_name = "CLASS", conflicts_with = "ratings")]
+    pub(crate) positive: Option<String>,
+    /// Probability from which the positive class is predicted
+    #[arg(long, value_name = "P", value_parser = text::finite, conflicts_with = "ratings")]
+    pub(crate) threshold: Option<f64>,
+    /// Public rows that place the bin edges of a binned metric, such as auroc
+    #[arg(long, value_name = "FILE", conflicts_with = "ratings")]
+    pub(crate) public_rows: Option<PathBuf>,
     /// Do not enter new releases of the models automatically
     #[arg(long)]
     pub(crate) no_follow: bool,

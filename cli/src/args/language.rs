@@ -79,19 +79,16 @@ pub(crate) struct Language {
         help_heading = IMPORTED
     )]
     pub(crate) scores: Vec<PathBuf>,
-    /// Metric to read from the --scores files
-    #[arg(long, value_name = "NAME", requires = "scores", hide_short_help = true, help_heading = IMPORTED)]
-    pub(crate) metric: Option<String>,
     /// Worst and best possible score in the --scores files, such as 1..5 [default: inferred if unambiguous]
     #[arg(long, value_name = "LOW..HIGH", requires = "scores", allow_hyphen_values = true, hide_short_help = true, help_heading = IMPORTED)]
     pub(crate) scale: Option<fieldmark_imports::Scale>,
-    /// Write every record's prediction and score to a .csv, .parquet or .jsonl file
+    /// Write all predictions and scores to a .csv, .parquet or .jsonl file
     ///
-    /// The columns include id, model, prediction, score, latency and error. --scores reads such files, so separate runs can be
-    /// compared.
+    /// The columns include id, model, prediction, probabilities, score, latency and error. --scores reads such files, so
+    /// separate runs can be compared.
     #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(crate) predictions: Option<PathBuf>,
-    /// Write an HTML report with ranks, timings and disagreements between models
+    /// Write an HTML report with ranks, curves, timings and disagreements
     #[arg(long, value_name = "FILE", help_heading = OUTPUT)]
     pub(crate) html: Option<PathBuf>,
     /// Output file for the records on which models disagree [default: DATA.disagree.csv; none with --json or feedback:NAME]

@@ -315,7 +315,8 @@ impl RunnerArgs {
 pub(crate) struct Import {
     /// hf:OWNER/NAME[@REVISION][:QUANT], ollama:NAME, a model file, or a model directory
     ///
-    /// Files are TorchScript, ONNX or GGUF. A directory has a predict.py, or was downloaded from a hub. hf: names use the
+    /// Files are TorchScript, ONNX or GGUF; scikit-learn (joblib, pickle, skops), XGBoost and LightGBM files are converted to ONNX
+    /// in the sandbox. A directory has a predict.py, was saved by MLflow, or was downloaded from a hub. hf: names use the
     /// Hugging Face cache, HF_TOKEN and HF_ENDPOINT; QUANT selects a GGUF file (default: Q4_K_M), or is `onnx`.
     #[arg(long, value_name = "MODEL")]
     pub(crate) from: PathBuf,
@@ -333,9 +334,15 @@ pub(crate) struct Import {
     /// GGUF only: LoRA adapter to apply (repeatable)
     #[arg(long, value_name = "FILE.gguf")]
     pub(crate) lora: Vec<PathBuf>,
-    /// GGUF only: allowed responses, which make the model a text classifier
+    /// Names of the classes 0, 1, … of a converted model, or the allowed responses of a GGUF model
     #[arg(long, value_name = "A,B,…", value_delimiter = ',')]
     pub(crate) labels: Vec<String>,
+    /// Positive class of a classifier, such as fraud
+    #[arg(long, value_name = "CLASS")]
+    pub(crate) positive: Option<String>,
+    /// Probability from which the positive class is predicted [default: the model's own rule]
+    #[arg(long, value_name = "P")]
+    pub(crate) threshold: Option<fieldmark_protocol::release::Threshold>,
     /// GGUF only: instruction that precedes each plain-text input
     #[arg(long, value_name = "TEXT")]
     pub(crate) instruction: Option<String>,

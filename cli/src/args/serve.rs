@@ -20,6 +20,15 @@ pub(crate) struct Serve {
     /// Fraction of requests to record, from 0 to 1 [default: serving.rate in config.toml, or 1]
     #[arg(long, value_name = "FRACTION", requires = "feedback", value_parser = rate, hide_short_help = true)]
     pub(crate) feedback_rate: Option<f64>,
+    /// Classes of the label values sent to /v1/feedback, such as 1=fraud,0=legit
+    #[arg(
+        long,
+        value_name = "VALUE=CLASS",
+        requires = "feedback",
+        allow_hyphen_values = true,
+        hide_short_help = true
+    )]
+    pub(crate) label_map: Vec<String>,
     /// Pass OpenAI requests through to this server, such as Ollama or vLLM
     #[arg(long, value_name = "URL")]
     pub(crate) upstream: Option<String>,

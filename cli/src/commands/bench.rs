@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use fieldmark_loadgen::http::{HttpSystem, Message};
 use fieldmark_loadgen::{Figure, Options, Report, Scenario, System, plot, run};
+use fieldmark_package::Package;
 use fieldmark_protocol::Runtime;
 use fieldmark_serving::{Model, PoolOptions};
 use fieldmark_tensors::{Tensor, TensorSpec, values, zeros};
@@ -18,6 +19,7 @@ use serde_json::{Value, json};
 use super::packages;
 use super::servables::{Servables, Source};
 use crate::args::Global;
+use crate::args::scopes::Fact;
 use crate::args::serving::Bench;
 use crate::client::encoded;
 use crate::output::Output;
@@ -119,6 +121,10 @@ async fn here(servables: &Servables, args: &Bench, out: &Output) -> anyhow::Resu
     let source = Source::of(&servables.global, &servables.runner, &args.model, out)?;
     let spinner = out.spinner("loading the model");
     let servable = servables.servable(&source).await?;
+    out.observe(&Fact::of_model(
+        Package::read(&source.folder(&servables.global)?)?.manifest(),
+    ));
+    out.observe(&[(Fact::Batches, servable.is_by_record())]);
     let (title, writes) = (servable.title(), writes(&servable.platform, &servable.outputs));
     let inputs = match servable.options.warm_up.clone() {
         sample if !sample.is_empty() => sample,
@@ -199,6 +205,8 @@ async fn scenarios<S: System>(system: &Arc<S>, writes: bool, args: &Bench, out: 
         [] => Scenario::ALL.to_vec(),
         asked => asked.iter().map(|scenario| (*scenario).into()).collect(),
     };
+    out.observe(&[(Fact::Prompted, writes)]);
+    out.warn_unused();
     let options = options(args, writes);
     let mut reports = Vec::new();
     for scenario in asked {

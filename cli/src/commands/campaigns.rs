@@ -95,13 +95,13 @@ fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> 
     })
 }
 
-fn find(client: &Client, reference: &str) -> anyhow::Result<CampaignDetail> {
+pub(super) fn find(client: &Client, reference: &str) -> anyhow::Result<CampaignDetail> {
     let path = format!("campaigns/{}", encoded(reference));
     Ok(client.get::<CampaignDetail>(&path)?.into_read())
 }
 
 /// The campaign as its author signed it.
-fn signed(detail: &CampaignDetail) -> anyhow::Result<Signed> {
+pub(super) fn signed(detail: &CampaignDetail) -> anyhow::Result<Signed> {
     let bytes = hex::decode(&detail.payload).ok();
     let campaign = bytes.and_then(|bytes| Signed::decode(&bytes).ok());
     campaign.context("the running node is older than this command; restart it")

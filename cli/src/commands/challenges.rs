@@ -3,6 +3,7 @@
 mod dataset;
 mod entering;
 mod join;
+mod new;
 mod plan;
 pub(super) mod pose;
 pub(super) mod preview;
@@ -25,6 +26,7 @@ use crate::text;
 /// `challenge`
 pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyhow::Result<()> {
     match &args.action {
+        ChallengeAction::New(args) => new::new(global, args, out),
         ChallengeAction::Create(args) => pose::create(global, &args.spec, out),
         ChallengeAction::Plan(args) => plan::plan(global, args, out),
         ChallengeAction::List => list(global, out),
@@ -123,9 +125,9 @@ fn show_text(challenge: &ChallengeDetail, data: &str) -> String {
             .as_ref()
             .map(own_counts)
             .unwrap_or_default(),
-        preview::prompt(challenge)
-            .map(|prompt| format!("\n\n{prompt}"))
-            .unwrap_or_default(),
+        preview::terms(challenge)
+            .map(|part| format!("\n\n{part}"))
+            .collect::<String>(),
         text::table(&["slice", "description"], &slices),
         text::table(&header, &seats),
         trusting(challenge, data)
@@ -193,7 +195,14 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("closes", text::when(row.closes_at_ms)),
         ("committee deadline", text::when(challenge.due_at_ms)),
         ("models", entries.join(", ")),
-        ("metric", challenge.metric.clone()),
+        (
+            "metric",
+            challenge
+                .ranking
+                .as_ref()
+                .map_or(&challenge.metric, |metric| &metric.label)
+                .clone(),
+        ),
         ("scoring", challenge.scoring.clone().unwrap_or_default()),
         ("clean slice", challenge.clean_slice.clone()),
         (
@@ -331,6 +340,11 @@ fn next(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
         add: args.add.clone(),
         withdraw: args.withdraw.clone(),
         window_seconds: args.window_seconds,
+        public_rows: args
+            .public_rows
+            .as_deref()
+            .map(|path| super::spec_files::public_rows(path, out))
+            .transpose()?,
     };
     let found = Client::connect(global)?.post::<RegisteredWindow>(&path, &ask)?;
     let models = |rows: &[SubmissionRow]| {

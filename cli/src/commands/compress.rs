@@ -20,6 +20,7 @@ pub(crate) fn compress(global: &Global, args: &Compress, out: &Output) -> anyhow
             models: vec![args.reference.clone()],
             dataset: Some(args.dataset.clone()),
             reading: reading::options(&args.reading)?,
+            metrics: args.metrics.options(),
             limit: args.limit,
             prompting: Prompting {
                 tasks: args.task.iter().cloned().collect(),

@@ -1,16 +1,23 @@
 //! `dataset`
 
+pub(super) mod piped;
 pub(super) mod reading;
 mod report;
 
+use std::path::{Path, PathBuf};
+
 use anyhow::Context as _;
+use fieldmark_api::challenges::Mode;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset as Row, Datasets};
 use fieldmark_node::home::Home;
-use fieldmark_node_data::{Range, views};
+use fieldmark_node_data::{DataKind, Range, views};
 use serde_json::json;
 
+use self::piped::Piped;
+use super::contract::{self, Check};
 use crate::args::Global;
 use crate::args::datasets::{Dataset, DatasetAction, DatasetAdd, DatasetCheck, Views};
+use crate::args::scopes::Fact;
 use crate::client::{Client, data_dir};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -20,7 +27,7 @@ use crate::text;
 pub(crate) fn dataset(global: &Global, args: &Dataset, out: &Output) -> anyhow::Result<()> {
     match &args.action {
         DatasetAction::Add(args) => add(global, args, out),
-        DatasetAction::Check(args) => check(args, out),
+        DatasetAction::Check(args) => check(global, args, out),
         DatasetAction::List => list(global, out),
         DatasetAction::Views(args) => make_views(global, args, out),
     }
@@ -29,7 +36,10 @@ pub(crate) fn dataset(global: &Global, args: &Dataset, out: &Output) -> anyhow::
 fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     let options = reading::options(&args.reading)?;
     let client = Client::connect(global)?;
-    let path = super::absolute(&args.file)?;
+    let kept = data_dir(global)?.join(piped::KEPT);
+    let piped = Piped::read(&args.file, &kept)?;
+    let path = super::absolute(piped.as_ref().map_or(&args.file, |piped| &piped.path))?;
+    let copies = piped_copies(&client, &kept)?;
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
     let reading = reading::fields(&options)?;
     let body = AddDataset {
@@ -43,7 +53,40 @@ fn add(global: &Global, args: &DatasetAdd, out: &Output) -> anyhow::Result<()> {
     };
     let added = client.post::<AddedDataset>("datasets", &body)?;
     spinner.finish_and_clear();
+    let kinds = [DataKind::Table, DataKind::Texts, DataKind::Pictures];
+    if let Some(kind) = kinds.into_iter().find(|kind| kind.name() == added.views.kind) {
+        out.observe(&Fact::of_data(kind));
+    }
+    if let Some(piped) = piped {
+        out.note(&format!(
+            "saved the piped table as {}, because tasks read it again",
+            piped.keep()?.display()
+        ));
+    }
+    let needed = piped_copies(&client, &kept)?;
+    for replaced in copies.iter().filter(|copy| !needed.contains(copy)) {
+        let removed =
+            std::fs::remove_file(replaced).and_then(|()| std::fs::remove_dir(replaced.with_file_name("")));
+        if let Err(error) = removed {
+            out.warning(&format!(
+                "{}: cannot remove the previous version: {error}",
+                replaced.display()
+            ));
+        }
+    }
     out.result(&added, || added_text(args, &added))
+}
+
+/// The copies of standard input in `kept` that registered datasets use.
+fn piped_copies(client: &Client, kept: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let Ok(kept) = kept.canonicalize() else {
+        return Ok(Vec::new());
+    };
+    let found = client.get::<Datasets>("datasets")?;
+    let paths = found.datasets.iter().map(|dataset| PathBuf::from(&dataset.path));
+    Ok(paths
+        .filter(|path| path.ancestors().nth(2) == Some(kept.as_path()))
+        .collect())
 }
 
 fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
@@ -84,23 +127,55 @@ fn added_text(args: &DatasetAdd, added: &AddedDataset) -> String {
     )
 }
 
-fn check(args: &DatasetCheck, out: &Output) -> anyhow::Result<()> {
-    let options = reading::options(&args.reading)?;
+fn check(global: &Global, args: &DatasetCheck, out: &Output) -> anyhow::Result<()> {
+    let mut options = reading::options(&args.reading)?;
+    let task = args
+        .task
+        .as_ref()
+        .map(|name| contract::task_named(&Client::connect(global)?, name));
+    let task = task.transpose()?;
     let spinner = out.spinner(&format!("reading {}", args.file.display()));
-    let report = fieldmark_node_data::check(&args.file, &options)?;
+    let piped = Piped::read(&args.file, &std::env::temp_dir())?;
+    let path = piped.as_ref().map_or(&args.file, |piped| &piped.path);
+    if let Some(task) = &task {
+        options = contract::reading(task, path, options)?;
+    }
+    let report = fieldmark_node_data::check(path, &options)?;
     spinner.finish_and_clear();
+    out.observe(&Fact::of_data(report.summary.kind));
     let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
-    let value = json!({
+    let found = task.as_ref().map(|task| {
+        let mode = if task.statistics.extra.compares_labels() {
+            Mode::Isolated
+        } else {
+            Mode::Trusted
+        };
+        Check::new(task, mode)
+            .with_models(global, out)
+            .file(path, &report)
+    });
+    let mut value = json!({
         "file": args.file,
         "summary": report.summary,
         "profile": report.profile,
         "errors": errors,
     });
-    out.result(&value, || report::whole(&report, &errors))?;
-    if errors.is_empty() {
+    if let Some((fields, found)) = value.as_object_mut().zip(found.as_ref()) {
+        fields.insert("mismatches".to_owned(), json!(found));
+    }
+    let comparison = args
+        .task
+        .as_ref()
+        .zip(found.as_ref())
+        .map(|(name, found)| report::mismatches(name, found));
+    out.result(&value, || {
+        report::whole(&report, &errors) + &comparison.unwrap_or_default()
+    })?;
+    if errors.is_empty() && found.is_none_or(|found| found.errors.is_empty()) {
         return Ok(());
     }
     let what = match report.profile.refused {
+        _ if errors.is_empty() => "the data does not fit the task; see the errors above".to_owned(),
         1 => "1 row cannot be used; see the error above".to_owned(),
         rows => format!("{rows} rows cannot be used; see the errors above"),
     };

@@ -11,6 +11,7 @@ use std::path::Path;
 use fieldmark_pipeline::{Host, Outcome, Prompting, Request};
 
 use self::traffic::Traffic;
+use super::datasets::piped::Piped;
 use super::datasets::reading;
 use super::host;
 use crate::args::{Evaluate, Global};
@@ -50,9 +51,13 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         .as_deref()
         .map(fieldmark_imports::PredictionsWriter::check)
         .transpose()?;
+    let piped = Piped::replace(&mut request.dataset)?;
     let traffic = Traffic::prepare(global, &mut request, out)?;
     super::audit::events::data_transfer(global, "evaluate", &options.send_data_to, args.dataset.as_deref())?;
     let is_packaged = fieldmark_pipeline::is_packaged(&*host, &request)?;
+    if is_packaged {
+        out.warn_unused();
+    }
     if let Some(path) = options
         .save_task
         .as_ref()
@@ -64,7 +69,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         return Ok(());
     }
     let needs_records = request.limit.is_some() || request.predictions.is_some() || request.wants_samples;
-    let of_node = (is_packaged && !needs_records && traffic.is_none())
+    let of_node = (is_packaged && !needs_records && traffic.is_none() && piped.is_none())
         .then(|| node::asked(global, args, out))
         .transpose()?;
     let Outcome {
@@ -79,6 +84,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
         (None, Some(traffic)) => traffic.evaluate(&host, &request)?,
         (None, None) => fieldmark_pipeline::evaluate(&host, &request)?,
     };
+    found.dataset = piped.map_or(found.dataset, |_| "stdin".to_owned());
     outcome::write(&mut found, &samples, options, out)?;
     for note in &found.notes {
         out.note(&text::inert(note));
@@ -92,7 +98,7 @@ pub(crate) fn evaluate(global: &Global, args: &Evaluate, out: &Output) -> anyhow
 fn request(args: &Evaluate) -> Result<Request, Failure> {
     let (options, reading) = (&args.language, reading::options(&args.reading)?);
     let imported = fieldmark_imports::Options {
-        metric: options.metric.clone(),
+        metric: args.metrics.options().metric,
         scale: options.scale,
         reading: reading.clone(),
         comparison: None,
@@ -103,6 +109,7 @@ fn request(args: &Evaluate) -> Result<Request, Failure> {
         reading,
         preprocessed_for: None,
         is_free_text: false,
+        metrics: args.metrics.options(),
         limit: args.limit,
         ignores_cache: options.fresh,
         predictions: options.predictions.clone(),

@@ -13,15 +13,18 @@ use super::evaluate::outcome;
 use super::host;
 use crate::args::Global;
 use crate::args::explain::Explain;
+use crate::args::scopes::Fact;
 use crate::output::Output;
 use crate::text::plain;
 
 /// `explain`
 pub(crate) fn explain(global: &Global, args: &Explain, out: &Output) -> anyhow::Result<()> {
     outcome::check([&args.html])?;
+    let mut dataset = args.dataset.clone();
+    let _piped = super::datasets::piped::Piped::replace(&mut dataset)?;
     let request = Request {
         models: vec![args.reference.clone()],
-        dataset: args.dataset.clone(),
+        dataset,
         reading: reading::options(&args.reading)?,
         ignores_cache: args.fresh,
         prompting: Prompting {
@@ -49,6 +52,14 @@ pub(crate) fn explain(global: &Global, args: &Explain, out: &Output) -> anyhow::
     };
     super::audit::events::data_transfer(global, "explain", &args.send_data_to, args.dataset.as_deref())?;
     let report = explain::explain(&host::new(global, &args.runner, out), &request, options)?;
+    let is_permuted = report
+        .overview
+        .as_ref()
+        .is_some_and(|overview| overview.shuffled.is_some());
+    out.observe(&[
+        (Fact::Explanations, !report.records.is_empty()),
+        (Fact::Permutations, is_permuted),
+    ]);
     for note in &report.notes {
         out.note(&plain(note));
     }

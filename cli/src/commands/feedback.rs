@@ -112,6 +112,8 @@ fn give(global: &Global, args: &Give, out: &Output) -> anyhow::Result<()> {
         row: args.row,
         model: args.model.clone(),
         label: args.truth.clone(),
+        column: None,
+        by_name: false,
         satisfaction: None,
         at_ms: now_ms(),
     };

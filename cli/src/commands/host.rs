@@ -24,6 +24,7 @@ use signal_hook::consts::SIGINT;
 use super::{fit, packages, pull, releases, sources, user_cache};
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
+use crate::args::scopes::Fact;
 use crate::client::{Client, data_dir, encoded};
 use crate::failure::{Exit, classify};
 use crate::output::Output;
@@ -71,6 +72,10 @@ impl Command {
 impl Host for Command {
     fn note(&self, text: &str) {
         self.out.note(text);
+    }
+
+    fn observe(&self, facts: &[(Fact, bool)]) {
+        self.out.observe(facts);
     }
 
     fn spinner(&self, what: &str) -> ProgressBar {

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use super::servables::is_path;
 use super::{inputs, packages, pull, releases};
 use crate::args::models::{Question, RunPackage};
+use crate::args::scopes::Fact;
 use crate::args::{Global, Infer};
 use crate::client::Client;
 use crate::failure::{Exit, classify};
@@ -85,6 +86,9 @@ fn print(answer: Option<Inferred>, out: &Output) -> anyhow::Result<()> {
     answer.map_or(Ok(()), |answer| {
         out.result(&json!(answer), || answer_text(&answer))?;
         note_ids(&answer, out);
+if answer.outputs.iter().any(|output| output.data.contains(&Value::Null)) {
+out.warning("the model returned NaN or infinity, so its prediction may be meaningless; check the input for missing values");
+}
         Ok(())
     })
 }
@@ -126,9 +130,9 @@ fn on_node(
     args: &Infer,
     out: &Output,
 ) -> anyhow::Result<Option<Inferred>> {
-    if !asked.question.runner.is_default() {
-        out.warning("options for runners do not apply to a release: the node runs it, with its own --isolation and limits");
-    }
+    // The node honours the defaults, and `--isolation full` is checked below.
+    out.observe(&[(Fact::Runner, asked.question.runner.is_default())]);
+    out.warn_unused();
     let client = Client::connect(global)?;
     super::isolation::check_node(&client, asked.question.runner.isolation)?;
     let release = pull::here(&client, &args.reference, out)?;
@@ -139,7 +143,19 @@ fn on_node(
         let answer = client.post::<Inferred>(&format!("releases/{id}/sample"), &json!({}))?;
         return Ok(Some(answer.into_read()));
     }
-    let signature = Signature::of(&Manifest::parse(release.manifest.as_deref().unwrap_or_default())?);
+    let mut signature = Signature::of(&Manifest::parse(release.manifest.as_deref().unwrap_or_default())?);
+    let takes_strings = signature
+        .table_columns()
+        .iter()
+        .any(|column| column.datatype == "BYTES" || !column.categories.is_empty());
+    if takes_strings && asked.question.input.is_some() {
+        let package = Package::read(&releases::laid_out(global, &id.to_string())?)?;
+        signature.strings = fieldmark_pipeline::signature(&releases::hashed(&package)?, &package).strings;
+    }
+    out.observe(&[(
+        Fact::RawPixels,
+        signature.inputs.iter().any(|input| input.picture.is_none()),
+    )]);
     let mut answers = Vec::new();
     let requests = asked
         .requests(&signature, &|text| out.note(text))?
@@ -174,8 +190,9 @@ fn in_folder(
     let spinner = out.spinner("running the model");
     let builder = packages::builder(global, &asked.question.runner, spinner.clone())?;
     let package = Package::read(folder)?;
+    out.observe(&Fact::of_model(package.manifest()));
     let release = releases::hashed(&package)?;
-    let signature = Signature::new(&release, Some(package.manifest()));
+    let signature = fieldmark_pipeline::signature(&release, &package);
     let mut requests = match asked.requests(&signature, &|text| spinner.suspend(|| out.note(text)))? {
         Some(requests) => requests,
         None => vec![inputs::whole(package.sample()?)],

@@ -49,6 +49,8 @@ pub(crate) fn read(
     let text =
         || std::fs::read_to_string(path).with_context(|| format!("{}: cannot read the file", path.display()));
     let takes_texts = matches!(signature.inputs.as_slice(), [input] if input.datatype == "BYTES");
+    let columns = signature.table_columns();
+    let takes_categories = columns.len() > 1 || columns.iter().any(|column| !column.categories.is_empty());
     let compares_texts = matches!(signature.inputs.as_slice(), [_, second] if second.name == TEXT_PAIR);
     match ending.as_str() {
         "json" => {
@@ -72,17 +74,7 @@ pub(crate) fn read(
             let records = rows.iter().map(|(view, words)| Record { view, words });
             requests(path, signature, &given, &records.collect::<Vec<_>>())
         }
-        "csv" | "tsv" if !takes_texts => {
-            let rows = fieldmark_node_data::request_rows(path, &signature.columns())?;
-            let given = DatasetSchema {
-                columns: rows.columns,
-                pair: texts::pair_of(&rows.words, &rows.rows),
-                words: rows.words,
-                ..given(DataKind::Table, None)
-            };
-            let records = rows.rows.iter().map(|(view, words)| Record { view, words });
-            requests(path, signature, &given, &records.collect::<Vec<_>>())
-        }
+        "csv" | "tsv" if !takes_texts || takes_categories => table(path, signature, note),
         _ if takes_texts => {
             let views = texts::read(path, &ending, note)?;
             requests(
@@ -100,6 +92,37 @@ pub(crate) fn read(
             Err(Failure::usage(message).into())
         }
     }
+}
+
+/// The requests for the rows of a CSV file.
+fn table(path: &Path, signature: &Signature, note: &dyn Fn(&str)) -> anyhow::Result<Vec<Request>> {
+    let width = match signature.inputs.as_slice() {
+        [input] if input.columns.is_empty() => {
+            let mut sizes = input.shape.iter().skip(usize::from(input.shape.len() > 1));
+            sizes.try_fold(1_usize, |width, size| {
+                width.checked_mul(usize::try_from(*size).ok()?)
+            })
+        }
+        _ => None,
+    };
+    let rows = fieldmark_node_data::request_rows(path, &Signature::used_columns(&[signature]), width)?;
+    let given = DatasetSchema {
+        columns: rows.columns,
+        pair: texts::pair_of(&rows.words, &rows.rows),
+        words: rows.words,
+        ..given(DataKind::Table, None)
+    };
+    let records: Vec<Record<'_>> = rows
+        .rows
+        .iter()
+        .map(|(view, words)| Record { view, words })
+        .collect();
+    if let Ok(preparation) = Preparation::new(signature, &given) {
+        for text in fieldmark_pipeline::unknown_categories(&signature.title, &preparation, &records) {
+            note(&text);
+        }
+    }
+    requests(path, signature, &given, &records)
 }
 
 /// The request that one text makes.
@@ -217,6 +240,12 @@ fn array(path: &Path, signature: &Signature) -> anyhow::Result<Tensor> {
             path.display()
         ))
     })?;
+    // JSON would turn it into null, which is a missing value.
+    anyhow::ensure!(
+        !matrix.values.iter().any(|value| value.is_infinite()),
+        "{}: the array contains an infinite number; replace it",
+        path.display()
+    );
     let data: Vec<Value> = matrix
         .values
         .iter()
@@ -308,11 +337,13 @@ mod tests {
         );
         let manifest = Manifest::parse(&text).unwrap();
         Signature {
+            strings: Default::default(),
             title: "m@1".into(),
             inputs: manifest.inputs,
             outputs: manifest.outputs,
             labels: Vec::new(),
             is_language: false,
+            rules: Default::default(),
         }
     }
 

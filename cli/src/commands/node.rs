@@ -43,6 +43,7 @@ pub(crate) fn run(global: &Global, args: &Run, out: &Output) -> anyhow::Result<(
     };
     let endpoint_of = home.clone();
     let on_ready = |ready: &Ready| {
+        out.succeeded();
         // A reader of the output that is gone does not stop the node.
         let _ = out.event(ready, || ready_text(ready));
         if out.is_json() {

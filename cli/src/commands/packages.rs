@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::args::Global;
 use crate::args::models::{Check, Import, RunnerArgs};
+use crate::args::scopes::Fact;
 use crate::client::data_dir;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -71,24 +72,42 @@ pub(crate) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
     let config = (!args.no_run)
         .then(|| import_config(global, &args.runner))
         .transpose()?;
-    let start = Start {
+    let mut start = Start {
         from: args.from.clone(),
         into: args.dir.clone(),
         columns_of: args.columns_of.clone(),
         license: args.license.clone(),
         adapters: args.lora.clone(),
         labels: args.labels.clone(),
+        positive: args.positive.clone(),
+        threshold: args.threshold,
         instruction: args.instruction.clone(),
         python: Some(args.runner.python.clone()),
+        converter: None,
     };
     let started = if let Some(name) = source {
         super::sources::import(name, &start, config.as_ref(), out)?
     } else {
         let spinner = out.spinner("inspecting the model");
+        if !args.no_run {
+            start.converter = Some(builder(global, &args.runner, spinner.clone())?);
+        }
         let started = super::block_on(Box::pin(starter::start(&start, config.as_ref())))??;
         spinner.finish_and_clear();
         started
     };
+    // A manifest that has yet to be filled in cannot be read.
+    if let Ok(package) = package::Package::read(&started.folder) {
+        out.observe(&Fact::of_model(package.manifest()));
+        out.observe(&[(
+            Fact::Table,
+            package.manifest().model.runtime != fieldmark_protocol::Runtime::Transformers,
+        )]);
+    }
+    print_started(&started, out)
+}
+
+fn print_started(started: &starter::Started, out: &Output) -> anyhow::Result<()> {
     let folder = started.folder.display().to_string();
     let value = json!({
         "folder": folder,
@@ -120,6 +139,7 @@ pub(crate) fn check(global: &Global, args: &Check, out: &Output) -> anyhow::Resu
     let builder = builder(global, &args.runner, spinner.clone())?;
     let packed = super::block_on(Box::pin(package::pack(&folder, &builder)))??;
     spinner.finish_and_clear();
+    out.observe(&Fact::of_model(package::Package::read(&folder)?.manifest()));
     let release = &packed.release;
     let artifact = |a: &fieldmark_protocol::release::Artifact| json!({ "path": a.path, "size": a.size, "blake3": a.blake3, "sha256": a.sha256 });
     let value = json!({

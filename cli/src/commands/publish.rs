@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::models;
+use crate::args::scopes::Fact;
 use crate::args::{self, Global};
 use crate::client::Client;
 use crate::failure::{Exit, Failure};
@@ -100,6 +101,7 @@ fn sign(client: &Client, request: &Publish, warnings: &[String], out: &Output) -
     // The release stands, whoever answers.
     let holders = client.get::<Holders>(&format!("releases/{}/holders", published.release));
     spinner.finish_and_clear();
+    out.observe(&[(Fact::Restricted, published.access != Access::Public)]);
     published.warnings = merged(warnings, &published.warnings, out);
     Ok(Spread {
         published,
@@ -154,6 +156,7 @@ fn dry_run(client: &Client, request: &Publish, warnings: &[String], out: &Output
         .post::<ReleasePreview>("release-previews", request)?
         .into_read();
     spinner.finish_and_clear();
+    out.observe(&[(Fact::Restricted, preview.access != Access::Public)]);
     preview.warnings = merged(warnings, &preview.warnings, out);
     out.result(&preview, || {
         let title = format!("{}@{}", preview.name, preview.version);

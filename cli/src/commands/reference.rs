@@ -19,6 +19,7 @@ use serde_json::json;
 
 use super::{datasets, inputs, packages};
 use crate::args::Global;
+use crate::args::scopes::Fact;
 use crate::args::serving::Reference as Args;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -39,7 +40,9 @@ pub(crate) fn reference(global: &Global, args: &Args, out: &Output) -> anyhow::R
     // A reference that is missing or broken is what this command is for.
     let package = Package::read_without_reference(&folder)?;
     let spinner = out.spinner("reading the data and running the model");
-    let records = Records::open(&data, &package, args)?;
+    let records = Records::open(&data, &package, args, out)?;
+    out.observe(&Fact::of_model(package.manifest()));
+    out.observe(&Fact::of_data(records.given.kind));
     let manifest = manifest_with_reference(&folder, &records.given)?;
     let builder = packages::builder(global, &args.runner, spinner.clone())?;
     let (found, used) = super::block_on(Box::pin(collect(
@@ -104,18 +107,23 @@ struct Records {
 
 impl Records {
     /// A dataset; for a language model also a file of text, each line of which is a record without a label.
-    fn open(data: &Path, package: &Package, args: &Args) -> anyhow::Result<Self> {
+    fn open(data: &Path, package: &Package, args: &Args, out: &Output) -> anyhow::Result<Self> {
         let is_text = data
             .extension()
             .is_some_and(|ending| ending.eq_ignore_ascii_case("txt"));
         if !is_text || !Signature::of(package.manifest()).is_language {
             let file = fieldmark_node_data::open_with(data, &datasets::reading::options(&args.reading)?)?;
+            let columns = Signature::of(package.manifest()).table_columns().into_iter();
+            let strings =
+                columns.filter(|column| column.datatype == "BYTES" || !column.categories.is_empty());
+            let file = file.with_spellings(&Vec::from_iter(strings.map(|column| column.name)));
             return Ok(Self {
                 given: DatasetSchema::of(&file),
                 count: file.summary().records,
                 all: Box::new(file.records()?),
             });
         }
+        out.observe(&[(Fact::Lines, true)]);
         let text =
             fs::read_to_string(data).with_context(|| format!("{}: cannot read the file", data.display()))?;
         let source = |(at, line): (usize, &str)| Source {
@@ -177,7 +185,7 @@ async fn collect(
     (most, epsilon): (u64, Option<Epsilon>),
 ) -> anyhow::Result<(Reference, usize)> {
     let release = package.hash()?;
-    let signature = Signature::new(&release, Some(package.manifest()));
+    let signature = fieldmark_pipeline::signature(&release, package);
     let preparation =
         Preparation::new(&signature, &given).map_err(|error| Failure::usage(error.to_string()))?;
     let mut binning = binning(Features::of(&signature).names().len(), epsilon)?;

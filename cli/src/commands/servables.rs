@@ -20,6 +20,7 @@ use super::releases;
 use super::serve::Recording;
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
+use crate::args::scopes::Fact;
 use crate::failure::Failure;
 use crate::output::{Output, causes};
 pub(crate) use fieldmark_pipeline::is_path;
@@ -99,7 +100,9 @@ impl Servables {
             true => package.sample()?,
             false => Vec::new(),
         };
-        let signature = Signature::new(&release, Some(package.manifest()));
+        let mut signature = Signature::new(&release, Some(package.manifest()));
+        let artifact = folder.join(&package.manifest().model.artifact);
+        signature.rules.inferred = fieldmark_pipeline::inferred_roles(package.manifest(), &artifact);
         let (features, reference) = (Features::of(&signature), package.reference()?);
         let mut recorder = None;
         if let Some(recording) = &self.recording {
@@ -145,6 +148,7 @@ impl Models {
         for named in named {
             let source = Source::of(&servables.global, &servables.runner, named, out)?;
             let package = Package::read(&source.folder(&servables.global)?)?;
+            out.observe(&Fact::of_model(package.manifest()));
             let title = package.title();
             if titles.contains(&title) {
                 let message = format!("{title} is listed twice; each model needs a unique name and version");

@@ -25,6 +25,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use super::servables::{Models, Servables, curl};
 use crate::args::Global;
+use crate::args::scopes::Fact;
 use crate::args::serve::Serve;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -62,7 +63,7 @@ pub(crate) fn serve(global: &Global, args: &Serve, out: &Output) -> anyhow::Resu
     let mut options = server_options(args)?;
     let recording = args
         .feedback
-        .then(|| Recording::start(global, args.feedback_rate))
+        .then(|| Recording::start(global, args.feedback_rate, &args.label_map))
         .transpose()?;
     options.feedback = recording.clone().map(|recording| recording as _);
     let connect = |url: &String| {
@@ -266,6 +267,11 @@ fn announce(
         upstream: parts.upstream.clone(),
         feedback: parts.recording.as_ref().map(summary).transpose()?,
     };
+    for listed in repository.index() {
+        let (_, servable) = repository.describe(&listed.name, Some(&listed.version))?;
+        out.observe(&[(Fact::Batches, servable.is_by_record())]);
+    }
+    out.succeeded();
     if let Some(path) = &args.ready_file {
         std::fs::write(path, serde_json::to_string(&ready)? + "\n")
             .with_context(|| format!("{}: cannot write the file", path.display()))?;

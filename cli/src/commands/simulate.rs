@@ -15,6 +15,7 @@ use fieldmark_simulations::{
 use serde_json::json;
 
 use crate::args::Global;
+use crate::args::scopes::Fact;
 use crate::args::simulate::{Simulate, SimulateAction};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -58,16 +59,11 @@ pub(crate) fn simulate(global: &Global, args: &Simulate, out: &Output) -> anyhow
         return rehearse::rehearse(global, args, scenario, out);
     }
     elsewhere(&format!("{named} is a network scenario"))?;
-    if std::fs::read_to_string(&path).is_ok_and(|text| is_challenge_level(&text)) {
-        if args.seeds.is_some() || args.log.is_some() {
-            out.note("--seeds and --log apply only to network scenarios; a challenge-level scenario runs with one seed \
-                 and has no log");
-        }
+    let is_network = !std::fs::read_to_string(&path).is_ok_and(|text| is_challenge_level(&text));
+    out.observe(&[(Fact::Rehearsal, false), (Fact::Network, is_network)]);
+    out.warn_unused();
+    if !is_network {
         return field(args, &path, out);
-    }
-    if args.out.is_some() {
-        out.note("--out applies only to rehearsals and challenge-level scenarios; this run writes no files (--json \
-             prints the report)");
     }
     match args.seeds {
         Some(seeds) => many(args, scenario, &path, seeds, out),
@@ -182,7 +178,7 @@ fn field_text(report: &FieldReport) -> String {
 }
 
 fn coverage(args: &Simulate, out: &Output) -> anyhow::Result<()> {
-    let spinner = out.spinner("simulating challenges for 27 settings");
+    let spinner = out.spinner("simulating challenges for 27 settings and every ranking metric");
     let options = CoverageOptions {
         challenges: args.challenges,
         threads: args.threads,

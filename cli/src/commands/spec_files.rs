@@ -12,6 +12,7 @@ use crate::answer::Answer;
 use crate::args::Global;
 use crate::client::Client;
 use crate::failure::{Exit, Failure};
+use crate::output::Output;
 
 /// A file that can be understood.
 pub(super) struct Written<'p, S> {
@@ -66,6 +67,18 @@ impl<'p, S: Spec + Serialize> Written<'p, S> {
         let what = format!("cannot create this {}", S::WHAT);
         Err(refusal(self.path, &what, &self.file.located(mistakes), exit))
     }
+}
+
+/// The absolute path of public rows, as the node takes it.
+pub(super) fn public_rows(path: &Path, out: &Output) -> anyhow::Result<String> {
+    let found = path
+        .canonicalize()
+        .with_context(|| format!("{}: cannot read the public rows", path.display()))?;
+    out.note(&format!(
+        "the rows of {} get no privacy protection: quantiles of their scores are published as bin edges",
+        path.display()
+    ));
+    Ok(found.to_string_lossy().into_owned())
 }
 
 /// Names a file's mistakes, one a line if there are several.

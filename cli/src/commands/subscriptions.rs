@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 
 use crate::answer::Answer;
 use crate::args::Global;
+use crate::args::scopes::Fact;
 use crate::args::subscriptions::{Subscribe, Unsubscribe, Verify, Webhook, WebhookAction};
 use crate::client::{Client, encoded};
 use crate::failure::{Exit, Failure};
@@ -37,6 +38,8 @@ pub(crate) fn subscribe(global: &Global, args: &Subscribe, out: &Output) -> anyh
         history: args.history,
     };
     let made = client.post::<Subscribed>("subscriptions", &request)?;
+    out.observe(&[(Fact::Registered, made.known)]);
+    out.warn_unused();
     let (id, model) = (made.subscription.id, text::plain(&made.subscription.model));
     if args.follow {
         out.note(&format!("subscribed to {model}; press Ctrl-C to stop"));

@@ -7,6 +7,7 @@
 //!
 //! A score also moves when contributors come or go, and a rise or fall that this can explain is not certain
 //! ([`Turnover`]). Nobody can see who took part: a contributor replaced by another of the same size is not noticed.
+//! That bound holds for means only, so with a ranking metric any turnover may explain any change.
 
 use super::{NoisyCount, WindowScores};
 use crate::interval::{Interval, Micro};
@@ -96,13 +97,16 @@ pub(super) fn across_deviations(models: u16) -> f64 {
 }
 
 /// The change from model `before` of one window to model `after` of another; nothing where one of the two
-/// scores is not shown.
+/// scores is not shown, or their metrics differ.
 pub fn field_change(
     older: &WindowScores,
     before: usize,
     newer: &WindowScores,
     after: usize,
 ) -> Option<FieldChange> {
+    if older.ranked != newer.ranked {
+        return None;
+    }
     let (old, new) = ((*older.across.get(before)?)?, (*newer.across.get(after)?)?);
     let value = |window: &WindowScores, at: usize| window.fields.get(at)?.value();
     let interval = Interval {
@@ -113,7 +117,7 @@ pub fn field_change(
     Some(FieldChange {
         difference: Micro(value(newer, after)?.0.saturating_sub(value(older, before)?.0)),
         interval,
-        direction: if turnover.is_some_and(|turnover| turnover.explains(old, new)) {
+        direction: if turnover.is_some_and(|turnover| newer.ranked.is_some() || turnover.explains(old, new)) {
             Direction::Unclear
         } else if interval.low > Micro(0) {
             Direction::Rose

@@ -7,6 +7,7 @@
 use super::{BoardError, BoardInput, NoisyCount, Participation, ScoreTable, names, tabulate, weighted_board};
 use crate::interval::{Interval, Release, Score, Weights};
 use crate::rank::RankSet;
+use crate::registry::Ranked;
 use crate::schema::{Schema, SchemaParams};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -39,6 +40,9 @@ pub struct WindowScores {
     pub records: NoisyCount,
     /// Accepted reports.
     pub contributors: u64,
+    /// The metric of the scores, unless they are mean scores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranked: Option<Ranked>,
 }
 
 impl WindowScores {
@@ -62,6 +66,7 @@ impl From<ScoreTable> for WindowScores {
             across: table.rows.iter().map(|row| row.across).collect(),
             records: table.records,
             contributors: table.contributors,
+            ranked: table.ranked,
         }
     }
 }

@@ -4,7 +4,8 @@
 //! the layout of a report. A regression target is mapped to [−1, 1].
 
 use super::kernel::{dot, flush, is_usable, scale};
-use super::{Example, Label, Linear, Objective, finite};
+use super::{Example, Label, Linear, Objective, Scoring, finite};
+use crate::registry::Tally;
 
 /// The input of the bias. At 1 it would take half of a record's sensitivity, and its curvature would limit the learning rate.
 pub(super) const BIAS_INPUT: f32 = 0.25;
@@ -191,6 +192,26 @@ impl Model {
             Target::Class(class) => f64::from(u8::from(largest(outputs) != class)),
             Target::Value(value) => outputs.map(|output| f64::from((output - value).abs())).sum(),
         }
+    }
+
+    /// How far a metric is from its best value; `None` if it is undefined on these rows.
+    pub(super) fn shortfall<'r>(
+        &self,
+        scoring: &Scoring,
+        rows: impl IntoIterator<Item = &'r Row>,
+    ) -> Option<f64> {
+        let (linear, (middle, half)) = (self.linear(), unit(self.objective));
+        let mut tally = Tally::new(scoring.setting, [scoring.metric], 1);
+        for row in rows {
+            let label = match row.target {
+                Target::Class(class) => Label::Class(class),
+                Target::Value(value) => Label::Value(middle + half * f64::from(value)),
+            };
+            let (_, features) = row.input.split_last()?;
+            tally.add(&[scoring.observe(&linear.apply(features), label)]);
+        }
+        let value = tally.compare(scoring.metric).estimate(0)?.value;
+        Some(scoring.metric.sign() * (scoring.best() - value))
     }
 
     /// The mean of [`Self::mistake`].

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use super::{Example, Head, HeadError, Objective, dimension_max};
+use super::{Example, Head, HeadError, Objective, Scoring, dimension_max};
 use crate::gradient::RECORDS_MAX;
 use crate::privacy::{Delta, Epsilon};
 
@@ -43,6 +43,8 @@ pub struct Scenario {
     pub dimension: Option<usize>,
     /// Seeds every random choice of the plan.
     pub seed: u64,
+    /// The metric by which settings are tuned and the outcome is forecast, if not the default one.
+    pub scoring: Option<Scoring>,
 }
 
 impl Scenario {
@@ -108,7 +110,8 @@ pub struct Settings {
     pub bounds: Vec<f64>,
 }
 
-/// Accuracy, or mean absolute error in the target's unit, of the four heads of a [`Comparison`](super::Comparison).
+/// The scenario's metric, or else accuracy or mean absolute error in the target's unit, of the four heads of a
+/// [`Comparison`](super::Comparison).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Scores {
     /// The base release.

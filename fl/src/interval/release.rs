@@ -120,6 +120,15 @@ impl Release {
         self.count(EntryKind::Records).unwrap_or(ZERO)
     }
 
+    /// The number of records with a usable label, if the task counts the others.
+    pub fn labelled(&self) -> Option<Estimate> {
+        let (records, unlabelled) = (self.records(), self.sum(ExtraTable::Unlabelled, 0, 0)?);
+        Some(Estimate {
+            value: records.value / 2.0 - unlabelled.value,
+            variance: records.variance / 4.0 + unlabelled.variance,
+        })
+    }
+
     /// The number of records with a view in the slice.
     pub fn views(&self, slice: u16) -> Estimate {
         self.count(EntryKind::Views { slice })

@@ -53,7 +53,12 @@ pub(super) fn sums(
 ) -> Option<(Estimate, Estimate)> {
     let slices = release.schema().slices_of(table);
     if slices == 1 {
-        return Some((release.sum(table, model, 0)?, release.records()));
+        // An unlabelled record adds nothing to a centred sum, so it must not count in its denominator.
+        let records = release.labelled().filter(|_| table != ExtraTable::Unlabelled);
+        return Some((
+            release.sum(table, model, 0)?,
+            records.unwrap_or_else(|| release.records()),
+        ));
     }
     match slice {
         Some(slice) => Some((release.sum(table, model, slice)?, release.views(slice))),

@@ -37,7 +37,7 @@ pub struct Description {
 
 impl Metric {
     /// Every metric, in the order of the guide.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::Accuracy,
         Self::NoInformationRate,
         Self::Precision,
@@ -63,6 +63,7 @@ impl Metric {
         Self::CorruptionError,
         Self::CorruptionDrop,
         Self::FailureRate,
+        Self::UnlabelledRate,
     ];
 
     /// The metric in words.
@@ -111,6 +112,7 @@ impl Metric {
             Self::CorruptionError => ("corruption-error", "Corruption error", None),
             Self::CorruptionDrop => ("corruption-drop", "Corruption drop", None),
             Self::FailureRate => ("failure-rate", "Timed out or failed", Some(S::Failures)),
+            Self::UnlabelledRate => ("unlabelled-rate", "Unlabelled", Some(S::Unlabelled)),
         }
     }
 
@@ -156,6 +158,7 @@ impl Metric {
                 Lower,
             ),
             Self::FailureRate => ("fraction of views without a usable prediction", "0 to 1", Lower),
+            Self::UnlabelledRate => ("fraction of records without a usable label", "0 to 1", Lower),
             Self::Mae => ("R·Σ|e|/n", "0 to R", Lower),
             Self::Bias => ("R·Σe/n", "−R to R", NearZero),
             Self::R2 => ("1 − (Σe²/n) / (Σy²/n − (Σy/n)²)", "up to 1", Higher),
@@ -204,6 +207,7 @@ fn words(statistic: Statistic) -> (&'static str, &'static str, &'static str) {
             "classes, or a target range and bins",
         ),
         Statistic::InputDrift => ("10·M", "M·(w·S)²", "running the models"),
+        Statistic::Unlabelled => ("1", "(4096w)²", "task version 9; added by a data contract"),
         Statistic::Failures => (
             "M",
             "M·(4096w)²",
@@ -290,6 +294,11 @@ fn example(statistic: Statistic) -> Result<Schema, SchemaError> {
 /// The example layouts are valid; an error means that they no longer are.
 pub fn markdown() -> Result<String, SchemaError> {
     let mut text = String::from(INTRODUCTION);
+    for metric in crate::registry::ALL {
+        let better = if metric.sign() > 0.0 { "higher" } else { "lower" };
+        let _ = writeln!(text, "| `{}` | {} | {better} |", metric.name, metric.description);
+    }
+    text.push_str(SCORES);
     statistics_table(&mut text)?;
     text.push_str(METRICS);
     for metric in Metric::ALL {
@@ -348,13 +357,49 @@ fn statistics_table(text: &mut String) -> Result<(), SchemaError> {
 
 const INTRODUCTION: &str = "# Metrics
 
-This page lists what a challenge can measure, what each statistic costs, and how each metric is computed. It \
+This page lists what Fieldmark can measure, what each statistic costs, and how each metric is computed. It \
 is generated from `fl/src/metrics/guide.rs`; a test fails if the two differ.
+
+## Ranking metrics
+
+`--metric NAME`, or `metric` in a challenge or campaign file, ranks models by any of these. `evaluate`, `compress`, \
+`feedback show`, leaderboards and campaigns share one definition of each. The values equal scikit-learn's.
+
+| name | definition | better |
+| --- | --- | --- |
+";
+
+const SCORES: &str = "
+- With a positive class, precision, recall, specificity and F1 are that class's. Without one, they are macro \
+averages. 0 / 0 counts as 0.
+- AUROC and average precision need a positive class and scores. Log-loss, Brier score and calibration error need \
+probabilities.
+- Multi-label models with up to 256 labels have accuracy, precision, recall, specificity and F1.
+- No kind of model supplies the terms of `ratio` yet.
+
+| metric | local 95% confidence interval | sums in a private task |
+| --- | --- | --- |
+| of one class, or of two classes | Wilson's, with the delta method's variance | one table of four counts |
+| of more classes or labels | from the jackknife over up to 1,024 groups of records | two tables, or one for each label |
+| AUROC | DeLong's | one table: both classes by bin of the score |
+| average precision | Wilson's, with the delta method's variance | the same |
+| of means | from the jackknife | one table for each mean, with each value split between neighbouring knots |
+| calibration error | triangle inequality, which is conservative | one table of gaps by bin |
+
+Local comparisons are paired, except for the calibration error. Rows of one record are not treated as independent. \
+A private task does not measure how models or slices are correlated in these metrics, so its comparisons assume the \
+worst case and are marked conservative. It clips targets and predictions to its range. Its ranking metric gets up to \
+80% of the squared sensitivity. [Coverage](../coverage.md#ranking-metrics) has the measured coverage and widths.
+
+**Binning error.** A private task knows only the bin of each score. It computes the lowest and the highest value \
+that any order within the bins allows, reports their midpoint, and widens both intervals by half their distance. \
+Poor bin edges therefore give a wide interval, not a wrong one. There are 32 bins by default. Their edges are at \
+each model's quantiles on public records or in an earlier window, and otherwise evenly spaced in log-odds.
 
 ## Scores
 
 Every view of a record gets a score between 0 and 1. A slice's score is the mean over records, and the field \
-score is the mean over slices. The challenge's `metric` selects the score:
+score is the mean over slices. These values of a challenge's `metric` rank by a score:
 
 | metric | score of a view |
 | --- | --- |
@@ -387,7 +432,10 @@ assumes 3 models, 5 slices, 400 records per report, 10 classes, 10 bins and 3 gr
 ";
 
 const METRICS: &str = "
-## Metrics
+## Metrics from statistics
+
+A leaderboard shows these beside its ranking. Unlike the ranking metrics, `brier` is not halved for two classes, and \
+`log-loss` is clipped at 6.
 
 `c[t][a]` is the number of views with label t and prediction a, and `N` is the total. `e` is the error as a \
 fraction of the range R. `p` is the distribution of predictions, or of inputs over ten outlyingness bins, and \

@@ -6,7 +6,8 @@
 
 use super::table::{PART_SIGMAS_MIN, Table, large};
 use super::{MetricValue, Reason};
-use crate::interval::{Estimate, Release};
+use crate::interval::{Estimate, Micro, Release};
+use crate::registry::Histogram;
 use crate::schema::ExtraTable;
 
 /// The area under a model's curve.
@@ -21,6 +22,18 @@ pub(super) fn auroc(release: &Release, model: u16, slice: Option<u16>) -> Metric
         return MetricValue::none(Reason::TooFewOfAClass);
     }
     table.delta((0.0, 1.0), |cells| area(cells, bins), Reason::TooFewOfAClass)
+}
+
+/// A model's `score-histogram` statistic, and the edges of its equal bins in millionths of log-odds.
+pub fn score_histogram(release: &Release, model: u16, slice: Option<u16>) -> Option<(Histogram, Vec<i32>)> {
+    let cells = Table::read(release, ExtraTable::Histogram, model, slice)?.cells;
+    let bins = cells.len() / 2;
+    let edge = |at: usize| i32::try_from(Micro::from_f64(libm::log(at as f64 / (bins - at) as f64)).0).ok();
+    let histogram = Histogram {
+        counts: cells.iter().map(|cell| cell.value).collect(),
+        deviation: libm::sqrt(cells.first()?.variance),
+    };
+    Some((histogram, (1..bins).map(edge).collect::<Option<_>>()?))
 }
 
 fn area(cells: &[f64], bins: usize) -> Option<f64> {

@@ -1,6 +1,7 @@
 //! One window of a challenge on paper, drawn record by record.
 
 use super::answers::Pool;
+use super::population::Population;
 use super::{Rehearsed, Site};
 use crate::noise::DiscreteGaussian;
 use crate::schema::{CONFIDENCE_MAX, EntryKind, MeasureError, Measurement, SQUARE_STEPS};
@@ -29,6 +30,8 @@ pub struct Window {
     pub truth: Vec<Vec<f64>>,
     /// Their records with a view in each slice.
     pub records: Vec<f64>,
+    /// A vector with their expected sums of the ranking metric; empty without one.
+    pub expected: Vec<i128>,
 }
 
 impl Window {
@@ -38,8 +41,12 @@ impl Window {
             *self = other;
             return;
         }
-        let sums = self.clear.iter_mut().chain(&mut self.noisy);
-        sums.zip(other.clear.iter().chain(&other.noisy))
+        let sums = self
+            .clear
+            .iter_mut()
+            .chain(&mut self.noisy)
+            .chain(&mut self.expected);
+        sums.zip(other.clear.iter().chain(&other.noisy).chain(&other.expected))
             .for_each(|(sum, more)| *sum += more);
         let rates = self.truth.iter_mut().flatten().chain(&mut self.records);
         rates
@@ -110,6 +117,8 @@ impl Rehearsed {
         let mut clear = vec![0i128; self.schema.len()];
         let mut truth = vec![vec![0.0; self.schema.slices()]; self.schema.models()];
         let mut records = vec![0.0; self.schema.slices()];
+        let mut population = Population::of(self);
+        let mut expected = population.as_ref().map_or_else(Vec::new, |_| clear.clone());
         let mut left = self
             .answers
             .as_ref()
@@ -118,8 +127,21 @@ impl Rehearsed {
             let pool = pools.get(at).filter(|_| !site.dishonest);
             let report = match (&self.answers, pool) {
                 (Some(answers), Some(pool)) => answers.report((pool, self.counted(site)), &mut left, rng),
-                _ => self.report(site, rng, &mut observe),
+                _ => {
+                    let mut report = self.report(site, rng, &mut observe);
+                    if let Some(population) = &mut population {
+                        population.draw(site, &mut report, rng);
+                    }
+                    report
+                }
             };
+            if let Some(population) = population.as_mut().filter(|_| !site.dishonest) {
+                let mean = pool.map_or_else(|| population.mean(site), |pool| pool.mean.clone());
+                #[expect(clippy::cast_possible_truncation, reason = "float casts saturate")]
+                for ((sum, entry), mean) in expected.iter_mut().zip(self.schema.entries()).zip(mean) {
+                    *sum += libm::round(entry.weight as f64 * f64::from(self.counted(site)) * mean) as i128;
+                }
+            }
             let released = self.schema.release(&Measurement::new(&self.schema, report)?);
             clear
                 .iter_mut()
@@ -134,6 +156,7 @@ impl Rehearsed {
             clear,
             truth,
             records,
+            expected,
         })
     }
 

@@ -2,9 +2,10 @@
 
 use super::Rehearsed;
 use super::moments::Totals;
-use crate::interval::{Interval, Release, ReleaseError, field_score, slice_score};
+use crate::interval::{Interval, Micro, Release, ReleaseError, field_score, slice_score};
 use crate::normal::{Z95, cdf, upper_quantile};
 use crate::rank::{Comparison, FAMILY_ERROR, rank};
+use crate::registry::released::Reader;
 use crate::schema::pairs_of;
 use libm::sqrt;
 use rand_chacha::ChaCha8Rng;
@@ -16,7 +17,7 @@ const Z_NEEDED: f64 = 0.841_621_233_572_914_3;
 /// Draws of who takes part, where that is uncertain.
 const ATTENDANCES: u32 = 200;
 
-/// What to expect of a board, in parts of 1.
+/// What to expect of a board, in the unit of its scores.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Expected {
     /// The chance that enough reports come for a release.
@@ -47,6 +48,12 @@ pub struct PairChance {
 }
 
 impl Expected {
+    /// Whether a half-width is the 1 that stands for scores which are not shown.
+    #[must_use]
+    pub fn is_hidden(half_width: f64) -> bool {
+        (half_width - 1.0).abs() < 1e-9
+    }
+
     /// The least chance of two models next in rank; 0 where there are none.
     #[must_use]
     pub fn neighbours(&self) -> f64 {
@@ -120,6 +127,22 @@ impl Rehearsed {
         self.read(&all, noise_variance)
     }
 
+    /// Each model's true value of the ranking metric, with its binning error. Empty without such a metric.
+    #[must_use]
+    pub fn metric_values(&self) -> Vec<(f64, Option<f64>)> {
+        let mut all = Totals::default();
+        self.totals().iter().for_each(|site| all.add(site, 1.0));
+        let release = self.release(&all, 0).ok();
+        let value = |model| {
+            let ranked = Reader::of(release.as_ref()?)?;
+            Some((
+                ranked.score(model, None, 0.0).value()?.to_f64(),
+                ranked.binning_error(model, None).map(Micro::to_f64),
+            ))
+        };
+        (0..self.schema.params().models).filter_map(value).collect()
+    }
+
     /// The chance that a window is released, and the expected sums of windows that are; one of nothing where none is.
     fn sums(&self) -> (f64, Vec<Totals>) {
         let totals = self.totals();
@@ -149,7 +172,7 @@ impl Rehearsed {
         (released, sums)
     }
 
-    fn read(&self, sum: &Totals, noise_variance: u128) -> Result<Expected, ReleaseError> {
+    fn release(&self, sum: &Totals, noise_variance: u128) -> Result<Release, ReleaseError> {
         #[expect(
             clippy::cast_possible_truncation,
             reason = "float casts saturate, and reading checks the range"
@@ -159,7 +182,11 @@ impl Rehearsed {
             .iter()
             .map(|value| libm::round(*value) as i128)
             .collect();
-        let release = Release::with_noise(&self.schema, &vector, noise_variance)?;
+        Release::with_noise(&self.schema, &vector, noise_variance)
+    }
+
+    fn read(&self, sum: &Totals, noise_variance: u128) -> Result<Expected, ReleaseError> {
+        let release = self.release(sum, noise_variance)?;
         let models = 0..self.schema.params().models;
         let slices = 0..self.schema.params().slices;
         let shown = release.shows_any();
@@ -172,7 +199,11 @@ impl Rehearsed {
         };
         let compare = |pair: (u16, u16), spread: f64| {
             let found = compared.iter().find(|one| (one.first, one.second) == pair);
-            found.map(|found| Apart::of(&release, found, spread))
+            let apart = Apart::of(&release, found?, spread);
+            Some(match Reader::of(&release) {
+                Some(ranked) => apart.by_metric(ranked, pair, self.assumed.model_correlation),
+                None => apart,
+            })
         };
         let apart = pairs_of(self.schema.params().models).zip(&sum.spread);
         let apart: Vec<_> = apart
@@ -207,7 +238,7 @@ impl Rehearsed {
 
 /// The comparison of two models as the board has it.
 struct Apart {
-    /// First model less second.
+    /// How much better the first model is than the second.
     difference: f64,
     /// Half-width of the interval that must exclude zero.
     half: f64,
@@ -227,6 +258,24 @@ impl Apart {
             half: half(Some(comparison.interval)),
             deviations: upper_quantile(FAMILY_ERROR / (2.0 * pairs.max(1) as f64)),
             deviation: sqrt(spread + noise.iter().sum::<f64>()) / records,
+        }
+    }
+
+    /// The same comparison by a ranking metric, whose variances follow from the two models' intervals.
+    fn by_metric(self, ranked: Reader<'_>, (first, second): (u16, u16), correlation: f64) -> Self {
+        let [(one, own), (other, theirs)] = [first, second].map(|model| {
+            let (score, bias) = (
+                ranked.score(model, None, 1.0),
+                ranked.binning_error(model, None).map_or(0.0, Micro::to_f64),
+            );
+            let [full, noise] =
+                [score.full(), score.noise()].map(|interval| (half(interval) - bias).max(0.0));
+            (full, sqrt((full * full - noise * noise).max(0.0)))
+        });
+        Self {
+            difference: self.difference * ranked.metric().sign(),
+            deviation: sqrt(one * one + other * other - 2.0 * correlation * own * theirs),
+            ..self
         }
     }
 

@@ -1,5 +1,6 @@
 //! What a site's records add up to on average, and how much the difference of two models varies.
 
+use super::population::Population;
 use super::{Rehearsed, Site};
 use crate::schema::{CONFIDENCE_MAX, EntryKind, SQUARE_STEPS, pairs_of};
 
@@ -35,6 +36,7 @@ impl Rehearsed {
         let mut found: Vec<Totals> = Vec::with_capacity(self.sites.len());
         let weights = self.slice_weights();
         let mut before: Option<&Site> = None;
+        let mut population = Population::of(self);
         for site in &self.sites {
             let alike = before.filter(|other| {
                 Site {
@@ -46,7 +48,7 @@ impl Rehearsed {
                 (Some(_), Some(last)) => last.clone(),
                 _ => match &self.answers {
                     Some(answers) if !site.dishonest => answers.totals(self, site),
-                    _ => self.of_site(site, &weights),
+                    _ => self.of_site(site, &weights, population.as_mut()),
                 },
             };
             found.push(totals);
@@ -74,11 +76,14 @@ impl Rehearsed {
         (0..slices).map(weight).collect()
     }
 
-    fn of_site(&self, site: &Site, weights: &[f64]) -> Totals {
+    fn of_site(&self, site: &Site, weights: &[f64], population: Option<&mut Population<'_>>) -> Totals {
+        let ranked = population
+            .map(|population| population.mean(site))
+            .unwrap_or_default();
         let records = f64::from(self.counted(site));
         let rates = Rates::of(self, site);
-        let released = self.schema.entries().iter().map(|entry| {
-            let value = rates.mean(entry.kind, site);
+        let released = self.schema.entries().iter().enumerate().map(|(at, entry)| {
+            let value = rates.mean(entry.kind, site) + ranked.get(at).unwrap_or(&0.0);
             let centre = if entry.centred {
                 f64::from(entry.per_record_max)
             } else {
@@ -189,7 +194,7 @@ impl<'r> Rates<'r> {
                 let row = self.row(model.into());
                 f64::from(CONFIDENCE_MAX) * row.iter().sum::<f64>() / row.len().max(1) as f64
             }
-            EntryKind::Wins { .. } | EntryKind::Cell { .. } => 0.0,
+            EntryKind::Wins { .. } | EntryKind::Cell { .. } | EntryKind::Ranked { .. } => 0.0,
         }
     }
 }

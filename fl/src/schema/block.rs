@@ -34,6 +34,8 @@ const SQUARES_SHARE_PERCENT: u64 = 7;
 const DIFFERENCES_SHARE_PERCENT: u64 = 13;
 /// The same for all wins together.
 const WINS_SHARE_PERCENT: u64 = 25;
+/// The same for the sums of the ranking metric, which matter most.
+const RANKED_SHARE_PERCENT: u64 = 400;
 /// Weights are scaled up to a squared sensitivity of the counts near this, so that rounding
 /// weights to integers costs nothing; only where a task collects more than the plain statistics.
 const FINE_SENSITIVITY: u64 = 1 << 38;
@@ -74,11 +76,13 @@ pub enum ExtraTable {
     InputDrift,
     /// The fraction of a record's views for which the model timed out or failed, in steps.
     Failed,
+    /// Records without a usable label; one count for all models and slices.
+    Unlabelled,
 }
 
 impl ExtraTable {
     /// Every table, in the order of the vector.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::Confusion,
         Self::BinViews,
         Self::BinConfidence,
@@ -95,6 +99,7 @@ impl ExtraTable {
         Self::Drift,
         Self::InputDrift,
         Self::Failed,
+        Self::Unlabelled,
     ];
 
     /// The statistic it belongs to.
@@ -112,6 +117,7 @@ impl ExtraTable {
             Self::Drift => Statistic::Drift,
             Self::InputDrift => Statistic::InputDrift,
             Self::Failed => Statistic::Failures,
+            Self::Unlabelled => Statistic::Unlabelled,
         }
     }
 
@@ -127,12 +133,13 @@ impl ExtraTable {
                 | Self::Target
                 | Self::SquaredTarget
                 | Self::Failed
+                | Self::Unlabelled
         )
     }
 
     /// Whether all models share it.
     pub fn is_shared(self) -> bool {
-        matches!(self, Self::Target | Self::SquaredTarget)
+        matches!(self, Self::Target | Self::SquaredTarget | Self::Unlabelled)
     }
 
     /// Its share of the counts' squared sensitivity, in percent.
@@ -142,7 +149,7 @@ impl ExtraTable {
             Self::BinViews | Self::BinConfidence => 10,
             Self::BinCorrect => 20,
             Self::Brier | Self::LogLoss | Self::AbsoluteError | Self::Failed => 8,
-            Self::Error | Self::Target | Self::SquaredTarget => 5,
+            Self::Error | Self::Target | Self::SquaredTarget | Self::Unlabelled => 5,
             Self::SquaredError => 10,
             Self::Histogram | Self::GroupConfusion => 40,
             Self::Drift | Self::InputDrift => 15,
@@ -166,7 +173,7 @@ impl ExtraTable {
 
     /// Whether it is kept apart by slice.
     pub(super) fn by_slice(self, params: &SchemaParams) -> bool {
-        params.statistics.extra.by_slice && self != Self::GroupConfusion
+        params.statistics.extra.by_slice && !matches!(self, Self::GroupConfusion | Self::Unlabelled)
     }
 
     /// What one view adds at most to one cell, in the table's own units.
@@ -225,6 +232,8 @@ pub enum Family {
     Wins,
     /// A table of a statistic beyond scores.
     ExtraTable(ExtraTable),
+    /// The sums of the ranking metric, by model and slice.
+    Ranked,
 }
 
 impl Family {
@@ -413,8 +422,25 @@ fn shapes(params: &SchemaParams) -> Vec<Shape> {
         .into_iter()
         .filter(|table| extra.collected.has(table.statistic()));
     shapes.extend(collected.map(|table| table.block(params, weights.counts)));
+    shapes.extend(ranked(params, weights.counts));
     shapes.retain(|shape| shape.copies > 0);
     shapes
+}
+
+/// The block of the ranking metric. Each of its copies consists of one or more tables.
+fn ranked(params: &SchemaParams, counts: u64) -> Option<Shape> {
+    let layout = params.statistics.extra.ranked?.layout()?;
+    let copies = usize::from(params.models) * usize::from(params.slices);
+    let touched = copies * layout.tables();
+    Some(Shape {
+        family: Family::Ranked,
+        copies,
+        touched,
+        cells: layout.cells(),
+        per_record_max: layout.steps(),
+        weight: share(counts, RANKED_SHARE_PERCENT, touched, layout.steps()),
+        centred: false,
+    })
 }
 
 /// The weight with which `copies` tables of this bound take `percent` of the counts' squared

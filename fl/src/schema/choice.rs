@@ -44,6 +44,9 @@ impl FromIterator<Statistic> for Collected {
 pub struct Extra {
     /// How a view is scored.
     pub score: ScoreKind,
+    /// The metric that ranks, if that is not the mean score.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranked: Option<crate::registry::Ranked>,
     /// Whether records may lack views in some slices: then each slice has a count of its own.
     pub missing_views: bool,
     /// Whether statistics beyond scores are kept apart by slice.
@@ -63,6 +66,7 @@ impl Extra {
     /// Nothing beyond right answers.
     pub const PLAIN: Self = Self {
         score: ScoreKind::Correct,
+        ranked: None,
         missing_views: false,
         by_slice: false,
         collected: Collected(0),

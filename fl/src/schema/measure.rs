@@ -15,6 +15,7 @@ mod summary;
 mod tables;
 
 use summary::Summary;
+pub(crate) use tables::{bin_of, steps_of};
 
 /// A measured vector within its bounds: `0 ≤ v ≤ per_record_max · n` and `n ≤ cap`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,6 +185,10 @@ impl Schema {
                 self.add_table(table, block, details, values);
                 continue;
             }
+            if let (Family::Ranked, Some(details)) = (block.family, &outcome.details) {
+                self.add_ranked(details, values);
+                continue;
+            }
             let entries = self.entries().iter().skip(block.start);
             for (value, entry) in values.iter_mut().zip(entries) {
                 *value += summary.contribution(outcome, entry.kind);
@@ -195,7 +200,10 @@ impl Schema {
     /// Whether the vector is made of details rather than of plain tables.
     fn needs_details(&self) -> bool {
         let extra = &self.params().statistics.extra;
-        extra.missing_views || extra.score != ScoreKind::Correct || !extra.collected.is_empty()
+        extra.missing_views
+            || extra.score != ScoreKind::Correct
+            || !extra.collected.is_empty()
+            || extra.ranked.is_some()
     }
 
     fn check_plain(&self, record: usize, outcome: &RecordOutcome) -> Result<(), MeasureError> {

@@ -6,6 +6,7 @@
 
 use super::block::LOG_LOSS_MAX;
 use super::choice::ScoreKind;
+use crate::registry::Observation;
 use libm::{exp, fabs, log};
 
 /// So many classes need no memory of their own.
@@ -61,6 +62,8 @@ pub struct Details {
     pub views: Vec<Vec<Option<ViewOutcome>>>,
     /// A preference between two models.
     pub preferred: Option<Preferred>,
+    /// Whether its label is missing or outside the data contract.
+    pub is_unlabelled: bool,
 }
 
 /// What one model made of one view. Numbers are finite.
@@ -91,6 +94,8 @@ pub struct ViewOutcome {
     pub outlying: Option<u16>,
     /// Whether the model timed out or failed.
     pub failed: bool,
+    /// What the ranking metric reads, if the task has one.
+    pub observation: Observation,
 }
 
 impl ViewOutcome {
@@ -217,6 +222,15 @@ pub(crate) fn place_in(value: f64, (low, high): (f64, f64)) -> Option<f64> {
 }
 
 impl Details {
+    /// A record without a usable label. It has no views, so the task must allow missing ones.
+    pub fn unlabelled(models: usize, slices: usize) -> Self {
+        Self {
+            views: vec![vec![None; slices]; models],
+            is_unlabelled: true,
+            ..Self::default()
+        }
+    }
+
     /// The view of a model on a slice.
     pub(super) fn view(&self, model: usize, slice: usize) -> Option<&ViewOutcome> {
         self.views.get(model)?.get(slice)?.as_ref()

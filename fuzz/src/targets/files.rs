@@ -185,6 +185,19 @@ pub(super) fn csv(bytes: &[u8]) {
     dataset("data.csv", bytes);
 }
 
+pub(super) fn json_table(bytes: &[u8]) {
+    dataset("data.json", bytes);
+}
+
+pub(super) fn json_tables() -> Vec<Vec<u8>> {
+    let first = r#"{"id": 1, "a": 0.5, "zip": "01067", "tags": [true], "label": "x"}"#;
+    let second = r#"{"id": "b", "a": -2, "zip": "7", "label": null}"#;
+    vec![
+        format!("{first}\n{second}\n").into(),
+        format!("[{first}, {second}]").into(),
+    ]
+}
+
 pub(super) fn csvs() -> Vec<Vec<u8>> {
     vec![
         b"record_id,slice,label,a,b\nr2,clean,1,0.5,1\nr1,blur,0,3,4\nr2,blur,1,5,6\nr1,clean,0,7,8\n"

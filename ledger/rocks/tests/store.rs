@@ -332,6 +332,7 @@ fn version_1() -> Vec<Record> {
         described: false,
         trained: None,
         measured_from: 0,
+        decision: Default::default(),
         origin: None,
         restriction: None,
         languages: Vec::new(),

@@ -13,12 +13,14 @@ mod disclosures;
 mod fixed;
 mod headline;
 mod provenance;
+mod ranking;
 mod trend;
 mod verification;
 
 pub use disclosures::{AuthorEntries, Disclosures, OtherChallenge, Party, Role, Witness, WorseResult};
 pub use fixed::Fixed;
 pub use provenance::{CellOf, EntryOf, GroupOf, Noise, Provenance};
+pub use ranking::{RankingMetric, SliceCurves};
 pub use trend::{Change, ContributorChange, Direction, ModelTrend, Point, Trend, TrendWindow};
 pub use verification::Verification;
 
@@ -76,6 +78,9 @@ pub struct Board {
     pub name: String,
     /// Human-readable description of the scenario.
     pub scenario: String,
+    /// The data contract, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contract: Option<Box<crate::contract::DataContract>>,
     /// ID of the Task record that defines the measurement.
     pub task: RecordId,
     /// Phase of the batch: `open`, `released`, `aborted`, …
@@ -111,8 +116,15 @@ pub struct Board {
     pub slices: Vec<String>,
     /// The baseline slice, which represents laboratory conditions; empty if there is none.
     pub clean_slice: String,
-    /// Scoring metric: `accuracy`, `brier-score`, `closeness`, `win-rate`, `preference`, `supplied`, or the scorer of `prompt`.
+    /// Scoring metric: `accuracy`, `brier-score`, `closeness`, `win-rate`, `preference`, `supplied`, the scorer of `prompt`, or
+    /// the name of a ranking metric.
     pub metric: String,
+    /// The ranking metric, if it is not a mean score or has a threshold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranking: Option<RankingMetric>,
+    /// The noisy fraction of records in the most frequent class, if the sums show that the classes are imbalanced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub majority_share: Option<Fixed>,
     /// The signed `task.toml` with which language models were prompted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
@@ -131,11 +143,11 @@ pub struct Board {
     /// The challenge of the previous window.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous: Option<RecordId>,
-    /// Largest change in a field score that one contributor could have caused, as a fraction.
+    /// Largest change in a field score that one contributor could have caused, as a fraction. Absent with a ranking metric.
     pub influence: Option<Fixed>,
     /// Expected confidence interval half-widths for a field score and a slice, computed from the task alone.
     pub expected: Expectation,
-    /// One row per model, in descending order of field score.
+    /// One row per model, best field score first.
     pub models: Vec<ModelRow>,
     /// Caveats that apply to every leaderboard.
     pub caveats: Vec<String>,
@@ -181,7 +193,7 @@ pub struct Estimate {
     pub hi: Fixed,
 }
 
-/// A score in [0, 1] with its 95% confidence interval. Values are absent if the score cannot be estimated.
+/// A score with its 95% confidence interval. Values are absent if the score cannot be estimated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Cell {
     /// Point estimate of the score.
@@ -197,7 +209,7 @@ pub struct Cell {
     /// Whether the interval is conservative (wider than 95% coverage requires), because a worst case replaces an unmeasured
     /// quantity or the margin for noise in the estimates is large.
     pub conservative: bool,
-    /// Whether the interval is clipped at 0 or 1, so that its coverage may exceed 95%.
+    /// Whether the interval is clipped to the metric's range, so that its coverage may exceed 95%.
     pub bound: bool,
     /// Why the score is hidden, if it is: there are too few records.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -223,7 +235,7 @@ pub struct ModelRow {
     pub field: Cell,
     /// Score by slice.
     pub slices: BTreeMap<String, Cell>,
-    /// Name of the slice with the lowest score.
+    /// Name of the slice with the worst score.
     pub worst_slice: Option<String>,
     /// Worst-slice score. Unlike the interval of that slice's own cell, its confidence interval accounts for taking the minimum
     /// over all slices.
@@ -236,6 +248,9 @@ pub struct ModelRow {
     pub calibration_gap: Option<Estimate>,
     /// Additional metrics, including fairness gaps and drift.
     pub metrics: Vec<MetricCell>,
+    /// ROC, precision-recall and calibration curves, if the task has histograms of scores.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub curves: Vec<SliceCurves>,
     /// Leave-one-group-out results, if the task has replicate groups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_groups: Option<WithoutGroups>,
@@ -385,6 +400,15 @@ pub struct MetricCell {
     pub slice: Option<String>,
     /// Class that the metric applies to; absent for all classes combined.
     pub class: Option<String>,
+    /// Whether that is the positive class.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub positive: bool,
+    /// Whether it is the unweighted mean of a per-class metric.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub macro_average: bool,
+    /// How far the exact value can be from this binned one. Both intervals include it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binning_error: Option<Fixed>,
     /// Point estimate.
     pub value: Option<Fixed>,
     /// Lower bound, covering sampling error and noise.
@@ -402,13 +426,23 @@ pub struct MetricCell {
 }
 
 impl MetricCell {
-    /// Whether it is of all slices and classes together. Drift of inputs counts for the clean slice instead, because inputs
-    /// under worse conditions are meant to differ.
+    /// Its display name, with its class or the kind of average.
+    #[must_use]
+    pub fn title(&self) -> String {
+        match &self.class {
+            Some(class) => format!("{} of '{class}'", self.label),
+            None if self.macro_average => format!("{} (macro average)", self.label),
+            None => self.label.clone(),
+        }
+    }
+
+    /// Whether it is of all slices together, and of all classes or the positive one. Drift of inputs counts for the clean slice
+    /// instead, because inputs under worse conditions are meant to differ.
     #[must_use]
     pub fn is_overall(&self, clean_slice: &str) -> bool {
         let slice = self.slice.as_deref();
         let is_undisturbed = self.metric.starts_with("input-") && slice == Some(clean_slice);
-        self.class.is_none() && (slice.is_none() || is_undisturbed)
+        (self.class.is_none() || self.positive) && (slice.is_none() || is_undisturbed)
     }
 
     /// Whether it means anything on this leaderboard. The slices of a feedback window are not corruptions of one another.

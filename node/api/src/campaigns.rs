@@ -71,6 +71,9 @@ pub struct CampaignSummary {
     pub name: String,
     /// Human-readable description of the campaign's purpose.
     pub about: String,
+    /// The data contract, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contract: Option<Box<crate::contract::DataContract>>,
     /// Identity of the author.
     pub author: PublicKey,
     /// Published name of that identity.
@@ -136,6 +139,9 @@ pub struct CampaignSummary {
     /// Maximum effect of one company's report on a round's mean gradient, in multiples of the clipping norm. If the rounds
     /// have different bounds, this is the largest.
     pub influence: f64,
+    /// The comparison's metric, if it is not a mean score or has a threshold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranking: Option<crate::boards::RankingMetric>,
     /// Whether the campaign trains a head on frozen features, instead of parameters inside the model.
     #[serde(default)]
     pub head: bool,

@@ -147,12 +147,18 @@ pub struct ChallengeDetail {
     /// What is measured, such as `accuracy`, `f1` or `supplied`.
     #[serde(default)]
     pub metric: String,
+    /// The ranking metric, if it is not a mean score or has a threshold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranking: Option<crate::boards::RankingMetric>,
     /// The signed `task.toml` for language models, if the challenge has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub prompt: Option<String>,
     /// How to score a record, if contributors supply the scores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scoring: Option<String>,
+    /// The data contract, if there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contract: Option<Box<crate::contract::DataContract>>,
     /// The payload of the Task record, in hex.
     #[serde(default)]
     pub task_payload: String,
@@ -368,6 +374,9 @@ pub struct NextWindow {
     /// Window length in seconds. Default: same as the previous window.
     #[serde(default)]
     pub window_seconds: Option<u64>,
+    /// Absolute path of public rows on whose scores the bin edges are placed. Default: edges from earlier windows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_rows: Option<String>,
 }
 
 /// A newly registered window of a challenge.

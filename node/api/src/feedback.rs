@@ -256,6 +256,9 @@ pub struct Forecast {
     /// Half-width of the 95% confidence interval of a slice's score at an accuracy of 0.8. Absent if the leaderboard would show
     /// "too few records".
     pub half_width: Option<f64>,
+    /// With a ranking metric, what is assumed of the models. Scores and half-widths are then in the unit of that metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assumptions: Option<String>,
     /// The fewest labelled requests, in all reports of a window together, with which every slice shows a score.
     pub records_needed: u64,
     /// ε that the whole series costs a request. It is charged once, because a request enters only one window.

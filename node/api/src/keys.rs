@@ -103,6 +103,14 @@ impl<T: Section> Value for Vec<T> {
     const KIND: Kind = Kind::Sections(T::KEYS);
 }
 
+/// The key of a field, which may be a raw identifier such as `r#type`.
+pub(crate) const fn key_name(field: &'static str) -> &'static str {
+    match field.as_bytes() {
+        [b'r', b'#', ..] => field.split_at(2).1,
+        _ => field,
+    }
+}
+
 /// Declares a section whose keys are the struct's fields, with their documentation and serde defaults. Each required key has an
 /// example after its type.
 macro_rules! section {
@@ -121,7 +129,7 @@ macro_rules! section {
 
         impl $crate::keys::Section for $name {
             const KEYS: &'static [$crate::keys::Key] = &[$($crate::keys::Key {
-                name: stringify!($key),
+                name: $crate::keys::key_name(stringify!($key)),
                 kind: <$type as $crate::keys::Value>::KIND,
                 example: [$(Some($example),)? None][0],
             },)*];

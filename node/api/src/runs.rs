@@ -68,6 +68,13 @@ pub struct Evaluate {
     /// Options for reading that file, as when registering a dataset.
     #[serde(default)]
     pub reading: Map<String, Value>,
+    /// The metric, such as `auroc`. Default: accuracy, or R² for regression.
+    pub metric: Option<String>,
+    /// The positive class.
+    pub positive: Option<String>,
+    /// The probability from which the positive class is predicted.
+    #[schema(value_type = Option<f64>)]
+    pub threshold: Option<fieldmark_protocol::release::Threshold>,
     /// Caller-chosen name under which progress is reported.
     pub name: Option<String>,
 }

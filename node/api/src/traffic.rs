@@ -1,6 +1,9 @@
 //! The local report on production traffic. It is exact, and never leaves the machine.
 
+use std::collections::BTreeMap;
+
 use fieldmark_protocol::RecordId;
+use fieldmark_results::{Curves, MetricSummary, MetricValue};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -12,6 +15,15 @@ use crate::feedback::{CalibrationDrift, Served};
 pub struct AskTraffic {
     /// Only this model, as `name` or `name@version`. Default: all models.
     pub model: Option<String>,
+    /// The metric, such as `auroc`. It is also computed by period and slice.
+    pub metric: Option<String>,
+    /// The positive class.
+    pub positive: Option<String>,
+    /// The probability from which the positive class is predicted.
+    #[param(value_type = Option<f64>)]
+    pub threshold: Option<fieldmark_protocol::release::Threshold>,
+    /// Whether to include curves.
+    pub curves: Option<bool>,
 }
 
 /// Quality, coverage and drift of the served models.
@@ -36,6 +48,15 @@ pub struct ModelTraffic {
     /// All its requests.
     #[serde(flatten)]
     pub overall: TrafficScores,
+    /// The metrics of a classifier with labelled requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scoring: Option<MetricSummary>,
+    /// Curves for the positive class, if they were requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub curves: Option<Curves>,
+    /// What the metrics leave out.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
     /// Whether the model responds with free text instead of classes.
     #[serde(default)]
     pub is_free_text: bool,
@@ -77,6 +98,9 @@ pub struct TrafficScores {
     pub coverage: f64,
     /// Accuracy on the labelled requests.
     pub accuracy: Option<TrafficEstimate>,
+    /// Metrics by name: all for a model, the requested one for a period or slice.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<String, MetricValue>,
     /// Mean rating, from 0 (worst) to 1 (best).
     pub satisfaction: Option<TrafficEstimate>,
 }

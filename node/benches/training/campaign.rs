@@ -50,6 +50,7 @@ pub(crate) fn simulate(corpus: &Corpus, public: Public, records: u32, seed: u64)
         objective: Objective::Classes,
         outputs: corpus.names.len(),
         dimension: None,
+        scoring: None,
         seed,
     };
     let mut rows = shuffled(corpus.train.clone(), seed);

@@ -13,6 +13,7 @@ use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
+use crate::challenges::ranking;
 use crate::io::phase_name;
 use crate::params::{noises, schema_params};
 use crate::reveal;
@@ -24,12 +25,14 @@ mod in_use;
 mod metrics;
 mod origin;
 mod provenance;
+mod ranked;
 mod seats;
 mod strengths;
 mod trend;
 mod verify;
 mod weights;
 
+pub(crate) use calibration::provides;
 pub use disclosures::{disclosures, latest};
 pub use fieldmark_api::boards::{
     AgainstParent, Board, Cell, CellOf, Change, ContributorChange, Direction, Disclosures, EntryOf, Estimate,
@@ -179,19 +182,19 @@ pub fn weighted(
     let sum = added.as_deref().filter(|_| released);
     let seats = seats::seats(store, &inputs, sums.as_deref(), policy)?;
     let strengths = sum.and_then(|sum| strengths::of_models(task, &schema, sum));
-    let in_use = in_use::of_task(task, &schema, sum);
+
     let metrics = sum.map(|sum| metrics::of_models(&inputs, &schema, sum));
     let scored = sums
         .filter(|_| released)
         .map(|sums| scored(&inputs, &schema, sums, &weights))
         .transpose()?;
     let (table, without) = scored.unzip();
-    let contributors = inputs.batch.transcript().map_or(0, |t| t.count);
     let challenge = &inputs.challenge.challenge;
-    Ok(Board {
+    let mut board = Board {
         challenge: inputs.challenge.id,
         name: challenge.name.clone(),
         scenario: challenge.scenario.clone(),
+        contract: fieldmark_api::contract::DataContract::of(task),
         task: inputs.task.id,
         phase: phase_name(&inputs.batch.phase).to_owned(),
         abort: abort_reason(&inputs.batch),
@@ -200,7 +203,7 @@ pub fn weighted(
         delta: task.privacy.delta(),
         unit: "source record (add or remove one, with all its views and models)".to_owned(),
         eligibility: task.eligibility.name().to_owned(),
-        contributors,
+        contributors: inputs.batch.transcript().map_or(0, |t| t.count),
         min_batch: task.min_batch,
         replicate_groups: groups::of_batch(&inputs),
         records: table
@@ -213,11 +216,13 @@ pub fn weighted(
         slices: task.statistics.slices.clone(),
         clean_slice: challenge.clean_slice.clone(),
         metric: task.statistics.extra.metric().to_owned(),
+        ranking: ranking::describe(&task.statistics.extra),
+        majority_share: None,
         prompt: task.statistics.extra.prompt.clone().map(|prompt| prompt.toml),
         weights: shares(&weights, &task.statistics.slices),
         separable: table.as_ref().is_some_and(|t| t.separable),
         strengths: strengths.as_ref().map(|(all, _)| all.clone()),
-        in_use,
+        in_use: in_use::of_task(task, &schema, sum),
         previous: challenge.previous,
         influence: table.as_ref().and_then(|t| t.influence).map(fixed),
         expected: expectation(task, &schema),
@@ -230,7 +235,12 @@ pub fn weighted(
         caveats: CAVEATS.map(str::to_owned).into(),
         inputs: inputs.ids(),
         publication: publication(store, &inputs, policy)?,
-    })
+    };
+    let read = |sum| interval::Release::new(&schema, sum, task.privacy.sigma_squared, noises(task)).ok();
+    if let Some(release) = sum.and_then(read) {
+        ranked::complete(&mut board, &inputs, &release.weighted(&weights));
+    }
+    Ok(board)
 }
 
 /// The table of the sum of all groups, and what every model would be without one of them.
@@ -350,12 +360,14 @@ fn rows(
                 .filter(|_| calibration::applies(inputs, id))
                 .map(|c| estimate(c.value, c.noise)),
             metrics: metrics.get_mut(at).map(std::mem::take).unwrap_or_default(),
+            curves: Vec::new(),
             without_groups: without.get(at).cloned(),
             against_parent: table.and_then(|table| against_parent(inputs, table, at, view?.release.parent?)),
             withdrawn: view.is_some_and(|v| v.withdrawn.is_some()),
         });
     }
-    rows.sort_by_key(|row| std::cmp::Reverse(row.field.score));
+    let metric = ranking::describe(&task.statistics.extra);
+    rows.sort_by_key(|row| std::cmp::Reverse(row.field.score.map(|score| score.merit(metric.as_ref()))));
     rows
 }
 
@@ -409,10 +421,14 @@ fn expectation(task: &Task, schema: &Schema) -> Expectation {
         records,
         &typical,
     );
+    let ranked = ranking::expected(task, records as f64).map(|expected| [expected.field, expected.slice]);
+    let [field, slice] = ranked
+        .unwrap_or([width.field.total, width.slice.total])
+        .map(Fixed::from_f64);
     Expectation {
         records,
-        field: Fixed::from_f64(width.field.total),
-        slice: Fixed::from_f64(width.slice.total),
+        field,
+        slice,
     }
 }
 

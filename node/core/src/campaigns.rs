@@ -44,7 +44,7 @@ pub use course::{
     Course, Finished, Lesson, Released, Stage, course, finished, is_step, lesson, outcome, progress,
     under_way,
 };
-pub use draft::{Trained, draft, preview};
+pub use draft::{Trained, comparison_metric, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
 pub(crate) use enrolment::{epsilon_max, pays, refusal, unable};
 pub use summary::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant, origin, summary};

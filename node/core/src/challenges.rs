@@ -29,12 +29,14 @@ use fieldmark_protocol::{PublicKey, RecordId};
 use crate::params;
 
 mod check;
+pub mod edges;
 mod feedback;
 #[cfg(test)]
 pub(crate) mod golden;
 mod measures;
 mod next;
 mod plan;
+pub mod ranking;
 mod scoring;
 pub mod submissions;
 mod window;
@@ -144,6 +146,12 @@ impl SpecError {
         match self {
             Self::Resolve(_) => "models",
             Self::NoNode { .. } | Self::Several { .. } | Self::NoAggregator { .. } => "committee",
+            Self::Measures(TaskError::Contract(_)) => "class",
+            Self::Measures(TaskError::Range { what, .. } | TaskError::Order { what })
+                if what.contains("contract") || what.ends_with("columns") =>
+            {
+                "column"
+            }
             Self::Measures(TaskError::Range { what, .. } | TaskError::Order { what }) => {
                 let keys = ["classes", "groups", "bins"];
                 keys.into_iter()
@@ -216,13 +224,18 @@ impl Draft<'_> {
         let committee = self.committee.iter().map(|text| aggregator(store, text));
         let committee = committee.collect::<Result<_, _>>()?;
         let who = (self.eligible.as_deref(), self.endorsed_by.as_deref());
-        let (mut task, mut challenge) = Draft(&self.completed(store)?).task_and_challenge(
-            releases,
-            committee,
-            eligibility(store, who)?,
-            now_ms,
-        )?;
-        task.version = task.version.max(version(store, &task.statistics)?);
+        let completed = self.completed(store)?;
+        if Draft(&completed).lacks_classes() {
+            return scoring::invalid(
+                "classes",
+                "the metric needs the classes, and the models declare none; list them with `classes`",
+            );
+        }
+        let (mut task, mut challenge) =
+            Draft(&completed).task_and_challenge(releases, committee, eligibility(store, who)?, now_ms)?;
+        task.version = task
+            .version
+            .max(version(store, &task.statistics, task.recurrence.is_none())?);
         let witnesses = self.witnesses.iter().map(|text| identity_of(store, text));
         challenge.witnesses = witnesses.collect::<Result<_, _>>()?;
         Ok((task, challenge))
@@ -252,6 +265,7 @@ impl Draft<'_> {
                 .map_or(1, |series| {
                     series.least_version(&statistics).max(EXCHANGE_VERSION)
                 })
+                .max(self.prompt_version())
                 .max(statistics.extra.least_version()),
             name: self.name.clone(),
             committee,
@@ -289,23 +303,51 @@ impl Draft<'_> {
 }
 
 /// The least protocol version of programs that measure these releases as they are meant.
-fn version(store: &dyn Read, statistics: &Statistics) -> Result<u32, StoreError> {
+fn version(store: &dyn Read, statistics: &Statistics, reads_files: bool) -> Result<u32, StoreError> {
     let mut version = 1;
     for id in &statistics.releases {
         version = version.max(match catalogue::release(store, id)? {
-            Some(view) if view.release.restriction.is_some() => RESTRICTED_VERSION,
-            Some(view) if statistics.extra.score != ScoreKind::Preference => {
-                release_version(&view.release, &statistics.extra.classes)
+            Some(view)
+                if reads_files
+                    && statistics.extra.score != ScoreKind::Preference
+                    && reads_string_columns(&view.release) =>
+            {
+                fieldmark_protocol::task::METRIC_VERSION
             }
-            _ => 1,
+            Some(view) => {
+                let is_run = statistics.extra.score != ScoreKind::Preference;
+                let own = is_run.then(|| release_version(&view.release, &statistics.extra.classes));
+                own.max(view.release.restriction.map(|_| RESTRICTED_VERSION))
+                    .unwrap_or(1)
+            }
+            None => 1,
         });
     }
     Ok(version)
 }
 
+/// Whether a release may read strings from a table, which earlier task versions normalise (`01067` becomes `1067`). A single text or
+/// a pair of texts is passed unchanged in every version.
+fn reads_string_columns(release: &Release) -> bool {
+    let is_table = match release.inputs.as_slice() {
+        [only] => only.shape.iter().skip(1).any(|size| *size > 1),
+        inputs => inputs
+            .iter()
+            .all(|input| input.name != fieldmark_protocol::manifest::TEXT_PAIR),
+    };
+    is_table && release.inputs.iter().any(|input| input.datatype == "BYTES")
+        || release.measured_from >= fieldmark_protocol::task::METRIC_VERSION
+}
+
 /// Versions before [`SCORER_VERSION`] compare free text exactly, take open classes from the data, and break ties in the order of the
 /// task's `classes`.
 fn release_version(release: &Release, classes: &[String]) -> u32 {
+    // Only then can a model's classes 0 and 1 stand for the task's.
+    if [release.labels.len(), classes.len()] == [2, 2]
+        && !classes.iter().any(|class| release.labels.contains(class))
+    {
+        return fieldmark_protocol::task::METRIC_VERSION;
+    }
     let is_in_order = match release.labels.as_slice() {
         [] => classes
             .iter()
@@ -318,7 +360,7 @@ fn release_version(release: &Release, classes: &[String]) -> u32 {
         .iter()
         .any(|output| output.datatype.contains("FP") || output.datatype == "BF16");
     if scoring::has_open_classes(release) || has_scores && !is_in_order {
-        return SCORER_VERSION;
+        return SCORER_VERSION.max(release.task_version());
     }
     release.task_version()
 }

@@ -204,7 +204,7 @@ fn plus(one: Rho, other: Rho) -> Rho {
     Rho::from_units(one.units().saturating_add(other.units()))
 }
 
-/// What differs between two tasks, apart from their names, times and models, and the noise and version that follow from the models.
+/// What differs between two tasks, apart from their names, times and models, and the noise, version and bin edges of those.
 fn difference(agreed: &Task, now: &Task) -> Option<String> {
     let mut now = Task {
         version: agreed.version,
@@ -219,6 +219,7 @@ fn difference(agreed: &Task, now: &Task) -> Option<String> {
         .extra
         .external
         .clone_from(&agreed.statistics.extra.external);
+    crate::challenges::edges::disregard(&mut now.statistics.extra, &agreed.statistics.extra);
     now.privacy.sigma_squared = agreed.privacy.sigma_squared;
     now.privacy.l2_squared = agreed.privacy.l2_squared;
     let named = [

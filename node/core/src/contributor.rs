@@ -41,7 +41,7 @@ use crate::io::{CommandError, Event, Reply};
 use crate::{campaigns, own_log, params};
 
 pub(crate) use admission::{affordable, reportable, suited, unchanged};
-pub use admission::{counts, describes, measurable, supports, target};
+pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use inclusion::{report_id, report_proof, verified as verified_inclusion};
 pub(crate) use preview::preview;

@@ -24,7 +24,7 @@ use crate::io::{CommandError, Dataset, DatasetSketch, Reply, SourceBudget};
 
 mod copies;
 
-pub use copies::{SHARED_MIN, overlapping_source};
+pub use copies::{SHARED_MIN, overlapping_source, source_with_any_row};
 pub(crate) use copies::{is_sketch, unreadable};
 
 /// A dataset as it was when this node joined a task with it. What its source is charged for is read from this version of it

@@ -25,6 +25,7 @@ use fieldmark_protocol::{Kind, PublicKey, RecordId, ServedId};
 
 use crate::audit::{self, Action, Entry};
 use crate::blobs::Blobs;
+use crate::challenges::edges;
 use crate::context::{CommandResult, Context, refuse};
 use crate::contributor::{self, Contributor};
 use crate::io::{CommandError, Dataset, DatasetSketch, Event, Reply, SourceBudget};
@@ -223,6 +224,10 @@ impl Feedback {
             self.opened.remove(&last.task.name);
             return Ok(());
         };
+        if edges::bins(&next.statistics.extra).is_some() {
+            let windows = fieldmark_ledger::series::windows(&ctx.view, &challenge.id)?;
+            edges::refine(&ctx.view, &windows, &mut next.statistics)?;
+        }
         let previous = Some(challenge.id);
         let mut challenge = Challenge {
             previous,

@@ -356,7 +356,7 @@ pub enum Command {
     /// shares could not be fetched.
     FetchShares { campaign: RecordId },
     /// Store the label that a person gives for a prediction, and whether it was given in least-confident-first order.
-    Label(ServedId, String, bool),
+    Label(ServedId, crate::served::labels::Matched, bool),
     /// Forget what was served before this time.
     Forget {
         /// Milliseconds since 1970.

@@ -2,6 +2,7 @@
 
 use fieldmark_fl::gradient;
 use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Relation, Rho};
+use fieldmark_fl::registry::Ranked;
 use fieldmark_fl::schema::{self, Schema, SchemaError, SchemaParams, Statistics};
 use fieldmark_protocol::task::{self, Privacy, Task};
 
@@ -90,6 +91,7 @@ pub fn statistics_params(statistics: &task::Statistics) -> SchemaParams {
 pub fn extra_params(extra: &task::Extra) -> schema::Extra {
     schema::Extra {
         score: extra.score,
+        ranked: Ranked::of(extra),
         missing_views: extra.missing_views,
         by_slice: extra.by_slice,
         collected: extra.collected.iter().copied().collect(),

@@ -13,11 +13,13 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer, Error};
 
 mod checks;
+mod contract;
 mod syntax;
 mod value;
 
 pub use checks::Refused;
 pub(crate) use checks::{Checks, told};
+pub(crate) use contract::ContractSections;
 
 /// What a file says.
 pub trait Spec: Section + DeserializeOwned {
@@ -32,10 +34,18 @@ pub trait Spec: Section + DeserializeOwned {
         self.alone()
     }
 
+    /// Fills in the defaults that depend on other keys of a file.
+    #[must_use]
+    fn with_defaults(self) -> Self {
+        self
+    }
+
     /// The smallest file, which has the examples of its keys.
     #[must_use]
     fn example() -> Self {
-        toml::from_str(&examples(Self::KEYS.iter())).expect("examples are what their keys take")
+        Self::with_defaults(
+            toml::from_str(&examples(Self::KEYS.iter())).expect("examples are what their keys take"),
+        )
     }
 }
 
@@ -80,7 +90,10 @@ impl<S: Spec> SpecFile<S> {
         if found.mistakes.is_empty() {
             let lines = found.lines;
             return match toml::from_str(&text) {
-                Ok(spec) => Ok(Self { spec, lines }),
+                Ok(spec) => Ok(Self {
+                    spec: S::with_defaults(spec),
+                    lines,
+                }),
                 Err(error) => Err(syntax::mistakes::<S>(&text, &[error])),
             };
         }
@@ -264,22 +277,9 @@ impl<'t> Found<'t> {
 
     fn missing(&mut self, key: &Key, example: &str, table: &DeTable<'_>, section: &str) {
         let name = key.name;
-        if let Kind::Sections(keys) = key.kind {
-            let below = keys.iter().find_map(Key::lines).unwrap_or_default();
-            let words = format!(
-                "[[{name}]] is missing; add one section per {name} at the end of the file, each with a line such as `{below}`"
-            );
-            return self.mistakes.push((None, words));
-        }
         let words = format!("`{name}` is missing");
         if section.is_empty() {
-            let has_sections = self.keys.iter().any(Key::is_section);
-            let place = if has_sections {
-                " above the first section"
-            } else {
-                ""
-            };
-            let words = format!("{words}; add a line such as `{name} = {example}`{place}");
+            let words = format!("{words}; add a line such as `{name} = {example}` above the first section");
             return self.mistakes.push((None, words));
         }
         let first = table.iter().map(|(key, _)| key.span().start).min();

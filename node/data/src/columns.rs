@@ -42,6 +42,10 @@ pub(crate) struct Columns {
     /// The classes whose numbers the labels are.
     classes: Vec<String>,
     released: bool,
+    /// The feature columns that no model reads as numbers. An invalid value there is NaN.
+    unchecked: BTreeSet<usize>,
+    /// The feature and attribute columns whose spellings are kept.
+    spelled: BTreeSet<usize>,
 }
 
 /// The columns without a part of their own.
@@ -111,6 +115,24 @@ impl Divided {
             }
         }
         Ok(divided)
+    }
+
+    /// [`Columns::unchecked`] and [`Columns::spelled`].
+    fn by_use(&self, options: &ReadOptions) -> (BTreeSet<usize>, BTreeSet<usize>) {
+        let (is_number, is_string) = (options.used.number_filter(), options.used.string_filter());
+        let features = || self.features.iter().map(|(at, name)| (*at, name));
+        let parsed = self.attributes.iter().filter(|(.., kind)| *kind != Kind::Words);
+        let parsed = features().chain(parsed.map(|(at, name, _)| (*at, name)));
+        (
+            features()
+                .filter(|(_, name)| !is_number(name))
+                .map(|(at, _)| at)
+                .collect(),
+            parsed
+                .filter(|(_, name)| is_string(name))
+                .map(|(at, _)| at)
+                .collect(),
+        )
     }
 
     fn check(&self, path: &Path, target: TargetKind) -> Result<(), DataError> {
@@ -232,7 +254,11 @@ impl Columns {
         }
         divided.check(path, options.target)?;
         let (mut notes, warnings) = divided.describe();
-        notes.extend(told_classes(&layout.classes));
+        notes.extend(
+            told_classes(&layout.classes)
+                .into_iter()
+                .chain(options.mapping.describe()),
+        );
         notes.extend(roles.told.iter().cloned());
         if let Some(text) = roles
             .text
@@ -241,7 +267,10 @@ impl Columns {
         {
             notes.push(format!("using '{}' as the text input", shortened(text)));
         }
+        let (unchecked, spelled) = divided.by_use(options);
         Ok(Self {
+            unchecked,
+            spelled,
             path: path.to_owned(),
             names,
             roles,
@@ -274,7 +303,7 @@ impl Columns {
             .as_ref()
             .is_some_and(|layout| layout.separator.is_some());
         let is_strict = self.decimal == Decimal::Point && self.options.fill.is_none() && !self.is_free_form();
-        if is_text_file && is_strict && !self.is_text() {
+        if is_text_file && is_strict && self.unchecked.is_empty() && !self.is_text() {
             &self.features
         } else {
             &[]
@@ -290,6 +319,12 @@ impl Columns {
     /// Names of the attributes.
     pub(crate) fn attribute_names(&self) -> Vec<String> {
         self.attributes.iter().map(|(_, name, _)| name.clone()).collect()
+    }
+
+    /// Whether the current row is left out because it has no label.
+    pub(crate) fn is_unlabelled(&self, cells: &(impl Cells + ?Sized)) -> bool {
+        self.roles
+            .lacks_label(cells.cell(self.roles.label), &self.options, &self.classes)
     }
 
     /// What the current row of a table is if it is no record; the first releases took every row for one.

@@ -240,8 +240,12 @@ impl Table for CsvTable {
     }
 
     fn version(&mut self) -> Result<String, DataError> {
-        let version = self.records.source.version();
+        let version = self.records.version();
         version.map_err(|e| io_error(&self.path, "read", e))
+    }
+
+    fn read_ahead(&mut self) {
+        self.records.read_ahead();
     }
 
     fn written(&self) -> Option<(&'static str, char)> {

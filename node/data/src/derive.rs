@@ -206,13 +206,13 @@ impl Derive {
         })
     }
 
-    /// The record of rows that share an id.
-    pub(crate) fn source(&self, rows: Vec<Row>) -> Result<Source, DataError> {
-        let changed = || DataError::Changed {
-            path: self.path.clone(),
-        };
+    /// For each condition that holds, the slice whose view it takes.
+    fn chosen<'r>(&self, rows: impl Iterator<Item = &'r Row>) -> Vec<(usize, SliceName)> {
+        if self.rules.conditions.is_empty() {
+            return Vec::new();
+        }
         let mut chosen: BTreeMap<usize, (bool, &SliceName)> = BTreeMap::new();
-        for row in rows.iter().filter(|_| !self.rules.conditions.is_empty()) {
+        for row in rows {
             let bits = self.rules.bits(row);
             let rank = (Some(&*row.slice) != self.base.as_deref(), &row.slice);
             for at in (0..self.rules.conditions.len()).filter(|at| bits >> at & 1 == 1) {
@@ -220,26 +220,43 @@ impl Derive {
                 *best = rank.min(*best);
             }
         }
-        let chosen: Vec<(usize, SliceName)> = chosen
+        chosen
             .into_iter()
             .map(|(at, (_, slice))| (at, slice.clone()))
-            .collect();
-        let mut rows = rows.into_iter();
-        let first = rows.next().ok_or_else(changed)?;
-        let mut views: LiteMap<SliceName, View> = LiteMap::with_capacity(rows.len() + 1);
+            .collect()
+    }
+
+    /// The record of rows that share an id. `views` is empty, and provides memory.
+    pub(crate) fn source(
+        &self,
+        first: Row,
+        others: Vec<Row>,
+        mut views: LiteMap<SliceName, View>,
+    ) -> Result<Source, DataError> {
+        let chosen = self.chosen(std::iter::once(&first).chain(&others));
+        let mut attributes = BTreeMap::new();
         views.insert(first.slice, first.view);
-        for row in rows {
+        for row in others {
+            attributes.extend(row.spellings);
             if views.insert(row.slice, row.view).is_some() {
-                return Err(changed());
+                return Err(DataError::Changed {
+                    path: self.path.clone(),
+                });
             }
         }
+        attributes.extend(first.spellings);
         let mut made = Vec::new();
         for (at, slice) in chosen {
             if let (Some((name, _)), Some(view)) = (self.rules.conditions.get(at), views.get(&slice)) {
                 made.push((name.clone().into(), view.clone()));
             }
         }
-        if let Some(clean) = self.base.as_ref().and_then(|base| views.get(base.as_str())) {
+        if let Some(clean) = self
+            .base
+            .as_ref()
+            .filter(|_| !self.corruptions.is_empty())
+            .and_then(|base| views.get(base.as_str()))
+        {
             for (name, corruption, severity) in &self.corruptions {
                 let view = self.corrupted(&first.record_id, clean, *corruption, *severity)?;
                 made.push((name.clone().into(), view));
@@ -248,7 +265,6 @@ impl Derive {
         for (slice, view) in made {
             views.insert(slice, view);
         }
-        let mut attributes = BTreeMap::new();
         for (name, value) in self.rules.attributes.iter().zip(first.attributes) {
             if let Some(value) = value {
                 attributes.insert(name.clone(), value);

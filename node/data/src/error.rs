@@ -96,12 +96,11 @@ fn converted(path: &Path) -> String {
     let ending = path
         .extension()
         .map(|ending| ending.to_string_lossy().to_lowercase());
-    let (reader, more) = match ending.as_deref().unwrap_or_default() {
-        "json" => ("json", ""),
-        "jsonl" | "ndjson" => ("json", ", lines=True"),
+    let reader = match ending.as_deref().unwrap_or_default() {
+        "json" => "json",
         "xlsb" | "numbers" => return "save it as .xlsx".to_owned(),
-        "pkl" | "pickle" => ("pickle", ""),
-        "dta" => ("stata", ""),
+        "pkl" | "pickle" => "pickle",
+        "dta" => "stata",
         "feather" | "arrow" | "ipc" | "orc" | "h5" | "hdf5" | "sav" | "sas7bdat" | "xpt" => {
             return "convert it to Parquet with pandas (see docs/guides/converting.md)".to_owned();
         }
@@ -119,12 +118,12 @@ fn converted(path: &Path) -> String {
     };
     let (from, to) = (path.display(), path.with_extension("converted.csv"));
     let other = match reader {
-        "json" => "for language models or supplied scores, use --target text or --target none; otherwise ",
+        "json" => "this JSON file is a single object rather than a list of records, so ",
         _ => "",
     };
     format!(
         "{other}convert it with pandas (for columns of lists, see docs/guides/converting.md):\n  \
-         python3 -c \"import pandas; pandas.read_{reader}('{from}'{more}).to_csv('{}', index=False)\"",
+         python3 -c \"import pandas; pandas.read_{reader}('{from}').to_csv('{}', index=False)\"",
         to.display()
     )
 }
@@ -146,7 +145,7 @@ pub enum DataError {
     #[error("{}: the file already exists and will not be overwritten; remove it or choose another --out", path.display())]
     Taken { path: PathBuf },
     /// The file has no known extension, and is not a directory.
-    #[error("{}: a dataset must be a .csv, .xlsx, .parquet or .npz file or a directory of images; {}", path.display(), converted(path))]
+    #[error("{}: a dataset must be a .csv, .csv.gz, .jsonl, .xlsx, .parquet or .npz file or a directory of images; {}", path.display(), converted(path))]
     Format { path: PathBuf },
     /// No data rows.
     #[error("{}: the file has no rows; expected a header and at least one row of data", path.display())]

@@ -67,16 +67,21 @@ impl Fields {
             return Err(changed());
         }
         let rules = Rules::new(path, options, &columns)?;
+        let label =
+            name(columns.roles.label).and_then(|label| crate::roles::position(&raw.table.names, &label));
         let mut by_location: BTreeMap<_, _> = raw.locations.into_iter().zip(raw.table.rows).collect();
         let (mut places, mut records) = (HashMap::new(), Vec::<(String, Vec<Cells>)>::new());
         while let Some(row) = rows.next_row().transpose()? {
-            let values = by_location.remove(&row.location).ok_or_else(|| {
+            let mut values = by_location.remove(&row.location).ok_or_else(|| {
                 let detail = format!(
                     "{} cannot be matched with its cells; save the table with its header in the first row",
                     row.location
                 );
                 DataError::options(path, detail)
             })?;
+            if let Some(value) = label.and_then(|at| values.get_mut(at)) {
+                options.mapping.replace(value);
+            }
             let conditions = rules.bits(&row);
             let place = *places.entry(row.record_id.clone()).or_insert(records.len());
             if place == records.len() {

@@ -9,17 +9,20 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use litemap::LiteMap;
+
 use crate::decoder::ImageLimits;
 use crate::derive::Derive;
 use crate::error::{DataError, io_error};
 use crate::format;
 use crate::images::Decoding;
 use crate::options::ReadOptions;
-use crate::row::Row;
+use crate::roles::{has_part, is_id};
+use crate::row::{Buffers, Row};
 use crate::rows::Rows;
 use crate::scan::{Scanned, scan};
 use crate::several;
-use crate::source::Source;
+use crate::source::{SliceName, Source, View};
 use crate::spool::{self, Replay};
 use crate::summary::Summary;
 use crate::truth;
@@ -48,6 +51,16 @@ fn examine_decoding(
         return outcome;
     }
     let (scanned, found) = outcome.map_err(explained)?;
+    // A column such as `doc_id` may repeat or be empty. Where ids are optional, it is then an ordinary column.
+    let guessed = found.layout.as_ref().and_then(|layout| layout.id());
+    let guessed = guessed.filter(|id| is_id(id) && !has_part(id) && options.by_row && options.id.is_none());
+    if let Some(id) = guessed.filter(|_| !scanned.errors.is_empty() && options.layout.is_none())
+        && !options.features.iter().any(|feature| feature == id)
+    {
+        let mut options = options.clone();
+        options.features.push(id.to_owned());
+        return examine_decoding(path, &options, decoding);
+    }
     if options.label.is_none() && options.layout.is_none() {
         truth::check_unambiguous(path, &found)?;
     }
@@ -129,6 +142,23 @@ impl DatasetFile {
     pub fn with_image_limits(mut self, limits: ImageLimits) -> Self {
         self.image_limits = Some(limits);
         self
+    }
+
+    /// Makes records keep the original text of these columns, for [`crate::as_written`].
+    #[must_use]
+    pub fn with_spellings(mut self, columns: &[String]) -> Self {
+        let is_kept = self.options.used.string_filter();
+        for column in columns.iter().filter(|column| !is_kept(column)) {
+            self.options.used.strings.push(column.clone());
+            self.scanned.copy = None;
+        }
+        self
+    }
+
+    /// A note on the rows that are left out because they have no label, if there are any. The profile's notes include it.
+    #[must_use]
+    pub fn unlabelled(&self) -> Option<&str> {
+        self.scanned.unlabelled.as_deref()
     }
 
     fn checked(
@@ -265,6 +295,7 @@ impl DatasetFile {
             feed,
             ahead: None,
             ended: false,
+            views: None,
         })
     }
 }
@@ -278,6 +309,8 @@ pub struct Records {
     /// The first row of the next record.
     ahead: Option<Row>,
     ended: bool,
+    /// Memory for the views of the next record.
+    views: Option<LiteMap<SliceName, View>>,
 }
 
 impl std::fmt::Debug for Records {
@@ -298,6 +331,20 @@ impl Records {
     #[must_use]
     pub fn summary(&self) -> &Summary {
         &self.summary
+    }
+
+    /// Reuses the memory of a record that is no longer needed for the next one.
+    pub fn recycle(&mut self, mut used: Source) {
+        let view = used
+            .views
+            .iter_mut()
+            .next()
+            .map(|(_, view)| std::mem::replace(view, View::Numbers(Vec::new())));
+        if let Feed::Stream(rows) = &mut self.feed {
+            rows.recycle(Buffers::new(used.record_id, used.target, view));
+        }
+        used.views.clear();
+        self.views = Some(used.views);
     }
 
     fn row(&mut self) -> Result<Option<Row>, DataError> {
@@ -321,14 +368,18 @@ impl Records {
                 None => return Ok(None),
             },
         };
-        let mut rows = vec![first];
+        let mut others = Vec::new();
         loop {
             match self.row()? {
-                Some(row) if rows.first().is_some_and(|r| r.record_id == row.record_id) => rows.push(row),
+                Some(row) if row.record_id == first.record_id => others.push(row),
                 other => {
                     self.ended = other.is_none();
                     self.ahead = other;
-                    return self.derive.source(rows).map(Some);
+                    let views = self
+                        .views
+                        .take()
+                        .unwrap_or_else(|| LiteMap::with_capacity(others.len() + 1));
+                    return self.derive.source(first, others, views).map(Some);
                 }
             }
         }
@@ -430,7 +481,7 @@ impl Spooled {
         let length = usize::try_from(u64::from_le_bytes(word)).unwrap_or(usize::MAX);
         let mut bytes = vec![0; length];
         self.rows.read_exact_at(&mut bytes, at + 8)?;
-        spool::decode(&bytes).map(Some)
+        spool::decode(&bytes, Buffers::default()).map(Some)
     }
 }
 

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::content;
 use crate::error::{DataError, io_error, shortened};
 use crate::images::METADATA;
+use crate::partitions;
 
 /// Endings of files that hold tables.
 const TABLES: [&str; 6] = ["csv", "tsv", "tab", "parquet", "pq", "npz"];
@@ -30,7 +32,7 @@ const LITTER: [&str; 6] = [
     "$RECYCLE.BIN",
 ];
 /// Most parts of a table.
-const PARTS_MAX: usize = 10_000;
+pub(crate) const PARTS_MAX: usize = 10_000;
 /// Deepest folder that is looked into.
 const DEPTH_MAX: usize = 4;
 /// Files that an error names.
@@ -54,6 +56,11 @@ pub(crate) fn is_litter(name: &str) -> bool {
         || LITTER.iter().any(|litter| litter.eq_ignore_ascii_case(name))
 }
 
+/// Whether a file has the extension of a table shard, compressed or not.
+pub(crate) fn is_table(path: &Path) -> bool {
+    TABLES.contains(&content::extension(path).as_str())
+}
+
 /// The names in a folder that may hold data, sorted.
 struct Inside {
     folders: Vec<String>,
@@ -72,17 +79,18 @@ impl Inside {
             if is_litter(&name) {
                 continue;
             }
-            let ending = name
-                .rsplit_once('.')
-                .map_or("", |(_, ending)| ending)
-                .to_ascii_lowercase();
             if entry.path().is_dir() {
                 folders.push(name);
-            } else if TABLES.contains(&ending.as_str()) {
+            } else if is_table(name.as_ref()) {
                 tables.push(name);
             } else {
                 other.get_or_insert(name);
             }
+        }
+        // Compressed files next to other data are archives of it.
+        let is_plain = |name: &String| !content::is_compressed(name.as_ref());
+        if !folders.is_empty() || tables.iter().any(is_plain) {
+            tables.retain(is_plain);
         }
         folders.sort_unstable();
         tables.sort_unstable();
@@ -121,15 +129,12 @@ impl Folder {
         if let Some(other) = inside.other.filter(|_| inside.folders.is_empty()) {
             return Err(DataError::options(folder, unlabelled(&other)));
         }
-        if let Some((column, _)) = inside.folders.first().and_then(|name| name.split_once('='))
-            && inside.folders.iter().all(|name| name.contains('='))
-        {
-            let column = shortened(column);
-            let detail = format!(
-                "the column '{column}' is a partition key in the directory names; write a single file, for example with \
-                 pandas.read_parquet(FOLDER).to_parquet(FILE)"
-            );
-            return Err(DataError::options(folder, detail));
+        if partitions::are_partitions(&inside.folders) {
+            return Ok(Self {
+                path: folder.to_owned(),
+                parts: partitions::files(folder)?,
+                notes,
+            });
         }
         let set = chosen(&inside.folders);
         let next = match inside.folders.as_slice() {
@@ -290,8 +295,21 @@ mod tests {
             "{several}"
         );
         assert!(found(&["loans.csv", "loans (1).csv"]).is_err());
-        let partitioned = found(&["year=2025/part-0.parquet", "year=2026/part-0.parquet"]).unwrap_err();
-        assert!(partitioned.contains("'year'"), "{partitioned}");
+        assert_eq!(
+            found(&["year=2025/part-0.parquet", "year=2026/part-0.parquet"])
+                .unwrap()
+                .1,
+            2
+        );
+        assert_eq!(found(&["part-0.csv.gz", "part-1.csv.gz"]).unwrap().1, 2);
+        for (other, problem) in [
+            ("site=a/0.parquet", "partition keys differ"),
+            ("year=2/000000_0", "expected a .parquet"),
+            ("_delta_log/0.json", "deleted rows"),
+        ] {
+            let error = found(&["year=1/0.parquet", other]).unwrap_err();
+            assert!(error.contains(problem), "{error}");
+        }
     }
 
     #[test]

@@ -1,17 +1,17 @@
 //! Which reader a dataset gets, by what its path is and how its file begins.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use crate::columns::Columns;
+use crate::content::{self, Content};
 use crate::csv_file::CsvTable;
 use crate::decoder::ImageLimits;
 use crate::error::{DataError, io_error};
 use crate::folder::Folder;
 use crate::free_form;
 use crate::images::{Decoding, ImageRows};
+use crate::json_file::{self, JsonTable};
 use crate::npz::NpzTable;
 use crate::options::ReadOptions;
 use crate::parquet_file::ParquetTable;
@@ -127,6 +127,7 @@ pub(crate) enum Purpose {
 
 impl Purpose {
     fn is_header(self, names: &[String], options: &ReadOptions) -> bool {
+        let names = &options.mapping.renamed(names);
         match self {
             Self::Dataset => is_header(names, options, false),
             Self::Inspection => false,
@@ -189,7 +190,10 @@ fn open_path(path: &Path, options: &ReadOptions, purpose: Purpose) -> Result<Ope
     if purpose == Purpose::Dataset && options.target.is_free_form() {
         return free_form::open(path, options).map(Opened::Table);
     }
-    let opened = find(path, options, purpose)?;
+    let opened = match find(path, options, purpose)? {
+        Opened::Table(table) => Opened::Table(options.mapping.table(path, table)?),
+        pictures => pictures,
+    };
     let (Opened::Table(table), Some(label)) = (&opened, &options.label) else {
         return Ok(opened);
     };
@@ -231,12 +235,20 @@ pub(crate) fn file(
     purpose: Purpose,
     header: impl Fn(&[String]) -> bool,
 ) -> Result<Box<dyn Table>, DataError> {
-    let extension = path.extension().map(|e| e.to_ascii_lowercase());
-    let extension = extension.as_deref().and_then(|e| e.to_str()).unwrap_or_default();
+    let extension = content::extension(path);
+    let extension = extension.as_str();
     let text = ["csv", "tsv", "tab", "txt"].contains(&extension);
+    if content::is_compressed(path) && !text && !raw::is_json(path) {
+        return Err(DataError::Format {
+            path: path.to_owned(),
+        });
+    }
     refuse_others(path, text)?;
     match extension {
         _ if text => Ok(Box::new(CsvTable::open(path, options, header)?)),
+        _ if raw::is_json(path) && !json_file::is_document(path) => {
+            Ok(Box::new(JsonTable::open(path, options)?))
+        }
         "npz" => Ok(Box::new(NpzTable::open(path)?)),
         _ if workbook::EXTENSIONS.contains(&extension) => Ok(Box::new(WorkbookTable::open(
             path,
@@ -253,12 +265,16 @@ pub(crate) fn file(
 
 /// Refuses what stands in place of the file, and other formats under the name of a text file.
 fn refuse_others(path: &Path, text: bool) -> Result<(), DataError> {
-    let mut start = [0; 40];
-    let file = File::open(path).map_err(|e| io_error(path, "open", e))?;
-    let length = file
-        .read_at(&mut start, 0)
-        .map_err(|e| io_error(path, "read", e))?;
-    let start = start.get(..length).unwrap_or_default();
+    let content = Content::open(path).map_err(|e| io_error(path, "open", e))?;
+    let start = content.start(4096).map_err(|e| io_error(path, "read", e))?;
+    let second_line = start
+        .split(|byte| *byte == b'\n')
+        .nth(1)
+        .unwrap_or_default()
+        .trim_ascii();
+    let is_rule = second_line.starts_with(b"---")
+        && second_line.contains(&b'+')
+        && second_line.iter().all(|byte| b"-+".contains(byte));
     let (what, fix) = if start.starts_with(b"version https://git-lfs") {
         (
             "a Git LFS pointer, not the actual file",
@@ -270,7 +286,12 @@ fn refuse_others(path: &Path, text: bool) -> Result<(), DataError> {
             "rename a workbook with the extension .xlsx, or save its sheet as CSV",
         )
     } else if text && start.starts_with(b"\x1f\x8b") {
-        ("compressed", "decompress it with gunzip")
+        ("compressed", "add .gz to its name")
+    } else if text && is_rule {
+        (
+            "a table formatted for a terminal",
+            "export it as CSV (with psql, use its --csv option)",
+        )
     } else if text && start.starts_with(b"PAR1") {
         ("a Parquet file", "rename it with the extension .parquet")
     } else {

@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::columns::Columns;
 use crate::error::{DataError, Location, shortened};
 use crate::format::{self, Purpose};
+use crate::json_file::{self, flattened};
 use crate::options::ReadOptions;
 use crate::raw::{self, Keep, Located};
 use crate::table::{Cell, Cells, Declared, Table};
@@ -104,14 +105,6 @@ pub(crate) fn check_corruptible(
     ))
 }
 
-/// A value that is a string, a number or null.
-fn flattened(value: Value) -> Value {
-    match value {
-        Value::Bool(_) | Value::Array(_) | Value::Object(_) => value.to_string().into(),
-        flat => flat,
-    }
-}
-
 impl FreeForm {
     fn reader(&self) -> Option<&dyn Table> {
         match &self.feed {
@@ -125,14 +118,7 @@ impl Cells for FreeForm {
     fn cell(&self, column: usize) -> Cell<'_> {
         match (self.reader(), self.row.get(column)) {
             (Some(reader), _) if !self.is_nested(column) => reader.cell(column),
-            (_, Some(Value::String(text))) => Cell::Text(text),
-            (_, Some(Value::Number(number))) => {
-                let integer = number.as_i128().map(Cell::Integer);
-                integer
-                    .or(number.as_f64().map(Cell::Number))
-                    .unwrap_or(Cell::Missing)
-            }
-            _ => Cell::Missing,
+            (_, value) => value.map_or(Cell::Missing, json_file::cell),
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::folder::{Folder, is_litter};
 use crate::layout::Layout;
 use crate::options::{ImageShape, Range, ReadOptions};
 use crate::roles::is_header;
-use crate::row::Row;
+use crate::row::{Buffers, Row};
 use crate::rows::{Rows, TableRows};
 use crate::source::View;
 use crate::survey;
@@ -114,15 +114,22 @@ fn table(folder: &Path, options: &ReadOptions) -> Result<Option<(PathBuf, CsvTab
     let Some(path) = paths.into_iter().find(|path| path.is_file()) else {
         return Ok(None);
     };
-    let table = CsvTable::open(&path, options, |names| is_header(names, options, true))?;
+    let table = CsvTable::open(&path, options, |names| {
+        is_header(&options.mapping.renamed(names), options, true)
+    })?;
     Ok(Some((path, table)))
 }
 
 impl ImageRows {
     /// The options with all that is found out about the folder's table.
     pub(crate) fn completed(folder: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
-        if let Some((path, mut table)) = table(folder, options)? {
-            return survey::completed(&path, &mut table, options, true);
+        if let Some((path, table)) = table(folder, options)? {
+            return survey::completed(
+                &path,
+                &mut *options.mapping.table(&path, Box::new(table))?,
+                options,
+                true,
+            );
         }
         let mut options = options.clone();
         options.layout.get_or_insert_with(|| Layout {
@@ -135,9 +142,10 @@ impl ImageRows {
     pub(crate) fn open(folder: Folder, options: &ReadOptions) -> Result<Self, DataError> {
         let (found, folder) = (folder.notes, folder.path.as_path());
         let list = if let Some((path, table)) = table(folder, options)? {
-            let names = crate::table::Table::names(&table).to_vec();
+            let table = options.mapping.table(&path, Box::new(table))?;
+            let names = table.names().to_vec();
             let columns = Columns::new(&path, names, options, true)?;
-            List::Table(Box::new(TableRows::new(Box::new(table), columns)))
+            List::Table(Box::new(TableRows::new(table, columns)))
         } else {
             let names = vec!["file".into(), "label".into()];
             List::Labels {
@@ -201,7 +209,7 @@ impl ImageRows {
                 if let Some(file) = files.next() {
                     let (path, location) = (format!("{label}/{file}"), Location::Row(*number));
                     *number += 1;
-                    let row = columns.row(location, &Listed(&path, label), &mut []);
+                    let row = columns.row(location, &Listed(&path, label), &mut [], Buffers::default());
                     return Some(row.map(|row| (row, path)));
                 }
                 *label = labels.next()?;
@@ -448,6 +456,13 @@ impl Rows for ImageRows {
         match &mut self.list {
             List::Table(rows) => rows.survey(),
             _ => None,
+        }
+    }
+
+    fn unlabelled(&self) -> Option<String> {
+        match &self.list {
+            List::Table(rows) => rows.unlabelled(),
+            List::Labels { .. } => None,
         }
     }
 

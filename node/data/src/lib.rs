@@ -1,4 +1,4 @@
-//! Readers of private datasets: Parquet, CSV and NPZ files and workbooks with one row per view of a source record, and
+//! Readers of private datasets: Parquet, CSV, JSON and NPZ files and workbooks with one row per view of a source record, and
 //! folders of images.
 //!
 //! [`open`] reads a dataset once and checks every value; [`check`] does the same and tells everything
@@ -27,6 +27,7 @@
 //! ```
 
 mod columns;
+mod content;
 mod csv_file;
 mod date;
 mod decoder;
@@ -41,13 +42,16 @@ mod free_form;
 mod header;
 mod image_times;
 mod images;
+mod json_file;
 mod layout;
 mod limits;
+mod mapping;
 mod matrix;
 mod npy;
 mod npz;
 mod options;
 mod parquet_file;
+mod partitions;
 mod parts;
 pub mod predicate;
 mod profile;
@@ -67,10 +71,12 @@ mod survey;
 mod table;
 mod texts;
 mod truth;
+mod used;
 mod value;
 pub mod views;
 mod workbook;
 
+pub use content::detect_extension;
 pub use date::in_utc;
 pub use decoder::{ImageLimits, find_decoder};
 pub use error::{ALSO_MAX, DataError, Location};
@@ -83,18 +89,20 @@ pub use image_times::{ImageTimes, image_times};
 pub use images::{Planes, picture, picture_file};
 pub use layout::Layout;
 pub use limits::{FEATURES_MAX, GROUPS_MAX, LABELS_MAX, ROWS_MAX};
+pub use mapping::{Mapping, boolean, column_names};
 pub use matrix::{Matrix, matrix};
 pub use npy::holds_pickle;
 pub use options::{CorruptionRule, ImageShape, RULES_MAX, Range, ReadOptions, SliceRule};
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use raw::{RawTable, is_json, literal_tables, located_table, raw_table};
 pub use request::{RequestRows, request_rows};
-pub use roles::{alike, is_total};
+pub use roles::{ID_NAMES, alike, id_column, is_total};
 pub use sample::{SampleColumn, sample_columns};
 pub use source::{Preference, SliceName, Source, Target, TargetKind, View};
 pub use summary::{DataKind, Summary};
 pub use texts::{pair, standing_out};
 pub use truth::columns_of_labels;
+pub use used::{UsedColumns, as_written, is_spelling, shortest_form};
 pub use value::{Decimal, is_gap, whole_number};
 
 use std::path::Path;

@@ -8,13 +8,12 @@ use crate::csv_file::CsvTable;
 use crate::error::{DataError, Location, io_error, shortened};
 use crate::npy::{Header, NpyError};
 use crate::options::ReadOptions;
+use crate::roles::is_reserved;
 use crate::table::{Cell, Cells as _, Table as _};
 use crate::value::{Decimal, number};
 
 /// Most bytes of a matrix.
 const BYTES_MAX: u64 = 1 << 30;
-/// Columns of a dataset that are no features.
-const NO_FEATURES: [&str; 3] = ["record_id", "slice", "label"];
 /// What is said of datasets names options that a request does not have.
 const FIX: &str = "correct it or remove its column; only record_id, slice and label may be non-numeric";
 
@@ -83,7 +82,7 @@ fn csv(path: &Path) -> Result<Matrix, DataError> {
     // A first line of numbers is the first row.
     let first: Option<Vec<f64>> = table.names().iter().map(|name| read(name)).collect();
     let names = table.names().to_vec();
-    let keeps = |name: &String| first.is_some() || !NO_FEATURES.contains(&name.as_str());
+    let keeps = |name: &String| first.is_some() || !is_reserved(name);
     let kept: Vec<usize> = names
         .iter()
         .enumerate()

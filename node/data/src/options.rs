@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::layout::Layout;
+use crate::mapping::Mapping;
 use crate::source::TargetKind;
+use crate::used::UsedColumns;
 use crate::value::Decimal;
 
 /// Most slices made by conditions.
@@ -61,7 +63,7 @@ pub struct CorruptionRule {
 pub struct ReadOptions {
     /// What a label is.
     pub target: TargetKind,
-    /// The column that names the source record; `None`: `record_id` or `id`.
+    /// The column that names the source record; `None`: one of [`crate::ID_NAMES`].
     pub id: Option<String>,
     /// The column with the truth; `None`: `label`, `target`, `class` or `y`.
     pub label: Option<String>,
@@ -80,6 +82,9 @@ pub struct ReadOptions {
     pub features: Vec<String>,
     /// Columns that are no features, beside those called `attr.…` and those of words.
     pub attributes: Vec<String>,
+    /// New names of columns and label values. All other options refer to the new names.
+    #[serde(skip_serializing_if = "Mapping::is_empty")]
+    pub mapping: Mapping,
     /// Labels there may be; empty: any.
     pub labels: Vec<String>,
     /// Classes of the models at hand: a word that also means a missing value is a label if it is one of them.
@@ -118,6 +123,9 @@ pub struct ReadOptions {
     /// Reads a table that has no column with the truth: all its records then have one and the same label, which means nothing.
     #[serde(skip)]
     pub may_lack_label: bool,
+    /// The columns that the models at hand read.
+    #[serde(skip)]
+    pub used: UsedColumns,
 }
 
 impl ReadOptions {
@@ -140,6 +148,7 @@ impl ReadOptions {
             settled: false,
             ..layout.clone()
         });
+        self.inherit_mapping(&known.mapping);
         self.encoding = self.encoding.or_else(|| known.encoding.clone());
         let (image, known) = (&mut self.image, known.image);
         image.channels = image.channels.or(known.channels);

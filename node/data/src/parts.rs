@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{DataError, Location, shortened};
 use crate::folder::Folder;
+use crate::partitions;
 use crate::table::{Cell, Cells, Declared, Table};
 
 /// Opens a part; the names are those of the first, where one was opened before.
@@ -12,9 +13,13 @@ type Open = Box<dyn Fn(&Path, Option<&[String]>) -> Result<Box<dyn Table>, DataE
 
 /// The rows of all parts.
 pub(crate) struct Parts {
+    root: PathBuf,
     files: Vec<PathBuf>,
     open: Open,
+    /// The columns of the files, then the partition keys that are not among them.
     names: Vec<String>,
+    /// The partition keys and values of the current part.
+    partition: Vec<(String, String)>,
     declared: Vec<Declared>,
     notes: Vec<String>,
     part: Box<dyn Table>,
@@ -33,7 +38,7 @@ impl Parts {
             return Err(DataError::Empty { path });
         };
         let part = open(first, None)?;
-        let names = part.names().to_vec();
+        let mut names = part.names().to_vec();
         notes.extend(part.skipped());
         let mut declared: Vec<Declared> = (0..names.len()).map(|column| part.declared(column)).collect();
         for file in files.iter().skip(1) {
@@ -46,8 +51,22 @@ impl Parts {
                 }
             }
         }
+        let (stored, partition) = (names.len(), partitions::values(&path, first));
+        for (key, _) in &partition {
+            notes.push(format!(
+                "reading all partitions by '{}' as one table",
+                shortened(key)
+            ));
+            if !names.contains(key) {
+                names.push(key.clone());
+                // Its position among the features is unknown, so models get it only by name.
+                declared.push(Declared::Index);
+            }
+        }
         Ok(Self {
-            places: (0..names.len()).collect(),
+            root: path,
+            partition,
+            places: (0..stored).collect(),
             files,
             open,
             names,
@@ -63,13 +82,19 @@ impl Parts {
     /// Goes to the next part, or to the end after the last.
     fn next_part(&mut self) -> Result<(), DataError> {
         self.hasher.update(self.part.version()?.as_bytes());
+        for (key, value) in &self.partition {
+            self.hasher.update(blake3::hash(key.as_bytes()).as_bytes());
+            self.hasher.update(blake3::hash(value.as_bytes()).as_bytes());
+        }
         let Some(file) = self.files.get(self.at + 1) else {
             self.ended = true;
             return Ok(());
         };
-        self.part = (self.open)(file, Some(&self.names))?;
+        let stored = self.names.get(..self.places.len()).unwrap_or_default();
+        self.part = (self.open)(file, Some(stored))?;
+        self.partition = partitions::values(&self.root, file);
         let first = self.files.first().map_or(Path::new(""), PathBuf::as_path);
-        self.places = places(file, &self.names, self.part.names(), first)?;
+        self.places = places(file, stored, self.part.names(), first)?;
         self.at += 1;
         Ok(())
     }
@@ -107,9 +132,17 @@ fn places(file: &Path, names: &[String], found: &[String], first: &Path) -> Resu
 
 impl Cells for Parts {
     fn cell(&self, column: usize) -> Cell<'_> {
-        self.places
-            .get(column)
-            .map_or(Cell::Missing, |place| self.part.cell(*place))
+        if let Some(place) = self.places.get(column) {
+            return self.part.cell(*place);
+        }
+        match self
+            .partition
+            .iter()
+            .find(|(key, _)| self.names.get(column) == Some(key))
+        {
+            Some((_, value)) if !value.is_empty() => Cell::Text(value),
+            _ => Cell::Missing,
+        }
     }
 }
 

@@ -44,8 +44,8 @@ impl Sums {
     fn take(&mut self, value: f64) {
         // Not-a-number stands for a gap.
         if !value.is_nan() {
-            self.min = self.min.min(value);
-            self.max = self.max.max(value);
+            self.min = if value < self.min { value } else { self.min };
+            self.max = if value > self.max { value } else { self.max };
             self.sum += value;
             self.count += 1.0;
         }
@@ -166,6 +166,20 @@ impl Profiler {
             notes: rows.notes(),
             warnings: rows.warnings(),
         };
+        let is_mixed = |(column, sums): &(&ColumnProfile, &Sums)| {
+            let filled = summary.rows.saturating_sub(column.missing) as f64;
+            sums.count < filled
+                && sums.count * 2.0 >= filled
+                && !summary.text
+                && !summary.target.is_free_form()
+        };
+        let mixed = profile
+            .attributes
+            .iter()
+            .zip(&self.attribute_sums)
+            .filter(is_mixed);
+        let what = "columns that mix numbers and strings are read as strings, so a model that needs numbers in them fails on some records";
+        named(&mut profile.warnings, mixed.map(|(column, _)| column), what);
         let found = found(&profile, summary, options);
         profile.warnings.extend(found);
         profile

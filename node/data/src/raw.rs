@@ -3,38 +3,28 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read};
 use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use crate::error::{DataError, Location, io_error, shortened};
+use crate::content::extension;
+use crate::error::{DataError, Location, shortened};
 use crate::format::{self, Purpose};
 use crate::header::{self, SAMPLE_ROWS};
+use crate::json_file::{Objects, is_document};
 use crate::options::ReadOptions;
-use crate::roles::{alike, is_total, position};
+use crate::roles::{ID_NAMES, alike, id_column, is_id, is_total, position};
 use crate::table::{Cell, Table};
 use crate::value::{Shape, is_gap, shape, trimmed};
 
 /// Most rows that are held in memory.
 const ROWS_MAX: usize = 2_000_000;
-/// Most bytes of a file that is one JSON array.
-const ARRAY_BYTES_MAX: u64 = 1 << 30;
-/// The byte order mark of UTF-8.
-const BOM: &[u8] = b"\xef\xbb\xbf";
-/// Names of ids.
-const IDS: [&str; 4] = ["id", "record_id", "sample_id", "doc_id"];
 /// Names of columns that a prompt needs, beside the usual ones.
 const PROMPT_PARTS: [&str; 5] = ["choices", "options", "messages", "conversations", "passage"];
 /// What labels a row of means in a table of scores, beside the words for totals.
 const MEANS: [&str; 3] = ["mean", "avg", "overall"];
 /// Names that tell a header from a title above it, where two are in one row.
-const USUAL: [&str; 22] = [
-    "id",
-    "record_id",
-    "sample_id",
-    "doc_id",
+const USUAL: [&str; 18] = [
     "text",
     "question",
     "prompt",
@@ -137,10 +127,7 @@ pub(crate) struct Located {
 /// Whether a file is read as JSON records.
 #[must_use]
 pub fn is_json(path: &Path) -> bool {
-    let ending = path.extension().unwrap_or_default();
-    ["jsonl", "ndjson", "json"]
-        .iter()
-        .any(|json| ending.eq_ignore_ascii_case(json))
+    matches!(extension(path).as_str(), "jsonl" | "ndjson" | "json")
 }
 
 /// As [`raw_table`], with the origin of the rows.
@@ -150,6 +137,9 @@ pub(crate) fn read(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Loc
         false => of_table(path, options, keep)?,
     };
     let found = &mut located.table;
+    if is_json(path) {
+        found.names = options.mapping.header(path, &found.names)?;
+    }
     if found.rows.is_empty() {
         return Err(DataError::Empty {
             path: path.to_owned(),
@@ -186,7 +176,7 @@ fn stated(options: &ReadOptions) -> impl Iterator<Item = &str> {
 
 /// Whether evaluation data often has a column of this name.
 pub(crate) fn is_usual(name: &str) -> bool {
-    USUAL.iter().any(|usual| alike(name, usual))
+    is_id(name) || USUAL.iter().any(|usual| alike(name, usual))
 }
 
 /// Whether a row names all stated columns, or else two usual ones.
@@ -194,16 +184,13 @@ pub(crate) fn is_header(names: &[String], options: &ReadOptions) -> bool {
     let has = |name: &str| position(names, name).is_some();
     match stated(options).next() {
         Some(_) => stated(options).all(has),
-        None => USUAL.into_iter().filter(|name| has(name)).count() >= 2,
+        None => ID_NAMES.into_iter().chain(USUAL).filter(|name| has(name)).count() >= 2,
     }
 }
 
 fn of_table(path: &Path, options: &ReadOptions, keep: Keep) -> Result<Located, DataError> {
     let mut table = format::table(path, options, Purpose::Raw)?;
-    let usual = USUAL
-        .into_iter()
-        .filter(|name| !IDS.contains(name))
-        .chain(PROMPT_PARTS);
+    let usual = USUAL.into_iter().chain(PROMPT_PARTS);
     let is_chosen = options.label.is_some() && options.text.is_some();
     format::check_read(path, &*table, stated(options).chain(usual.filter(|_| !is_chosen)))?;
     let (mut found, mut locations) = all_rows(path, &mut *table)?;
@@ -271,13 +258,8 @@ impl RawTable {
 
     /// Removes repeated headers, units and totals rows, with a note for each.
     fn remove_non_records(&mut self, locations: &mut Vec<Location>, options: &ReadOptions) {
-        let mut ids = options
-            .id
-            .as_deref()
-            .into_iter()
-            .chain(IDS)
-            .chain(["question_id"]);
-        let id = ids.find_map(|name| position(&self.names, name));
+        let stated = options.id.as_ref().and_then(|id| position(&self.names, id));
+        let id = stated.or_else(|| id_column(&self.names));
         let kinds: Vec<Option<&str>> = (0..self.rows.len()).map(|at| self.non_record(at, id)).collect();
         let removed = locations.iter().zip(&kinds);
         let note = |(location, kind): (&Location, &Option<&str>)| {
@@ -316,10 +298,7 @@ impl RawTable {
         let has_word = |row: &&Vec<Value>| row.get(column).is_some_and(|value| text(value) == word);
         let is_last =
             || at + 1 == self.rows.len() && row.len() > 2 && self.rows.iter().filter(has_word).count() == 1;
-        let is_id = self
-            .names
-            .get(column)
-            .is_some_and(|name| IDS.iter().any(|id| alike(name, id)));
+        let is_id = self.names.get(column).is_some_and(|name| is_id(name));
         (row.iter().any(|value| is_gap(&text(value))) || is_id || id == Some(column) || !has_id && is_last())
             .then_some("is a totals row")
     }
@@ -395,22 +374,6 @@ fn value(cell: Cell<'_>) -> Value {
     }
 }
 
-fn ending_is_json(path: &Path) -> bool {
-    path.extension()
-        .is_some_and(|ending| ending.eq_ignore_ascii_case("json"))
-}
-
-/// Hashes the bytes that are read.
-struct Hashed<'h>(File, &'h mut blake3::Hasher);
-
-impl Read for Hashed<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
-        let length = self.0.read(buffer)?;
-        self.1.update(buffer.get(..length).unwrap_or_default());
-        Ok(length)
-    }
-}
-
 fn of_json(path: &Path) -> Result<Located, DataError> {
     let (records, locations, version) = objects(path)?;
     Ok(Located {
@@ -422,61 +385,19 @@ fn of_json(path: &Path) -> Result<Located, DataError> {
 
 /// The objects of a JSON file, their locations, and the hash of the file.
 fn objects(path: &Path) -> Result<(Vec<Object>, Vec<Location>, String), DataError> {
-    let file = File::open(path).map_err(|error| io_error(path, "open", error))?;
-    let bytes = file
-        .metadata()
-        .map_err(|error| io_error(path, "read", error))?
-        .len();
-    let (mut hasher, mut locations) = (blake3::Hasher::new(), Vec::new());
-    let mut file = BufReader::new(Hashed(file, &mut hasher));
-    let start = file.fill_buf().map_err(|error| io_error(path, "read", error))?;
-    let mark = if start.starts_with(BOM) { BOM.len() } else { 0 };
-    let is_array = start.iter().skip(mark).find(|byte| !byte.is_ascii_whitespace()) == Some(&b'[');
-    file.consume(mark);
-    let broken = |line: usize, error: serde_json::Error| {
-        let detail = format!(
-            "line {line} is not a valid JSON record ({error}); expected one object per line, such as {{\"text\": \"…\", \
-             \"label\": \"…\"}}"
-        );
-        DataError::options(path, detail)
-    };
-    let mut records: Vec<Map<String, Value>> = Vec::new();
-    if is_array {
-        if bytes > ARRAY_BYTES_MAX {
-            return Err(DataError::options(
-                path,
-                "a JSON array is limited to 1 GiB; use JSON Lines, with one record per line".to_owned(),
-            ));
+    let (mut file, mut records, mut locations) = (Objects::<Object>::open(path)?, Vec::new(), Vec::new());
+    while let Some((location, record)) = file.read()? {
+        if records.len() == ROWS_MAX && matches!(location, Location::Line(_)) {
+            return Err(too_long(path));
         }
-        let mut text = Vec::new();
-        file.read_to_end(&mut text)
-            .map_err(|error| io_error(path, "read", error))?;
-        records = serde_json::from_slice(&text).map_err(|error| broken(error.line(), error))?;
-        locations.extend((0..records.len() as u64).map(Location::Row));
-    } else {
-        for (at, line) in file.split(b'\n').enumerate() {
-            let line = line.map_err(|error| io_error(path, "read", error))?;
-            let line = line.strip_prefix(BOM).unwrap_or(&line);
-            if line.trim_ascii().is_empty() {
-                continue;
-            }
-            if records.len() == ROWS_MAX {
-                return Err(too_long(path));
-            }
-            records.push(serde_json::from_slice(line).map_err(|error| broken(at + 1, error))?);
-            locations.push(Location::Line(at as u64 + 1));
-        }
+        records.push(record);
+        locations.push(location);
     }
-    let is_one =
-        |record: &Map<String, Value>| record.values().any(|value| value.is_array() || value.is_object());
-    if let ([only], false) = (records.as_slice(), is_array)
-        && ending_is_json(path)
-        && is_one(only)
-    {
+    if records.len() == 1 && is_document(path) {
         let detail = "the file is a single JSON object, not a table; expected one object per line or an array of objects";
         return Err(DataError::options(path, detail.to_owned()));
     }
-    Ok((records, locations, hasher.finalize().to_hex().to_string()))
+    Ok((records, locations, file.version()?))
 }
 
 fn of_objects(records: Vec<Map<String, Value>>) -> RawTable {

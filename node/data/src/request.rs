@@ -6,15 +6,15 @@ use std::path::Path;
 use crate::csv_file::CsvTable;
 use crate::error::{DataError, Location, shortened};
 use crate::options::ReadOptions;
+use crate::roles::{has_part, is_id, is_reserved};
 use crate::source::View;
 use crate::survey::{Seen, sign};
 use crate::table::{Cell, Cells as _, Table as _};
+use crate::used::{UsedColumns, spelling};
 use crate::value::{Decimal, number};
 
 /// Most values of a request.
 const VALUES_MAX: usize = 1 << 26;
-/// Columns of a dataset that no model is given.
-const LEFT_OUT: [&str; 3] = ["record_id", "slice", "label"];
 
 /// Rows that a model is asked about.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -29,17 +29,31 @@ pub struct RequestRows {
 
 /// Reads a CSV file for a request. A first line of numbers is a row, and columns are then called by their number. A column
 /// with anything else than numbers is one of words. Columns that the model takes by name are kept, whatever they are called.
+/// If a model takes `width` columns by position and there are more, those that a dataset would not pass to it are left out.
 ///
 /// # Errors
 /// [`DataError`] naming the file.
-pub fn request_rows(path: &Path, taken: &[String]) -> Result<RequestRows, DataError> {
-    let cells = Kept::read(path, taken)?;
-    let (numbers, words): (Vec<usize>, Vec<usize>) =
-        (0..cells.names.len()).partition(|at| cells.are_numbers(*at));
+pub fn request_rows(path: &Path, used: &UsedColumns, width: Option<usize>) -> Result<RequestRows, DataError> {
+    let cells = Kept::read(path, used)?;
+    let (is_string, is_number) = (used.string_filter(), used.number_filter());
+    let name = |at: usize| cells.names.get(at).map_or("", String::as_str);
+    let mut kept: Vec<usize> = (0..cells.names.len()).collect();
+    if width.is_some_and(|width| kept.iter().filter(|at| cells.is_wordless(**at)).count() > width) {
+        kept.retain(|at| !has_part(name(*at)) && !is_id(name(*at)));
+    }
+    let (numbers, words): (Vec<usize>, Vec<usize>) = kept.into_iter().partition(|at| cells.are_numbers(*at));
+    let spelled: Vec<usize> = numbers
+        .iter()
+        .copied()
+        .filter(|at| is_string(name(*at)))
+        .collect();
     // A column without any word has lost a number.
-    if let Some((location, at)) = cells
-        .gap
-        .filter(|_| words.iter().any(|at| cells.is_wordless(*at)))
+    let incomplete = words
+        .iter()
+        .filter(|at| is_number(name(**at)) && cells.is_wordless(**at));
+    if let Some((location, at)) = incomplete
+        .filter_map(|at| Some((*cells.gaps.get(at)?, *at)))
+        .min()
     {
         return Err(DataError::Value {
             path: path.to_owned(),
@@ -59,7 +73,15 @@ pub fn request_rows(path: &Path, taken: &[String]) -> Result<RequestRows, DataEr
         let words = words
             .iter()
             .filter_map(|at| Some((names.get(*at)?.clone(), row.get(*at)?.clone())));
-        (View::Numbers(values.collect()), words.collect())
+        let spellings = spelled.iter().filter_map(|at| {
+            let written = row.get(*at)?;
+            spelling(
+                names.get(*at)?,
+                &read(written, decimal)?.to_string(),
+                written.clone(),
+            )
+        });
+        (View::Numbers(values.collect()), words.chain(spellings).collect())
     };
     Ok(RequestRows {
         columns: of(&numbers),
@@ -72,20 +94,27 @@ pub fn request_rows(path: &Path, taken: &[String]) -> Result<RequestRows, DataEr
 struct Kept {
     names: Vec<String>,
     rows: Vec<Vec<String>>,
-    /// The first empty cell, by row and column.
-    gap: Option<(Location, usize)>,
+    /// The first empty cell of each column.
+    gaps: BTreeMap<usize, Location>,
     decimal: Decimal,
 }
 
 impl Kept {
-    fn read(path: &Path, taken: &[String]) -> Result<Self, DataError> {
+    fn read(path: &Path, used: &UsedColumns) -> Result<Self, DataError> {
         let mut table = CsvTable::open(path, &ReadOptions::default(), |_| false)?;
         let names = table.names().to_vec();
         let signs = [Decimal::Point, Decimal::Comma];
         let headed = names
             .iter()
             .any(|name| signs.iter().all(|sign| read(name, *sign).is_none()));
-        let is_kept = |name: &String| !headed || taken.contains(name) || !LEFT_OUT.contains(&name.as_str());
+        let is_taken = |name: &String| {
+            used.numbers
+                .iter()
+                .flatten()
+                .chain(&used.strings)
+                .any(|taken| taken == name)
+        };
+        let is_kept = |name: &String| !headed || !is_reserved(name) || is_taken(name);
         let kept = names.iter().enumerate().filter(|(_, name)| is_kept(name));
         let kept: Vec<usize> = kept.map(|(at, _)| at).collect();
         let name = |(location, at): (usize, &usize)| match names.get(*at) {
@@ -95,15 +124,15 @@ impl Kept {
         let mut cells = Self {
             names: kept.iter().enumerate().map(name).collect(),
             rows: Vec::new(),
-            gap: None,
+            gaps: BTreeMap::new(),
             decimal: Decimal::Point,
         };
         let mut seen: Vec<Seen> = kept.iter().map(|_| Seen::default()).collect();
         let mut take = |location: Location, row: Vec<String>| {
             let columns = seen.iter_mut().zip(&row);
             columns.for_each(|(seen, cell)| seen.take(Cell::Text(cell), location));
-            if let Some(at) = row.iter().position(String::is_empty) {
-                cells.gap.get_or_insert((location, at));
+            for (at, _) in row.iter().enumerate().filter(|(_, cell)| cell.is_empty()) {
+                cells.gaps.entry(at).or_insert(location);
             }
             cells.rows.push(row);
             if cells.rows.len().saturating_mul(kept.len()) > VALUES_MAX {
@@ -165,7 +194,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("rows.csv");
         std::fs::write(&path, text).unwrap();
-        request_rows(&path, &[]).unwrap()
+        request_rows(&path, &UsedColumns::default(), None).unwrap()
     }
 
     #[test]
@@ -173,10 +202,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("rows.csv");
         std::fs::write(&path, "a,b,c\n1,,4\n").unwrap();
-        let refused = request_rows(&path, &[]).unwrap_err().to_string();
+        let refused = request_rows(&path, &UsedColumns::default(), None)
+            .unwrap_err()
+            .to_string();
         assert!(refused.contains("line 2, column 'b'"), "{refused}");
         std::fs::write(&path, "a,b,c\n1,nan,4\n").unwrap();
-        let rows = request_rows(&path, &[]).unwrap();
+        let rows = request_rows(&path, &UsedColumns::default(), None).unwrap();
         assert!(matches!(&rows.rows[0].0, View::Numbers(row) if row.len() == 3 && row[1].is_nan()));
     }
 

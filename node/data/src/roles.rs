@@ -12,12 +12,14 @@ use crate::source::TargetKind;
 use crate::table::{Cell, Cells};
 use crate::value::{Shape, is_gap, shape, trimmed};
 
-/// Names of the column that names the source record.
-const ID: [&str; 2] = ["record_id", "id"];
+/// Names of the id column in every kind of table, in order of priority.
+pub const ID_NAMES: [&str; 5] = ["record_id", "id", "sample_id", "doc_id", "question_id"];
+/// The names that are never features, and those that are ordinary columns if there is another id.
+const ID: &[&str] = ID_NAMES.as_slice().split_at(2).0;
+const SECONDARY_ID: &[&str] = ID_NAMES.as_slice().split_at(2).1;
 /// Names of the column with the truth.
 pub(crate) const LABEL: [&str; 4] = ["label", "target", "class", "y"];
-/// Further names of these two columns in evaluation data, used where none of the names above is present.
-const FREE_FORM_ID: [&str; 3] = ["sample_id", "doc_id", "question_id"];
+/// Further names of the label in free-text data, used where none of the names above is present.
 const ANSWER: [&str; 8] = [
     "answer",
     "answers",
@@ -76,7 +78,7 @@ pub(crate) struct Roles {
 }
 
 /// A name without what people write differently.
-fn plain(name: &str) -> impl Iterator<Item = char> {
+pub(crate) fn plain(name: &str) -> impl Iterator<Item = char> {
     let letters = name.chars().filter(|c| ![' ', '-', '_'].contains(c));
     letters.flat_map(char::to_lowercase)
 }
@@ -92,6 +94,22 @@ pub(crate) fn position(names: &[String], name: &str) -> Option<usize> {
     let exact = names.iter().position(|n| n == name);
     let same = |other: &String| !other.is_empty() && alike(other, name);
     exact.or_else(|| names.iter().position(same))
+}
+
+/// The id column among these names.
+#[must_use]
+pub fn id_column(names: &[String]) -> Option<usize> {
+    ID_NAMES.iter().find_map(|name| position(names, name))
+}
+
+/// Whether this is one of Fieldmark's own column names, which models get only if they ask for them.
+pub(crate) fn is_reserved(name: &str) -> bool {
+    ["record_id", "slice", "label"].contains(&name)
+}
+
+/// Whether an id column may have this name.
+pub(crate) fn is_id(name: &str) -> bool {
+    ID_NAMES.iter().any(|id| alike(name, id))
 }
 
 /// Whether a column of this name has a part of its own in a dataset.
@@ -114,7 +132,7 @@ pub(crate) fn is_header(names: &[String], options: &ReadOptions, pictures: bool)
     let id = if pictures {
         has(None, &FILE)
     } else {
-        has(options.id.as_ref(), &ID)
+        has(options.id.as_ref(), &ID_NAMES)
     };
     (id || options.by_row) && has(options.label.as_ref(), &LABEL)
 }
@@ -236,6 +254,21 @@ impl Roles {
         }
     }
 
+    /// Whether a row with this label cell is left out, of the records and of the survey. Labels may be indices of `classes`.
+    pub(crate) fn lacks_label(&self, label: Cell<'_>, options: &ReadOptions, classes: &[String]) -> bool {
+        if let Some(class) = options.mapping.cell(label, classes) {
+            return class.is_empty();
+        }
+        match label {
+            _ if options.is_released() || options.target.is_free_form() => false,
+            // `-` is a class if another row has `+`, and other rows must not decide whether this one counts.
+            Cell::Text(text) if trimmed(text) == "-" && options.target == TargetKind::Class => false,
+            // The convention of Hugging Face Datasets.
+            Cell::Integer(-1) => !classes.is_empty(),
+            label => self.is_unlabelled(label),
+        }
+    }
+
     /// Whether a word stands for a missing value in this file.
     pub(crate) fn is_gap(&self, word: &str) -> bool {
         self.spells_gaps && is_gap(word)
@@ -296,10 +329,16 @@ fn usual_names(
 ) -> (&'static [&'static str], &'static [&'static str]) {
     let lacks =
         |stated: &Option<String>, usual: &[&str]| stated.is_none() && candidates(names, usual).is_empty();
-    let ids: &[&str] = match options.target.is_free_form() && lacks(&options.id, &ID) {
-        true => &FREE_FORM_ID,
-        false if pictures => &["record_id"],
-        false => &ID,
+    // A dataset that was added with another id column keeps its features.
+    let may_be_secondary = options.target.is_free_form()
+        || options
+            .layout
+            .as_ref()
+            .is_none_or(|layout| layout.id().is_some_and(is_id));
+    let ids: &[&str] = match may_be_secondary && lacks(&options.id, ID) {
+        _ if pictures => &["record_id"],
+        true => SECONDARY_ID,
+        false => ID,
     };
     match options.target == TargetKind::Text && lacks(&options.label, &LABEL) {
         true => (ids, &ANSWER),

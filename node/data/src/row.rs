@@ -29,6 +29,34 @@ pub(crate) struct Row {
     /// In the order of the table's attributes.
     pub(crate) attributes: Vec<Option<String>>,
     pub(crate) view: View,
+    /// See [`crate::as_written`].
+    pub(crate) spellings: Vec<(String, String)>,
+}
+
+/// The memory of a row that is no longer needed, for the next one. Freeing it on another thread is slow.
+#[derive(Debug, Default)]
+pub(crate) struct Buffers {
+    pub(crate) id: String,
+    pub(crate) label: String,
+    pub(crate) numbers: Vec<f64>,
+}
+
+impl Buffers {
+    pub(crate) fn new(id: String, target: Target, view: Option<View>) -> Self {
+        Self {
+            id,
+            label: if let Target::Class(label) = target {
+                label
+            } else {
+                String::new()
+            },
+            numbers: if let Some(View::Numbers(numbers)) = view {
+                numbers
+            } else {
+                Vec::new()
+            },
+        }
+    }
 }
 
 impl Row {
@@ -137,7 +165,15 @@ fn is_free(text: &str, limit: usize) -> bool {
 
 /// A hash of an id.
 pub(crate) fn id_hash(id: &str) -> [u8; 16] {
-    wide(|hasher| hasher.write(id.as_bytes()))
+    /// An odd number, so that multiplying by it is a bijection. It spreads ids over the first bytes, which sorting compares first.
+    const MIXER: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+    if id.len() >= size_of::<u128>() {
+        return wide(|hasher| hasher.write(id.as_bytes()));
+    }
+    let packed = id
+        .bytes()
+        .fold(1, |packed: u128, byte| packed << 8 | u128::from(byte));
+    packed.wrapping_mul(MIXER).to_be_bytes()
 }
 
 /// 128 bits out of two runs of the library's 64-bit hash, which differ in where they start. Rows of one file are

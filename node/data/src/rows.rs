@@ -1,17 +1,28 @@
 //! What a reader of any format gives: rows, and what it learnt on the way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::columns::Columns;
-use crate::error::{DataError, Location};
-use crate::row::Row;
+use crate::error::{DataError, Location, shortened};
+use crate::row::{Buffers, Row};
 use crate::survey::Survey;
 use crate::table::Table;
+
+/// Most spellings of a missing label that a note lists.
+const MARKERS_MAX: usize = 5;
 
 /// The rows of a dataset, one after the other.
 pub(crate) trait Rows {
     /// The next row; `None` at the end. After an error that [`DataError::is_of_row`] more rows may follow.
     fn next_row(&mut self) -> Option<Result<Row, DataError>>;
+    /// Offers memory for the next row.
+    fn recycle(&mut self, _buffers: Buffers) {}
+    /// See [`Table::read_ahead`].
+    fn read_ahead(&mut self) {}
+    /// A note on the rows that were left out because they have no label, after the last row.
+    fn unlabelled(&self) -> Option<String> {
+        None
+    }
     /// What the columns mean.
     fn columns(&self) -> &Columns;
     /// Missing cells by column, so far.
@@ -45,6 +56,19 @@ pub(crate) struct TableRows {
     pub(crate) survey: Option<Survey>,
     /// Rows that are no records, by what they are: how many, and the first.
     aside: BTreeMap<&'static str, (u64, Location)>,
+    unlabelled: Option<Unlabelled>,
+    /// Rows returned so far.
+    labelled: u64,
+    buffers: Buffers,
+}
+
+/// The rows without a label.
+struct Unlabelled {
+    count: u64,
+    /// The first one, with its label cell.
+    first: (Location, String),
+    /// The markers that they have instead, such as `NA`, quoted.
+    markers: BTreeSet<String>,
 }
 
 impl TableRows {
@@ -56,7 +80,32 @@ impl TableRows {
             count: 0,
             survey: None,
             aside: BTreeMap::new(),
+            unlabelled: None,
+            labelled: 0,
+            buffers: Buffers::default(),
         }
+    }
+
+    /// Counts the current row if it is not a labelled record, and returns whether it is left out.
+    fn skips(&mut self, location: Location, is_first: bool) -> bool {
+        if let Some(what) = self.columns.aside(&*self.table, is_first) {
+            self.aside.entry(what).or_insert((0, location)).0 += 1;
+            return true;
+        }
+        if !self.columns.is_unlabelled(&*self.table) {
+            return false;
+        }
+        let marker = self.table.cell(self.columns.roles.label).text();
+        let unlabelled = self.unlabelled.get_or_insert_with(|| Unlabelled {
+            count: 0,
+            first: (location, marker.clone()),
+            markers: BTreeSet::new(),
+        });
+        unlabelled.count += 1;
+        if !marker.is_empty() && unlabelled.markers.len() < MARKERS_MAX {
+            unlabelled.markers.insert(format!("'{}'", shortened(&marker)));
+        }
+        true
     }
 }
 
@@ -73,19 +122,26 @@ impl Rows for TableRows {
                     self.survey
                         .iter_mut()
                         .for_each(|survey| survey.is_finished = true);
-                    return None;
+                    let (location, found) = self.unlabelled.take_if(|_| self.labelled == 0)?.first;
+                    return Some(Err(self.columns.unlabelled_error(location, &found)));
                 }
             };
+            let is_skipped = self.skips(location, self.count == 0);
             let (table, number) = (&*self.table, self.count);
             self.count += 1;
-            if let Some(what) = self.columns.aside(table, number == 0) {
-                self.aside.entry(what).or_insert((0, location)).0 += 1;
+            if is_skipped {
                 if let Some(survey) = &mut self.survey {
                     survey.take(number, table, location, &[]);
                 }
                 continue;
             }
-            let row = self.columns.row(location, table, &mut self.missing);
+            self.labelled += 1;
+            let row = self.columns.row(
+                location,
+                table,
+                &mut self.missing,
+                std::mem::take(&mut self.buffers),
+            );
             if let Some(survey) = &mut self.survey {
                 let parsed = if row.is_ok() {
                     self.columns.parsed_with_point()
@@ -96,6 +152,34 @@ impl Rows for TableRows {
             }
             return Some(row.map_err(|error| table.blamed(error)));
         }
+    }
+
+    fn recycle(&mut self, buffers: Buffers) {
+        self.buffers = buffers;
+    }
+
+    fn read_ahead(&mut self) {
+        self.table.read_ahead();
+    }
+
+    fn unlabelled(&self) -> Option<String> {
+        let Unlabelled {
+            count,
+            first,
+            markers,
+        } = self.unlabelled.as_ref()?;
+        let mut note = format!(
+            "left out {count} of {} rows because they have no label (first: {})",
+            count + self.labelled,
+            first.0
+        );
+        if !markers.is_empty() && self.columns.roles.spells_gaps {
+            let markers = Vec::from_iter(markers.iter().cloned()).join(" or ");
+            note.push_str(&format!(
+                "; if {markers} is a class, list all classes with --labels"
+            ));
+        }
+        Some(note)
     }
 
     fn survey(&mut self) -> Option<Survey> {
@@ -120,6 +204,7 @@ impl Rows for TableRows {
             1 => format!("{location} {what} and was skipped"),
             _ => format!("{location} {what} and was skipped, along with {} more", count - 1),
         }));
+        notes.extend(self.unlabelled());
         notes.extend(self.columns.notes.iter().cloned());
         notes
     }

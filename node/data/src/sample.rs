@@ -7,7 +7,7 @@ use crate::csv_file::CsvTable;
 use crate::error::DataError;
 use crate::layout::Kind;
 use crate::options::ReadOptions;
-use crate::roles::has_part;
+use crate::roles::{has_part, id_column};
 use crate::survey::Seen;
 use crate::table::{Cell, Cells as _, Table as _};
 use crate::value::is_gap;
@@ -44,6 +44,7 @@ pub fn sample_columns(path: &Path, words_max: usize) -> Result<Vec<SampleColumn>
             }
         }
     }
+    let id = id_column(&names);
     let columns = names.into_iter().zip(seen).enumerate();
     let column = |(at, (name, (seen, words))): (usize, (String, (Seen, BTreeSet<String>)))| {
         let words = match seen.kind(at, &name) {
@@ -51,7 +52,7 @@ pub fn sample_columns(path: &Path, words_max: usize) -> Result<Vec<SampleColumn>
             Kind::Numbers => BTreeSet::new(),
             Kind::Words | Kind::Dates(_) | Kind::OpenDates => words,
         };
-        (!has_part(&name)).then_some(SampleColumn { name, words })
+        (!has_part(&name) && Some(at) != id).then_some(SampleColumn { name, words })
     };
     Ok(columns.filter_map(column).collect())
 }

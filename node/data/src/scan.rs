@@ -14,7 +14,7 @@ use crate::error::{DataError, Location, io_error};
 use crate::limits::{GROUPS_MAX, LABELS_MAX, ROWS_MAX};
 use crate::options::ReadOptions;
 use crate::profile::{Profile, Profiler};
-use crate::row::{Row, id_hash};
+use crate::row::{Buffers, Row, id_hash};
 use crate::rows::Rows;
 use crate::sort::{Sorted, Sorter};
 use crate::source::{Target, TargetKind};
@@ -32,8 +32,12 @@ use grouped::{Grouped, identical};
 /// Most distinct slices of a file.
 const SLICES_MAX: usize = 1024;
 /// Most rows that are compared at a time, and bytes of views from which on no further one is taken.
-const BATCH_ROWS: usize = 512;
+const BATCH_ROWS: usize = 1024;
 const BATCH_BYTES: usize = 1 << 20;
+/// Most batches that wait to be compared.
+const QUEUED_MAX: usize = 2;
+/// Batches after which a file is large enough for a thread that reads ahead.
+const READ_AHEAD_AFTER: usize = 4;
 /// Errors that are kept; the others are counted.
 const ERRORS_MAX: usize = 20;
 
@@ -49,6 +53,8 @@ pub(crate) struct Scanned {
     sort_bytes: usize,
     /// The parsed rows, where they were kept.
     pub(crate) copy: Option<File>,
+    /// See [`Rows::unlabelled`].
+    pub(crate) unlabelled: Option<String>,
 }
 
 impl Scanned {
@@ -61,6 +67,7 @@ impl Scanned {
             scattered: None,
             sort_bytes: self.sort_bytes,
             copy: None,
+            unlabelled: self.unlabelled.clone(),
         })
     }
 
@@ -104,18 +111,35 @@ pub(crate) fn scan(
     }
     std::thread::scope(|threads| {
         // The next rows are read while these are compared.
-        let (send, batches) = sync_channel::<Vec<Result<Row, DataError>>>(1);
-        let comparing = threads.spawn(|| {
-            let mut rows = batches.into_iter().flatten();
-            rows.try_for_each(|row| match row {
-                Ok(row) => scan.take(&row, &rules),
-                Err(error) if error.is_of_row() => scan.refuse(error),
-                Err(error) => Err(error),
-            })
+        let (send, batches) = sync_channel::<Vec<Result<Row, DataError>>>(QUEUED_MAX);
+        let (recycle, recycled) = sync_channel::<Vec<Buffers>>(QUEUED_MAX + 2);
+        let (scan, rules) = (&mut scan, &rules);
+        let comparing = threads.spawn(move || {
+            for batch in batches {
+                let mut buffers = Vec::with_capacity(batch.len());
+                for row in batch {
+                    match row {
+                        Ok(row) => {
+                            scan.take(&row, rules)?;
+                            buffers.push(Buffers::new(row.record_id, row.target, Some(row.view)));
+                        }
+                        Err(error) if error.is_of_row() => scan.refuse(error)?,
+                        Err(error) => return Err(error),
+                    }
+                }
+                // Without them, the reader allocates new ones.
+                let _ = recycle.try_send(buffers);
+            }
+            Ok(())
         });
-        while let Some(batch) = batch(rows) {
+        let mut count = 0;
+        while let Some(batch) = batch(rows, recycled.try_recv().unwrap_or_default()) {
             if send.send(batch).is_err() {
                 break;
+            }
+            count += 1;
+            if count == READ_AHEAD_AFTER {
+                rows.read_ahead();
             }
         }
         drop(send);
@@ -125,12 +149,12 @@ pub(crate) fn scan(
 }
 
 /// The next rows; `None` at the end.
-fn batch(rows: &mut dyn Rows) -> Option<Vec<Result<Row, DataError>>> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
-    while batch.len() < BATCH_ROWS
-        && bytes < BATCH_BYTES
-        && let Some(row) = rows.next_row()
-    {
+fn batch(rows: &mut dyn Rows, buffers: Vec<Buffers>) -> Option<Vec<Result<Row, DataError>>> {
+    let (mut batch, mut bytes) = (Vec::with_capacity(buffers.len()), 0);
+    let mut buffers = buffers.into_iter();
+    while batch.len() < BATCH_ROWS && bytes < BATCH_BYTES {
+        rows.recycle(buffers.next().unwrap_or_default());
+        let Some(row) = rows.next_row() else { break };
         bytes += match &row {
             Ok(row) => row.view.bytes(),
             Err(error) if error.is_of_row() => 0,
@@ -165,6 +189,8 @@ struct Scan {
     /// What the rows come to as long as ids rise.
     grouped: Grouped,
     counts_copies: bool,
+    /// Without a slice column, a second row of a record is a duplicate whatever it holds.
+    has_slices: bool,
     recorder: Option<Recorder>,
 }
 
@@ -189,6 +215,7 @@ impl Scan {
             is_rising: true,
             grouped: Grouped::new(),
             counts_copies: !options.ignores_copies,
+            has_slices: rows.columns().roles.slice.is_some(),
             recorder: None,
         }
     }
@@ -252,7 +279,11 @@ impl Scan {
             row: self.rows,
             location,
             slice,
-            shared: row.shared_hash(self.target),
+            shared: if self.has_slices {
+                row.shared_hash(self.target)
+            } else {
+                [0; 8]
+            },
             rules: rules.bits(row),
             label,
             group,
@@ -347,6 +378,7 @@ impl Scan {
         let recorder = self.recorder.filter(|_| scattered.is_none());
         Ok(Scanned {
             copy: recorder.and_then(Recorder::finish),
+            unlabelled: rows.unlabelled(),
             summary,
             profile,
             errors,

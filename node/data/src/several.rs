@@ -125,6 +125,14 @@ impl Table for Several {
             Ok(location) => location,
             Err(error) => return Some(Err(error)),
         };
+        if self
+            .labels
+            .iter()
+            .all(|(at, _)| self.table.cell(*at).is_missing())
+        {
+            self.held.clear();
+            return Some(Ok(location));
+        }
         let mut held = Vec::new();
         for (at, label) in &self.labels {
             match self.holds(*at, label, location) {

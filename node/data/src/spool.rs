@@ -9,7 +9,7 @@ use fieldmark_images::Picture;
 use crate::columns::Columns;
 use crate::error::{DataError, Location, io_error};
 use crate::options::ReadOptions;
-use crate::row::{CLEAN, Row};
+use crate::row::{Buffers, CLEAN, Row};
 use crate::rows::Rows;
 use crate::source::{Preference, Target, View};
 
@@ -81,6 +81,7 @@ pub(crate) struct Replay {
     original: Box<dyn Rows>,
     copy: BufReader<File>,
     bytes: Vec<u8>,
+    buffers: Buffers,
 }
 
 impl Replay {
@@ -90,6 +91,7 @@ impl Replay {
             original,
             copy: BufReader::with_capacity(BUFFER_BYTES, copy),
             bytes: Vec::new(),
+            buffers: Buffers::default(),
         }
     }
 
@@ -101,7 +103,7 @@ impl Replay {
         self.copy.read_exact(&mut length)?;
         self.bytes.resize(u32::from_le_bytes(length) as usize, 0);
         self.copy.read_exact(&mut self.bytes)?;
-        decode(&self.bytes).map(Some)
+        decode(&self.bytes, std::mem::take(&mut self.buffers)).map(Some)
     }
 }
 
@@ -110,6 +112,10 @@ impl Rows for Replay {
         let row = self.read();
         row.map_err(|e| io_error(&self.path, "read the temporary copy of", e))
             .transpose()
+    }
+
+    fn recycle(&mut self, buffers: Buffers) {
+        self.buffers = buffers;
     }
 
     fn columns(&self) -> &Columns {
@@ -139,7 +145,7 @@ pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
     out.push(kind);
     out.extend(number.to_le_bytes());
     text(out, Some(&row.record_id));
-    text(out, Some(&row.slice));
+    text(out, Some(&*row.slice).filter(|slice| *slice != CLEAN));
     match &row.target {
         Target::Class(label) => {
             out.push(0);
@@ -160,6 +166,11 @@ pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
     for attribute in &row.attributes {
         text(out, attribute.as_deref());
     }
+    length(out, row.spellings.len());
+    for (key, spelling) in &row.spellings {
+        text(out, Some(key));
+        text(out, Some(spelling));
+    }
     match &row.view {
         View::Text(words) => {
             out.push(0);
@@ -167,7 +178,9 @@ pub(crate) fn encode(row: &Row, out: &mut Vec<u8>) {
         }
         View::Numbers(numbers) => {
             out.push(1);
-            out.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
+            for number in numbers {
+                out.extend_from_slice(&number.to_le_bytes());
+            }
         }
         View::Picture(picture) => {
             out.push(2);
@@ -198,7 +211,7 @@ fn text(out: &mut Vec<u8>, text: Option<&str>) {
     out.extend_from_slice(text.as_bytes());
 }
 
-pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
+pub(crate) fn decode(bytes: &[u8], mut buffers: Buffers) -> io::Result<Row> {
     let mut left = Left(bytes);
     let kind = left.byte()?;
     let number = u64::from_le_bytes(left.take()?);
@@ -207,13 +220,10 @@ pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
         1 => Location::Row(number),
         _ => Location::Index(number),
     };
-    let record_id = left.needed()?;
-    let slice = match left.text()?.ok_or_else(broken)? {
-        CLEAN => CLEAN.into(),
-        slice => slice.to_owned().into(),
-    };
+    let record_id = left.needed(buffers.id)?;
+    let slice = left.text()?.map_or(CLEAN.into(), |slice| slice.to_owned().into());
     let target = match left.byte()? {
-        0 => Target::Class(left.needed()?),
+        0 => Target::Class(left.needed(buffers.label)?),
         1 => Target::Value(f64::from_le_bytes(left.take()?)),
         2 => Target::Preference(Preference::A),
         3 => Target::Preference(Preference::B),
@@ -224,11 +234,19 @@ pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
     for _ in 0..left.length()?.ok_or_else(broken)? {
         attributes.push(left.text()?.map(str::to_owned));
     }
+    let mut spellings = Vec::new();
+    for _ in 0..left.length()?.ok_or_else(broken)? {
+        spellings.push((left.needed(String::new())?, left.needed(String::new())?));
+    }
     let view = match left.byte()? {
-        0 => View::Text(left.needed()?),
+        0 => View::Text(left.needed(String::new())?),
         1 => {
             let (words, _) = left.0.as_chunks::<8>();
-            View::Numbers(words.iter().map(|word| f64::from_le_bytes(*word)).collect())
+            buffers.numbers.clear();
+            buffers
+                .numbers
+                .extend(words.iter().map(|word| f64::from_le_bytes(*word)));
+            View::Numbers(buffers.numbers)
         }
         _ => {
             let mut size = || usize::try_from(u64::from_le_bytes(left.take()?)).map_err(|_| broken());
@@ -248,6 +266,7 @@ pub(crate) fn decode(bytes: &[u8]) -> io::Result<Row> {
         group,
         attributes,
         view,
+        spellings,
     })
 }
 
@@ -282,8 +301,10 @@ impl<'b> Left<'b> {
         std::str::from_utf8(head).map(Some).map_err(|_| broken())
     }
 
-    fn needed(&mut self) -> io::Result<String> {
-        self.text()?.map(str::to_owned).ok_or_else(broken)
+    fn needed(&mut self, mut buffer: String) -> io::Result<String> {
+        buffer.clear();
+        buffer.push_str(self.text()?.ok_or_else(broken)?);
+        Ok(buffer)
     }
 }
 
@@ -311,6 +332,7 @@ mod tests {
                 Some("c".repeat(255)),
             ],
             view: View::Numbers(vec![1.0, -2.5]),
+            spellings: vec![("key".to_owned(), "01".to_owned())],
         };
         let text = Row {
             location: Location::Row(0),
@@ -331,8 +353,8 @@ mod tests {
         for row in [row, text, picture] {
             let mut bytes = Vec::new();
             encode(&row, &mut bytes);
-            assert_eq!(decode(&bytes).unwrap(), row);
-            assert!(decode(&bytes[..20]).is_err());
+            assert_eq!(decode(&bytes, Buffers::default()).unwrap(), row);
+            assert!(decode(&bytes[..20], Buffers::default()).is_err());
         }
     }
 }

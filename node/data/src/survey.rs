@@ -1,6 +1,6 @@
 //! The survey of a file: what each column without a part of its own holds, and which sign stands before decimals.
 //!
-//! A column is of numbers if at least half of its values are; what does not fit is then an error of its own row. All
+//! A column of numbers may have a few other values, each of which is an error of its own row. All
 //! rows count, not a sample. What was found in an earlier version of the file is kept, so only what is new is looked at.
 
 use std::path::Path;
@@ -9,7 +9,7 @@ use crate::date::{self, Order, Spelling};
 use crate::error::{DataError, Location, shortened};
 use crate::layout::{Kind, Layout};
 use crate::options::ReadOptions;
-use crate::roles::{Roles, position};
+use crate::roles::{Roles, alike, position};
 use crate::source::TargetKind;
 use crate::table::{Cell, Declared, Table};
 use crate::texts::{find_pair, find_texts};
@@ -19,6 +19,11 @@ use crate::value::{Decimal, Shape, is_gap, is_no_number, number, shape, trimmed}
 const SETTLED: u64 = 100;
 /// How much more often one sign must stand for the other to be an error of its row.
 const CLEAR: u64 = 10;
+
+/// Strings among numbers are typing errors, unless there are at least so many, and one in every `MIXED_ROWS` values. The gap
+/// between none and this number means that one record cannot change the type of a column in a file that is accepted.
+const MIXED_MIN: u64 = 5;
+const MIXED_ROWS: u64 = 100;
 
 /// What to do where it is open which sign stands before decimals.
 const STATE_SIGN: &str = "specify the format with --decimal comma or --decimal point";
@@ -116,6 +121,13 @@ impl Seen {
         if text.bytes().all(|b| b.is_ascii_digit()) {
             self.numbers += 1;
             self.counting += 1;
+            return;
+        }
+        // No number, boolean, missing-value marker or date starts with one of the other letters.
+        if text.starts_with(|first: char| {
+            first.is_ascii_alphabetic() && !matches!(first.to_ascii_lowercase(), 'f' | 'i' | 'n' | 't')
+        }) {
+            self.letters += text.len() as u64;
             return;
         }
         if self.has_points() && number(text, Decimal::Point).is_some() {
@@ -231,8 +243,25 @@ impl Seen {
         match self.filled == 0 && self.rows > 0 {
             true if self.gaps && !roles.spells_gaps => Kind::Words,
             true if options.fill.is_none() => Kind::Empty,
-            _ => self.kind(at, name),
+            _ => match self.kind(at, name) {
+                Kind::Numbers if self.is_mixed(name, options) => Kind::Words,
+                kind => kind,
+            },
         }
+    }
+
+    /// Whether a mostly numeric column holds codes, such as ticket numbers of which some have letters.
+    fn is_mixed(&self, name: &str, options: &ReadOptions) -> bool {
+        let strings = self.filled.saturating_sub(self.numbers);
+        strings >= MIXED_MIN.max(self.filled / MIXED_ROWS)
+            && self.comma == 0
+            && !options.target.is_free_form()
+            && !options
+                .used
+                .numbers
+                .iter()
+                .flatten()
+                .any(|used| alike(used, name))
     }
 }
 
@@ -257,6 +286,7 @@ fn looked_at(
 pub(crate) struct Survey {
     names: Vec<String>,
     roles: Roles,
+    options: ReadOptions,
     pictures: bool,
     /// Encoding and delimiter of a text file.
     written: Option<(&'static str, char)>,
@@ -303,7 +333,8 @@ impl Survey {
             is_finished: looked.is_empty(),
             written: table.written(),
             sheet: None,
-            classes: Vec::new(),
+            classes: classes(table.classes(roles.label), options),
+            options: options.clone(),
             rows: 0,
             names,
             roles,
@@ -324,7 +355,6 @@ impl Survey {
             }
         }
         survey.sheet = table.sheet().map(str::to_owned);
-        survey.classes = table.classes(survey.roles.label).to_vec();
         Ok(survey)
     }
 
@@ -341,7 +371,12 @@ impl Survey {
             return;
         }
         self.rows += 1;
-        if self.roles.aside(&self.names, table, row == 0).is_some() {
+        let lacks_label = || {
+            self.roles
+                .lacks_label(table.cell(self.roles.label), &self.options, &self.classes)
+        };
+        // A row that was parsed is a record.
+        if parsed.is_empty() && (lacks_label() || self.roles.aside(&self.names, table, row == 0).is_some()) {
             return;
         }
         let mut parsed = parsed.iter().map(|(at, _)| at).peekable();
@@ -360,6 +395,34 @@ impl Survey {
         }
     }
 
+    /// The decimal separator that the numbers imply. Columns that no model reads as numbers count only if the others leave it open.
+    fn decimal_separator(&self, path: &Path, options: &ReadOptions) -> Result<Option<Decimal>, DataError> {
+        let separator = self.written.map(|(_, separator)| separator);
+        let of = |is_counted: &dyn Fn(&str) -> bool| {
+            let counts = |at: usize| match at == self.roles.label {
+                true => options.target == TargetKind::Value,
+                false => self.names.get(at).is_some_and(|name| is_counted(name)),
+            };
+            let columns: Vec<_> = self
+                .looked
+                .iter()
+                .copied()
+                .zip(&self.seen)
+                .filter(|(at, _)| counts(*at))
+                .collect();
+            match sign(path, &self.names, &columns, separator, STATE_SIGN) {
+                // Models get the cells of such a table as they are written.
+                found if options.target.is_free_form() => Ok(found.ok().flatten()),
+                found => unambiguous(path, found?, &columns, separator),
+            }
+        };
+        match of(&options.used.number_filter()) {
+            Ok(None) => Ok(of(&|_| true).ok().flatten()),
+            Err(_) => of(&|_| true),
+            found => found,
+        }
+    }
+
     /// The options that the survey was started with, with the layout that the rows taken so far imply.
     pub(crate) fn completed(&self, path: &Path, options: &ReadOptions) -> Result<ReadOptions, DataError> {
         let (names, roles, looked, seen) = (&self.names, &self.roles, &self.looked, &self.seen);
@@ -368,16 +431,7 @@ impl Survey {
         let found = |at: usize| looked.binary_search(&at).ok().and_then(|of| seen.get(of));
         let decimal = match self.decimal {
             Some(decimal) => Some(decimal),
-            None => {
-                let counts = |at: usize| at != roles.label || options.target == TargetKind::Value;
-                let columns = looked.iter().copied().zip(seen).filter(|(at, _)| counts(*at));
-                let columns: Vec<_> = columns.collect();
-                match sign(path, names, &columns, separator, STATE_SIGN) {
-                    // Models get the cells of such a table as they are written.
-                    found if options.target.is_free_form() => found.ok().flatten(),
-                    found => unambiguous(path, found?, &columns, separator)?,
-                }
-            }
+            None => self.decimal_separator(path, options)?,
         };
         let mut layout = Layout {
             settled: true,
@@ -389,7 +443,7 @@ impl Survey {
             label: names.get(roles.label).cloned(),
             whole_labels: has_whole_labels(found(roles.label), options, &known),
             signs: known.signs || found(roles.label).is_some_and(|label| label.plus),
-            classes: classes(&self.classes, options),
+            classes: self.classes.clone(),
             attributes: attributes(names, options, &known),
             ..Layout::default()
         };

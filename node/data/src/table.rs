@@ -60,6 +60,8 @@ pub(crate) trait Table: Cells {
     fn advance(&mut self) -> Option<Result<Location, DataError>>;
     /// BLAKE3 of the content in hex; asked for after the last row.
     fn version(&mut self) -> Result<String, DataError>;
+    /// Allows another thread to read the remaining rows in advance. The current row is lost.
+    fn read_ahead(&mut self) {}
     /// Encoding and separator of a text file.
     fn written(&self) -> Option<(&'static str, char)> {
         None

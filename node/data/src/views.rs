@@ -13,6 +13,7 @@ use crate::images::planes;
 use crate::options::{Range, ReadOptions};
 use crate::source::{SliceName, Source, View};
 use crate::summary::{DataKind, Summary};
+use crate::used::as_written;
 
 /// What was made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
@@ -48,7 +49,7 @@ pub fn write(
     let options = &file.reading().clone();
     let summary = file.summary().clone();
     let attributes: Vec<String> = file.profile().attributes.iter().map(|a| a.name.clone()).collect();
-    let records = file.records_with(secret)?;
+    let records = file.with_spellings(&summary.columns).records_with(secret)?;
     let columns = columns(input, &summary)?;
     let range = options.range.unwrap_or(Range { low: 0.0, high: 1.0 });
     let unfinished = tempfile::Builder::new()
@@ -68,7 +69,7 @@ pub fn write(
         let source = source?;
         let wanted = |slice: &&SliceName| keep || !summary.file_slices.iter().any(|own| own == *slice);
         for slice in source.views.keys().filter(wanted) {
-            write_row(&mut out, &source, slice, &attributes, range).map_err(failed)?;
+            write_row(&mut out, &source, slice, (&attributes, &summary.columns), range).map_err(failed)?;
             written.rows += 1;
         }
         written.records += 1;
@@ -108,21 +109,29 @@ fn write_row(
     out: &mut impl Write,
     source: &Source,
     slice: &str,
-    attributes: &[String],
+    (attributes, features): (&[String], &[String]),
     range: Range,
 ) -> std::io::Result<()> {
     let joined = |values: Vec<String>| values.join(",");
     // A gap is written as none.
-    let number = |number: &f64| {
+    let number = |(number, name): (&f64, &String)| {
         if number.is_nan() {
             String::new()
         } else {
-            number.to_string()
+            // Codes such as `01067` keep their zeros, unless their spelling means another number in this file.
+            let parsed = number.to_string();
+            let written = as_written(&source.attributes, name, &parsed);
+            if written.parse::<f64>() == Ok(*number) {
+                written
+            } else {
+                parsed.as_str()
+            }
+            .to_owned()
         }
     };
     let values = match source.views.get(slice) {
         Some(View::Text(text)) => quoted(text),
-        Some(View::Numbers(numbers)) => joined(numbers.iter().map(number).collect()),
+        Some(View::Numbers(numbers)) => joined(numbers.iter().zip(features).map(number).collect()),
         Some(View::Picture(picture)) => joined(planes(picture, range).iter().map(f32::to_string).collect()),
         None => String::new(),
     };

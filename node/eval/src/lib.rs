@@ -1,13 +1,18 @@
-//! Per-record results of several models ([`Samples`]), and the [`Verdict`] on which is better.
+//! Per-record results of several models ([`Samples`]), and the [`Verdict`] on which is better. A [`MetricPlan`] selects
+//! metrics of the registry, which [`Metrics`] computes and adds to the verdict.
 //!
 //! `pipeline` produces the results, using the other packages below this directory: `prediction` for models that Fieldmark runs,
 //! `prompts` and `providers` for language models, `imports` for the result files of other tools, and `scorers` for all of them.
 
 mod compared;
 mod errors;
+mod metrics;
+mod plan;
 mod samples;
 mod verdict;
 
 pub use compared::compared;
-pub use samples::{Answer, Samples, Scored};
+pub use metrics::{MetricResults, Metrics, ModelMetrics};
+pub use plan::{Capability, MetricPlan, Targets, ranking_metric};
+pub use samples::{Answer, Probabilities, Samples, Scored};
 pub use verdict::{Row, Scope, Verdict};

@@ -1,5 +1,7 @@
 //! Records with the answers of every model, each with its score.
 
+use std::sync::Arc;
+
 /// What several models answered about the same records.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Samples {
@@ -49,4 +51,22 @@ pub struct Answer {
     pub seconds: Option<f32>,
     pub tokens_in: Option<u32>,
     pub tokens_out: Option<u32>,
+    pub probabilities: Option<Box<Probabilities>>,
+}
+
+/// A classifier's probabilities for one record.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Probabilities {
+    /// The classes or labels, in the data's spelling.
+    pub classes: Arc<[String]>,
+    pub values: Vec<f32>,
+    /// That of the positive class, if there is one.
+    pub positive: Option<f32>,
+    /// Whether any number of the labels can apply.
+    pub is_multi_label: bool,
+}
+
+impl Probabilities {
+    /// Most classes or labels of a model whose probabilities are kept for each record.
+    pub const CLASSES_MAX: usize = 256;
 }

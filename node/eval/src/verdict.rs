@@ -17,6 +17,9 @@ const DISPUTED: f64 = 0.5;
 /// The fraction of rows with one predicted class, and the number of rows, from which a model is reported as nearly constant.
 const CONSTANT: (f64, f64) = (0.95, 20.0);
 
+/// The advice for such a model.
+pub(crate) const CHECK_INPUT: &str = "check that it gets the input it expects";
+
 /// What is compared.
 #[derive(Debug, Clone, Default)]
 pub struct Scope {
@@ -186,7 +189,7 @@ impl Verdict {
         Evaluated {
             dataset: dataset.to_owned(),
             records: self.answers.records() as u64,
-            comparisons: self.comparisons(),
+            comparisons: comparisons(models.len(), |first, second| self.difference(first, second)),
             worst_class: worst(&counts, &models),
             baseline,
             disagreements: (models.len() > 1 && !self.is_regression).then_some(self.disagreements),
@@ -240,34 +243,36 @@ impl Verdict {
             ..LocalScores::default()
         })
     }
+}
 
-    /// Every pair of models, the better one first.
-    fn comparisons(&self) -> Vec<Compared> {
-        let models = self.models.len();
-        let pairs = (0..models).flat_map(|first| (first + 1..models).map(move |second| (first, second)));
-        let compared = pairs.filter_map(|(first, second)| {
-            let found = self.difference(first, second)?;
-            let (better, worse, found) = match found.estimate.value < 0.0 {
-                true => (second, first, self.difference(second, first)?),
-                false => (first, second, found),
-            };
-            #[expect(
-                clippy::cast_possible_truncation,
-                clippy::cast_sign_loss,
-                reason = "positive, and saturates"
-            )]
-            let needed = found.records_needed.map(|needed| needed.ceil() as u64);
-            Some(Compared {
-                better: better as u64,
-                worse: worse as u64,
-                difference: found.estimate.value,
-                lo: found.estimate.low,
-                hi: found.estimate.high,
-                records_needed: needed,
-            })
-        });
-        compared.collect()
-    }
+/// Every pair of models, the better one first.
+pub(crate) fn comparisons(
+    models: usize,
+    difference: impl Fn(usize, usize) -> Option<Difference>,
+) -> Vec<Compared> {
+    let pairs = (0..models).flat_map(|first| (first + 1..models).map(move |second| (first, second)));
+    let compared = pairs.filter_map(|(first, second)| {
+        let found = difference(first, second)?;
+        let (better, worse, found) = match found.estimate.value < 0.0 {
+            true => (second, first, difference(second, first)?),
+            false => (first, second, found),
+        };
+        #[expect(
+            clippy::cast_possible_truncation,
+            clippy::cast_sign_loss,
+            reason = "positive, and saturates"
+        )]
+        let needed = found.records_needed.map(|needed| needed.ceil() as u64);
+        Some(Compared {
+            better: better as u64,
+            worse: worse as u64,
+            difference: found.estimate.value,
+            lo: found.estimate.low,
+            hi: found.estimate.high,
+            records_needed: needed,
+        })
+    });
+    compared.collect()
 }
 
 /// Whether one model is correct where another is not.
@@ -302,8 +307,7 @@ fn nearly_constant(name: &str, model: &Tally, counts: &BTreeMap<String, u64>) ->
     );
     (rows >= CONSTANT.1 && predicted >= CONSTANT.0 && 5.0 * (1.0 - predicted) < 1.0 - actual).then(|| {
         format!(
-            "warning: {name} predicts '{class}' for {:.0}% of the records, but only {:.0}% have that label; check that it gets \
-             the input it expects",
+            "warning: {name} predicts '{class}' for {:.0}% of the records, but only {:.0}% have that label; {CHECK_INPUT}",
             100.0 * predicted,
             100.0 * actual
         )

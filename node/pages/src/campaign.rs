@@ -91,7 +91,8 @@ pub(crate) fn worse_banner(verdict: Option<&Verdict>) -> Markup {
     html! {
         @if let Some(verdict) = verdict.filter(|verdict| verdict.outcome == Outcome::Worse) {
             p.banner.bad.typed {
-                strong { "Significantly worse than its parent." } " On held-out records, the result's score minus that of "
+                strong { "Significantly worse than its parent." } " On held-out records, the result's "
+                (verdict.ranking.as_ref().map_or("score", |metric| &metric.label)) " minus that of "
                 (release(Some(&verdict.parent))) " is " (difference(verdict)) " (95% confidence interval)."
             }
         }
@@ -159,6 +160,7 @@ pub fn campaign(
         (figures(campaign))
         @if let Some(board) = board { (comparison(campaign, board, &setting)) }
         (rounds(campaign, identities))
+        (crate::contract::section(&campaign.name, campaign.contract.as_deref()))
         (privacy(campaign))
         (people(campaign, identities))
     };
@@ -211,6 +213,7 @@ fn figures(campaign: &CampaignSummary) -> Markup {
                 dt { "Privacy budget spent (ε)" }
                 dd { (epsilon(campaign.epsilon_released)) span.interval { " of " (epsilon(campaign.epsilon)) } }
             }
+            @if let Some(metric) = &campaign.ranking { div { dt { "Metric" } dd { (metric.label) } } }
             @if let Some([before, after]) = campaign.rehearsed {
                 div {
                     dt { "On the author's own data" }

@@ -4,12 +4,11 @@
 //! finds records (`comparison.js`) writes them as text too.
 
 use fieldmark_eval::Samples;
-use fieldmark_results::{Evaluated, LocalScores};
+use fieldmark_results::Evaluated;
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost};
-use crate::leaderboard;
-use crate::text;
+use crate::{leaderboard, metrics, text};
 
 mod answering;
 mod classes;
@@ -21,15 +20,23 @@ mod verdicts;
 /// The page as one self-contained HTML file. `samples` has the answers that `found` was made of.
 #[must_use]
 pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
-    let models = ranked(found);
+    let (models, metric) = (metrics::ranked(found), metrics::headline(found, metric(found)));
+    let columns = Vec::from_iter(
+        models
+            .iter()
+            .map(|model| (model.name.as_str(), &model.metrics, model.curves.as_ref())),
+    );
     let body = html! {
         p.eyebrow { "Model comparison on the same records" }
         h1 { bdi { (found.dataset) } }
-        (verdicts::section(found, &models))
+        (verdicts::section(found, &models, &metric))
         (facts(found))
         (notes(&found.notes))
-        (leaderboard::ranked(&models, metric(found)))
-        (classes::slices(&models))
+        @if !metrics::is_unranked(found) || found.scoring.is_none() { (leaderboard::ranked(&models, &metric)) }
+        @if let Some(scoring) = found.scoring.as_ref().filter(|scoring| !scoring.metrics.is_empty()) {
+            section aria-labelledby="metrics" { h2 #metrics { "Metrics" } (metrics::section(scoring, &columns)) }
+        }
+        (classes::slices(&models, &metric))
         (classes::section(found, &models))
         (answering::section(&models))
         (records::section(found, samples))
@@ -43,20 +50,6 @@ pub fn comparison(found: &Evaluated, samples: &Samples) -> String {
     }
     .render()
     .into_string()
-}
-
-/// The models, best first.
-fn ranked(found: &Evaluated) -> Vec<&LocalScores> {
-    let mut models: Vec<&LocalScores> = found.models.iter().collect();
-    models.sort_by(|a, b| a.ranks.cmp(&b.ranks).then(value(b).total_cmp(&value(a))));
-    models
-}
-
-fn value(model: &LocalScores) -> f64 {
-    model
-        .overall
-        .as_ref()
-        .map_or(f64::NEG_INFINITY, |overall| overall.value)
 }
 
 /// What a score is, in a few words.

@@ -104,6 +104,7 @@ pub(crate) fn sections(
         (overview::facts(board, disclosures, setting))
         @if is_released { (field::section(board, setting)) } @else { (entered(board, setting)) }
         @if let Some(trend) = setting.trend { (trend::section(board, trend, setting)) }
+        (crate::contract::section(&board.name, board.contract.as_deref()))
         section.folds aria-labelledby="details" {
             h2 #details { "Details" }
             (notices(board))
@@ -124,6 +125,7 @@ fn results_in_detail(board: &Board, setting: &Setting<'_>) -> Markup {
         (fold("Comparison with parent release", parents::section(board, setting)))
         (fold("Leave-one-group-out analysis", groups::section(board, setting)))
         (fold("Additional metrics", metrics::section(board, setting)))
+        (fold("ROC, precision-recall and calibration curves", metrics::curves(board)))
         (fold("Pairwise strength", strengths::section(board, setting)))
         (fold("Latency and energy", speed::section(board, setting)))
         (fold("Sample size and privacy budget", figures(board)))
@@ -145,6 +147,7 @@ pub(crate) fn simulated(board: &Board, setting: &Setting<'_>) -> Markup {
             (slices::section(board, setting))
             (groups::section(board, setting))
             (metrics::section(board, setting))
+            (metrics::curves(board))
             (strengths::section(board, setting))
             (moves::section(board))
         } @else { (status(board, board.contributors)) (notices(board)) (entered(board, setting)) }
@@ -224,7 +227,9 @@ pub(crate) fn warnings(board: &Board) -> Markup {
 
 /// Notices are expanded if they change how the scores are to be read.
 fn notices(board: &Board) -> Markup {
-    let is_open = board.weights.is_some() || board.committee.iter().any(|seat| seat.key_invalid);
+    let is_open = board.weights.is_some()
+        || board.ranking.is_some()
+        || board.committee.iter().any(|seat| seat.key_invalid);
     html! {
         @if !board.notices.is_empty() {
             details.fold open[is_open] {
@@ -268,7 +273,7 @@ fn figures(board: &Board) -> Markup {
                     dd { (format!("{:.1}", 100.0 * text::float(in_use.rate))) " %" }
                 }
             }
-            div { dt { "Metric" } dd { (fieldmark_api::boards::score_label(&board.metric)) } }
+            div { dt { "Metric" } dd { (board.metric_label()) } }
             div { dt { "Models × slices" } dd { (board.models.len()) " × " (board.slices.len()) } }
             div { dt { "Privacy budget per " (unit(board)) } dd { "ε = " (board.epsilon) } }
         }

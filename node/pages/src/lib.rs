@@ -19,6 +19,8 @@ mod catalogue;
 mod challenge;
 mod challenges;
 mod comparison;
+mod contract;
+mod curves;
 mod evidence;
 mod explanation;
 mod feed;
@@ -27,6 +29,7 @@ mod issues;
 mod label;
 mod layout;
 mod leaderboard;
+pub mod metrics;
 mod model;
 mod phase;
 mod publisher;
@@ -60,7 +63,9 @@ pub use simulation::{Comparison, HalfWidth, SimulationPage, simulation};
 pub use site::{Links, Paths};
 pub use status::{ambiguous, not_found, status};
 pub use task::{task, tasks};
-pub use traffic::{SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings};
+pub use traffic::{
+    SATISFACTION_NOTE, estimate_text, period_start, traffic, traffic_findings, traffic_metrics,
+};
 pub use view::{
     Author, CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, ChangeEntry, CommentEntry,
     FeedPage, Hidden, IssueEntry, IssueList, IssuePage, ModelPage, Site, SpeedView, StatusPage,

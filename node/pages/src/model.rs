@@ -38,6 +38,7 @@ pub fn model(site: Site, page: &ModelPage) -> Markup {
         nav.sections aria-label="Sections" { @for (id, title) in SECTIONS { a href={ "#" (id) } { (title) } } }
         div.split { (card(overview)) (facts(overview)) }
         (results::section(overview))
+        (crate::contract::inputs(&overview.release))
         (terms(overview))
         (download(overview))
         (versions(overview))

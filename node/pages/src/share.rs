@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_api::boards::{Board, Cell, ModelRow, score_label};
+use fieldmark_api::boards::{Board, Cell, Fixed, ModelRow};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::text::is_obeyed;
 use serde_json::{Value, json};
@@ -18,8 +18,16 @@ use crate::text;
 #[must_use]
 pub fn badge(board: &Board, model: Option<&ModelRow>) -> String {
     let rank = |row: &ModelRow| format!("rank {} of {}", text::ranks(row.rank), board.models.len());
+    let metric = board
+        .ranking
+        .as_ref()
+        .map_or_else(String::new, |metric| format!("{} ", metric.label));
     let mut parts = match model.or(board.first()) {
-        Some(row) if row.field.score.is_some() => vec![row.name.clone(), text::cell(&row.field), rank(row)],
+        Some(row) if row.field.score.is_some() => vec![
+            row.name.clone(),
+            format!("{metric}{}", text::cell(&row.field)),
+            rank(row),
+        ],
         _ => vec!["no score".to_owned()],
     };
     let warning = match (
@@ -30,7 +38,7 @@ pub fn badge(board: &Board, model: Option<&ModelRow>) -> String {
         (true, ..) => Some("unconfirmed"),
         (_, true, _) => Some("open to anyone"),
         (.., false) => Some("untrusted committee"),
-        _ => None,
+        _ => board.is_misleading().then_some("imbalanced classes"),
     };
     parts.extend(warning.map(str::to_owned));
     let colour = if warning.is_some() { "#8a4b00" } else { "#0d6b54" };
@@ -77,7 +85,7 @@ pub fn markdown_table(board: &Board) -> String {
     }
     lines.push(format!(
         "| Rank | Model | Author | Field score ({}) | 95% CI |\n| --- | --- | --- | ---: | --- |",
-        literal(score_label(&board.metric))
+        literal(board.metric_label())
     ));
     for row in &board.models {
         let withdrawn = row.withdrawn.then_some("withdrawn");
@@ -96,7 +104,7 @@ pub fn markdown_table(board: &Board) -> String {
     }
     let mut notes: Vec<String> = board.margin().into_iter().collect();
     if let Some(first) = board.first().filter(|_| !notes.is_empty()) {
-        notes.insert(0, format!("{} has the highest field score.", first.name));
+        notes.insert(0, format!("{} has the {}.", first.name, board.superlative()));
     }
     notes.extend(weights(board).map(|weights| format!("Slice weights: {weights}.")));
     notes.push(format!(
@@ -206,21 +214,23 @@ pub fn every_eval_ever(board: &Board, row: &ModelRow) -> Option<(String, Value)>
 /// The field score, or the score on one slice.
 fn result(board: &Board, slice: Option<&str>, cell: &Cell) -> Option<Value> {
     let estimate = cell.estimate()?;
+    let unit = [0, Fixed::ONE].map(|end| Some(Fixed(end)));
+    let [min, max] = board
+        .ranking
+        .as_ref()
+        .map_or(unit, |metric| [metric.min, metric.max]);
     let (name, scope) = match slice {
         Some(slice) => (format!("{}/{slice}", board.name), "on one slice"),
         None => (board.name.clone(), "as the mean over slices"),
     };
-    Some(json!({
+    let mut result = json!({
         "evaluation_name": name,
         "source_data": { "dataset_name": board.name, "source_type": "other" },
         "metric_config": {
-            "evaluation_description": format!("{} {scope}, with differential privacy noise", score_label(&board.metric)),
-            "metric_name": score_label(&board.metric),
+            "evaluation_description": format!("{} {scope}, with differential privacy noise", board.metric_label()),
+            "metric_name": board.metric_label(),
             "metric_id": format!("fieldmark.{}", board.metric),
-            "lower_is_better": false,
-            "score_type": "continuous",
-            "min_score": 0.0,
-            "max_score": 1.0,
+            "lower_is_better": board.is_lower_better(),
         },
         "score_details": {
             "score": estimate.value,
@@ -233,5 +243,18 @@ fn result(board: &Board, slice: Option<&str>, cell: &Cell) -> Option<Value> {
                 },
             },
         },
-    }))
+    });
+    // The format's continuous scores need both bounds.
+    if let Some((min, max)) = min.zip(max) {
+        let scale = [
+            ("score_type", json!("continuous")),
+            ("min_score", json!(min)),
+            ("max_score", json!(max)),
+        ];
+        result
+            .get_mut("metric_config")?
+            .as_object_mut()?
+            .extend(scale.map(|(key, value)| (key.to_owned(), value)));
+    }
+    Some(result)
 }

@@ -4,11 +4,12 @@ use fieldmark_api::traffic::{
     ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficReport, TrafficScores,
 };
 use fieldmark_node_core::board::Fixed;
+use fieldmark_results::{MetricInfo, MetricSummary};
 use maud::{Markup, html};
 
 use crate::layout::{Document, PageHost};
 use crate::leaderboard::Scale;
-use crate::text;
+use crate::{metrics, text};
 
 /// Height of a plot in pixels, and its margin above and below.
 const HEIGHT: f64 = 128.0;
@@ -64,6 +65,35 @@ pub fn estimate_text(estimate: Option<TrafficEstimate>) -> String {
             )
         },
     )
+}
+
+/// The requested metric and those that are shown unasked, with their settings, each with its heading.
+#[must_use]
+pub fn traffic_metrics(model: &ModelTraffic) -> Vec<(&str, String)> {
+    let Some(scoring) = &model.scoring else {
+        return Vec::new();
+    };
+    let mut fields = Vec::new();
+    for metric in scoring
+        .metrics
+        .iter()
+        .filter(|metric| metric.shown || scoring.ranking() == Some(*metric))
+    {
+        fields.push((
+            metric.label.as_str(),
+            metrics::estimate(metric, model.overall.metrics.get(&metric.name)),
+        ));
+    }
+    if !fields.is_empty() {
+        fields.splice(0..0, metrics::settings(scoring));
+    }
+    if scoring.imbalanced {
+        fields.insert(
+            0,
+            ("labels", "imbalanced, so accuracy alone is misleading".to_owned()),
+        );
+    }
+    fields
 }
 
 /// What there is to say about a model beside its scores, each with its heading.
@@ -135,6 +165,7 @@ pub fn traffic_findings(model: &ModelTraffic) -> Vec<(&'static str, String)> {
     findings
         .into_iter()
         .filter_map(|(name, finding)| Some((name, finding?)))
+        .chain(model.notes.iter().map(|note| ("note", note.clone())))
         .collect()
 }
 
@@ -180,6 +211,7 @@ pub fn traffic(report: &TrafficReport) -> String {
 
 fn section(model: &ModelTraffic) -> Markup {
     let overall = &model.overall;
+    let requested = model.scoring.as_ref().and_then(MetricSummary::ranking);
     let periods = model
         .periods
         .iter()
@@ -200,27 +232,37 @@ fn section(model: &ModelTraffic) -> Markup {
                 div { dt { "labelled" } dd { (text::count(overall.labelled)) " (" (text::percent(overall.coverage)) ")" } }
                 @if overall.accuracy.is_some() { div { dt { "accuracy" } dd { (estimate_text(overall.accuracy)) } } }
                 @if overall.satisfaction.is_some() { div { dt { "satisfaction" } dd { (estimate_text(overall.satisfaction)) } } }
+                @for (name, value) in traffic_metrics(model) { div { dt { (name) } dd { (value) } } }
                 @for (name, finding) in traffic_findings(model) { div.wide { dt { (name) } dd { (finding) } } }
+            }
+            @if let Some(scoring) = &model.scoring {
+                h3 { "Metrics" }
+                (metrics::section(scoring, &[(model.name.as_str(), &overall.metrics, model.curves.as_ref())]))
             }
             @if model.periods.len() > 1 {
                 h3 { "Over time" }
                 div.trend { @for metric in METRICS { (plot(model, metric)) } }
-                details { summary { (text::plural(model.periods.len() as u64, "period")) } (table("From", periods)) }
+                details { summary { (text::plural(model.periods.len() as u64, "period")) } (table("From", periods, requested)) }
             }
             @if !model.slices.is_empty() {
                 h3 { "By slice" }
-                (table("Slice", slices.chain(others)))
+                (table("Slice", slices.chain(others), requested))
             }
         }
     }
 }
 
-fn table<'a>(heading: &str, rows: impl Iterator<Item = (String, &'a TrafficScores)>) -> Markup {
+fn table<'a>(
+    heading: &str,
+    rows: impl Iterator<Item = (String, &'a TrafficScores)>,
+    requested: Option<&MetricInfo>,
+) -> Markup {
     html! {
         div.scroll role="region" aria-label=(heading) tabindex="0" {
             table.plain {
                 thead { tr {
                     @for name in [heading, "Requests", "Failed", "Labelled", "Accuracy", "Rated", "Satisfaction"] { th scope="col" { (name) } }
+                    @if let Some(metric) = requested { th scope="col" { (metrics::title(metric)) } }
                 } }
                 tbody {
                     @for (name, scores) in rows {
@@ -232,6 +274,7 @@ fn table<'a>(heading: &str, rows: impl Iterator<Item = (String, &'a TrafficScore
                             td { (estimate_text(scores.accuracy)) }
                             td { (text::count(scores.rated)) }
                             td { (estimate_text(scores.satisfaction)) }
+                            @if let Some(metric) = requested { td { (metrics::estimate(metric, scores.metrics.get(&metric.name))) } }
                         }
                     }
                 }

@@ -7,6 +7,8 @@ use fieldmark_protocol::RecordId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::{Curves, MetricSummary, MetricValue};
+
 /// Scores of models on the same private records.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Evaluated {
@@ -32,6 +34,9 @@ pub struct Evaluated {
     /// Majority-class baseline.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub baseline: Option<Baseline>,
+    /// The metrics of classes, labels or numbers; absent for other kinds of predictions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scoring: Option<MetricSummary>,
     /// Results per model, in the order given.
     pub models: Vec<LocalScores>,
     /// Paired comparisons of all models on the same records.
@@ -65,11 +70,11 @@ pub struct Baseline {
 /// A paired comparison of two models.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Compared {
-    /// Zero-based index of the model that scored higher.
+    /// Zero-based index of the model that scored better.
     pub better: u64,
     /// Zero-based index of the other model.
     pub worse: u64,
-    /// Difference in accuracy or, for regression, the mean reduction in error.
+    /// Its advantage in the metric: by default in accuracy or, for regression, in mean absolute error.
     pub difference: f64,
     /// Lower bound of the 95% confidence interval. At or below 0, there is no significant difference.
     pub lo: f64,
@@ -82,9 +87,9 @@ pub struct Compared {
 /// A result over all unmodified records.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Overall {
-    /// Metric of `value`: `accuracy` or `r2`.
+    /// Metric of `value`: the requested one, by default `accuracy` or `r2`.
     pub metric: String,
-    /// Accuracy or R².
+    /// Its value.
     pub value: f64,
     /// Number of records evaluated.
     pub records: u64,
@@ -143,12 +148,18 @@ pub struct LocalScores {
     /// Balanced accuracy: the mean of the per-class accuracies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub balanced: Option<f64>,
+    /// Every metric that is defined for this model and these records, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub metrics: BTreeMap<String, MetricValue>,
+    /// Curves for the positive class. The command line has them only in its HTML report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub curves: Option<Curves>,
     /// Best and worst possible rank among these models.
     #[serde(default)]
     pub ranks: [u64; 2],
     /// Mean score over the slices; absent if any slice has no score.
     pub score: Option<f64>,
-    /// Accuracy (classification) or R² (regression) by slice.
+    /// The metric of `overall` by slice.
     pub slices: BTreeMap<String, Option<f64>>,
     /// Accuracy by class, if per-record predictions are available.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

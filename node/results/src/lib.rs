@@ -6,6 +6,7 @@
 mod error;
 mod evaluation;
 pub mod isolation;
+mod metrics;
 pub mod number;
 mod prediction;
 mod profile;
@@ -14,6 +15,7 @@ mod trial;
 
 pub use error::CommandError;
 pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall};
+pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, MetricSummary, MetricValue};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};
 pub use profile::{ColumnProfile, Profile, Spread};
 pub use trial::Trial;

@@ -111,6 +111,12 @@ pub struct Feedback {
     /// The correct label or response.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub label: Option<String>,
+    /// The name of the column that the label came from. In a column named after a class, 1 and true mean that class.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub column: Option<String>,
+    /// Whether the label must not be read as a class index, because its owner uses a label map.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_name: bool,
     /// Satisfaction with the served response, from 0 (worst) to 1 (best).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub satisfaction: Option<f64>,
@@ -148,6 +154,8 @@ impl Feedback {
             row: whole("row")?,
             model: text("model")?,
             label: text("label")?,
+            column: None,
+            by_name: false,
             satisfaction: text("rating")?
                 .map(|rating| satisfaction(&rating, scale))
                 .transpose()?,
@@ -228,6 +236,9 @@ pub struct FeedbackOutcome {
     pub rejected_ids: BTreeMap<String, String>,
     /// Accepted labels that are not classes of the model, and how often each occurred. They make a prediction incorrect.
     pub unknown_labels: BTreeMap<String, u64>,
+    /// The class of each label that the model spells differently.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mapped_labels: BTreeMap<String, String>,
 }
 
 impl FeedbackOutcome {
@@ -256,6 +267,13 @@ impl FeedbackOutcome {
         }
     }
 
+    /// Records the class that a label was stored as, if the two differ.
+    pub fn add_mapped_label(&mut self, label: &str, class: &str) {
+        if label != class && label.len() <= ID_BYTES_MAX && self.mapped_labels.len() < LISTED_MAX {
+            self.mapped_labels.insert(label.to_owned(), class.to_owned());
+        }
+    }
+
     /// Adds the outcome of further feedback.
     pub fn merge(&mut self, other: Self) {
         self.accepted += other.accepted;
@@ -269,6 +287,9 @@ impl FeedbackOutcome {
         let room = LISTED_MAX.saturating_sub(self.rejected_ids.len());
         self.rejected_ids
             .extend(other.rejected_ids.into_iter().take(room));
+        for (label, class) in &other.mapped_labels {
+            self.add_mapped_label(label, class);
+        }
         for (label, count) in other.unknown_labels {
             self.add_unknown_label(&label, count);
         }

@@ -6,12 +6,13 @@
 
 use fieldmark_fl::schema::{RecordOutcome, ViewOutcome};
 use fieldmark_node_core::contributor;
-use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::io::CommandError;
 use fieldmark_node_data::{DatasetFile, Source, View, alike};
 use fieldmark_pipeline::{Candidate, Entrant, Fit, Output, Predicted, Reading, Selection};
-use fieldmark_prediction::{DatasetSchema, Decoder, class_of};
+use fieldmark_prediction::{DatasetSchema, Decoder};
 use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
 
+use super::conformance::note;
 use super::judge::Question;
 use crate::drift::{Features, InputBins};
 
@@ -42,7 +43,11 @@ pub async fn answers(
     secret: &[u8; 32],
     mut advance: impl FnMut(usize),
 ) -> Result<(Answers, Vec<String>), CommandError> {
-    contributor::measurable((slices, extra), &note(name, &file))?;
+    let (options, data) = (
+        file.reading().clone(),
+        note(name, file.summary(), file.profile(), file.reading()),
+    );
+    contributor::measurable((slices, extra), &data)?;
     let place = column
         .map(|column| Place::find(name, &file, column))
         .transpose()?;
@@ -52,11 +57,7 @@ pub async fn answers(
              pass its scores to `fieldmark challenge plan` with --score and --gap",
         ));
     }
-    let (order, labels) = (file.classes().to_vec(), file.summary().labels.clone());
-    let question = Question {
-        order: &order,
-        ..Question::new(slices, extra, TASK_VERSION_MAX)
-    };
+    let question = Question::new(slices, extra, TASK_VERSION_MAX).reading(&options);
     let titles: Vec<String> = entrants
         .iter()
         .map(|model| model.signature.title.clone())
@@ -64,8 +65,10 @@ pub async fn answers(
     let reading = Reading::ahead(file, secret, Selection::All);
     let candidate = |entrant: &Entrant| {
         let fit = fit(entrant, (name, &reading.given), &question)?;
-        let is_unknown = |label: &&String| class_of(label, fit.decoder.classes(), &order).is_none();
-        if let (Decoder::Class(_), Some(label)) = (&fit.decoder, labels.iter().find(is_unknown)) {
+        let is_unknown = |label: &&String| {
+            extra.contract.is_none() && question.rules().class(label, fit.decoder.classes()).is_none()
+        };
+        if let (Decoder::Class(_), Some(label)) = (&fit.decoder, data.labels.iter().find(is_unknown)) {
             let (model, classes) = (&fit.name, fit.decoder.classes());
             return Err(super::invalid(format!(
                 "dataset '{name}' and {model}: the data has the label '{label}', but the model's labels are {classes:?}"
@@ -88,28 +91,14 @@ pub async fn answers(
         Ok(())
     };
     reading.predict(&candidates, slices, &|_| {}, take).await?;
-    let mut notes = Vec::new();
+    let mut notes =
+        super::declared::label_notes(&question, entrants.iter().map(|one| &*one.signature), &data);
     for Candidate { fit, .. } in &candidates {
         notes.extend(fit.notes.iter().cloned());
         notes.append(&mut fit.finish()?);
     }
     let column = place.map(|_| values);
     Ok((Answers { outcomes, column }, notes))
-}
-
-/// What a node would note of the data that matters to a task.
-fn note(name: &str, file: &DatasetFile) -> Dataset {
-    let summary = file.summary();
-    let attributes = file.profile().attributes.iter();
-    Dataset {
-        name: name.to_owned(),
-        records: summary.records,
-        slices: summary.slices.clone(),
-        slice_records: summary.slice_records.clone(),
-        target: summary.target.name().to_owned(),
-        attributes: Some(attributes.map(|column| column.name.clone()).collect()),
-        ..Dataset::default()
-    }
 }
 
 /// How a loaded model is asked about a dataset for a task.

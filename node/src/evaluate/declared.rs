@@ -5,7 +5,7 @@
 
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{DataKind, ReadOptions, TargetKind, has_encoded_images};
-use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Signature, class_of};
+use fieldmark_prediction::{DatasetSchema, Decoder, PixelRange, Signature};
 
 use super::judge::Question;
 
@@ -76,39 +76,80 @@ pub(crate) fn without_sizes(mut schema: DatasetSchema, data: &Dataset) -> Datase
     schema
 }
 
-/// Warns of the dataset's labels that a model cannot predict.
-pub(super) fn unknown_labels(
+/// How the dataset's labels are mapped to classes, with a warning about those that have none.
+pub(super) fn label_notes<'s>(
     question: &Question<'_>,
-    signature: &Signature,
+    signatures: impl Iterator<Item = &'s Signature>,
     data: &Dataset,
-) -> Option<String> {
-    let decoder = question.decoder(signature).ok()?;
-    let reading = ReadOptions::of_note(&data.reading).ok()?;
-    let order = reading.layout.as_ref().map_or(&[][..], |layout| layout.classes());
-    let is_unknown = |label: &&String| match &decoder {
-        Decoder::Class(classifier) => class_of(label, &classifier.classes, order).is_none(),
-        Decoder::Labels(independent) => independent.canonical(label).is_err(),
-        _ => false,
+) -> Vec<String> {
+    let reading = ReadOptions::of_note(&data.reading).unwrap_or_default();
+    let (rules, mut notes) = (question.reading(&reading).rules(), reading.mapping.describe());
+    let mapped = |owner: &str, classes: &[String]| {
+        rules.describe(owner, classes, &rules.classes(&data.labels, classes))
     };
-    let unknown: Vec<&String> = data.labels.iter().filter(is_unknown).collect();
-    let listed = |labels: &mut dyn ExactSizeIterator<Item = &String>| {
-        let more = if labels.len() > LISTED_MAX { ", …" } else { "" };
-        let quoted: Vec<String> = labels
-            .take(LISTED_MAX)
-            .map(|label| format!("'{label}'"))
-            .collect();
-        quoted.join(", ") + more
-    };
-    (!unknown.is_empty()).then(|| {
-        format!(
-            "warning: {} does not know {} of the {} labels in dataset '{}' ({}), so it is incorrect on those records; its \
-             classes are {}, and numbers are read as indices from 0",
-            signature.title,
-            unknown.len(),
-            data.labels.len(),
-            data.name,
-            listed(&mut unknown.iter().copied()),
-            listed(&mut decoder.classes().iter()),
-        )
-    })
+    let contract = question
+        .extra
+        .contract
+        .as_ref()
+        .map(|contract| contract.class_names())
+        .unwrap_or_default();
+    let outside = Vec::from_iter(
+        data.labels
+            .iter()
+            .filter(|label| rules.class(label, &contract).is_none()),
+    );
+    notes.extend(mapped("the data contract", &contract));
+    if !contract.is_empty() && !outside.is_empty() {
+        notes.push(format!(
+            "warning: records labelled {} count as unlabelled, because the data contract's classes are {}; map the labels with \
+             --label-map VALUE=CLASS",
+            listed(outside),
+            listed(&contract)
+        ));
+    }
+    for signature in signatures {
+        notes.extend(renamed_classes(question, signature));
+        let Some(decoder) = question.decoder(signature).ok().filter(|_| contract.is_empty()) else {
+            continue;
+        };
+        let classes = question.label_classes(decoder.classes());
+        let is_unknown = |label: &&String| match &decoder {
+            Decoder::Class(_) => rules.class(label, classes).is_none(),
+            Decoder::Labels(independent) => independent.canonical(label).is_err(),
+            _ => false,
+        };
+        notes.extend(mapped(&signature.title, classes).filter(|_| matches!(decoder, Decoder::Class(_))));
+        let unknown: Vec<&String> = data.labels.iter().filter(is_unknown).collect();
+        if !unknown.is_empty() {
+            notes.push(format!(
+                "warning: {} does not know {} of the {} labels in dataset '{}' ({}), so it is incorrect on those records; its \
+                 classes are {}, and --label-map VALUE=CLASS maps labels to them",
+                signature.title,
+                unknown.len(),
+                data.labels.len(),
+                data.name,
+                listed(unknown.iter().copied()),
+                listed(decoder.classes()),
+            ));
+        }
+    }
+    notes
+}
+
+/// A note on which classes of the task a model's classes 0 and 1 stand for.
+fn renamed_classes(question: &Question<'_>, signature: &Signature) -> Option<String> {
+    let names = question.names_for(&signature.labels)?;
+    Some(format!(
+        "the classes {} of {} stand for {}",
+        listed(&signature.labels),
+        signature.title,
+        listed(&names)
+    ))
+}
+
+/// The first few names, in quotes.
+pub(super) fn listed<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    let mut names = names.into_iter();
+    let quoted = Vec::from_iter(names.by_ref().take(LISTED_MAX).map(|name| format!("'{name}'")));
+    quoted.join(", ") + names.next().map_or("", |_| ", …")
 }

@@ -4,6 +4,7 @@
 //!
 //! This file varies the models and tasks; `datasets` and `scores` vary the format and the bytes of the files.
 
+mod contracts;
 mod datasets;
 mod formats;
 mod heads;
@@ -12,11 +13,12 @@ mod scores;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use fieldmark_fl::registry::{self, Ranked, default_edges};
 use fieldmark_node_core::io::Dataset;
 use fieldmark_node_data::{ReadOptions, TargetKind, open_with};
 use fieldmark_pipeline::{Entrant, Request};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::{Extra, SCORER_VERSION, ScoreKind, Statistic, TargetRange, Task};
+use fieldmark_protocol::task::{Extra, Ranking, SCORER_VERSION, ScoreKind, Statistic, TargetRange, Task};
 use tempfile::TempDir;
 
 use super::audit::{TRIGGER, fails_on_it};
@@ -157,11 +159,15 @@ impl Lone {
     ) {
         let task = |extra: &Extra| {
             let mut task = Task::example().with_statistics(models, &["clean"], 100);
-            (task.version, task.opens_at_ms, task.closes_at_ms) =
-                (SCORER_VERSION, now_ms(), now_ms() + 3_600_000);
+            (task.version, task.opens_at_ms, task.closes_at_ms) = (
+                SCORER_VERSION.max(extra.least_version()),
+                now_ms(),
+                now_ms() + 3_600_000,
+            );
             (task.statistics.paired, task.statistics.calibration) =
                 (!extra.missing_views, !extra.missing_views);
             task.statistics.extra = extra.clone();
+            task.version = task.version.max(extra.least_version());
             task
         };
         let (first, declared) = (task(extras.first().unwrap()), Declared::of(usual));
@@ -255,6 +261,44 @@ fn of_classes(classes: [&str; 2]) -> Vec<Extra> {
         full(ScoreKind::BrierScore, false),
         full(ScoreKind::WinRate, true),
     ]
+}
+
+/// A task for each ranking metric that fits the classes or the range of `base`.
+pub(super) fn ranked(base: &Extra, multi_label: bool, models: usize) -> Vec<Extra> {
+    let all = registry::ALL.iter().map(|metric| Extra {
+        ranking: Some(Ranking {
+            metric: metric.name.to_owned(),
+            multi_label,
+            edges: vec![default_edges(32); if metric.is_binned() { models } else { 0 }],
+        }),
+        ..base.clone()
+    });
+    all.filter(|extra| Ranked::of(extra).unwrap().metric().is_ok())
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: many runs or records"]
+async fn a_record_adds_only_its_own_term_to_every_ranking_metric() {
+    let lone = Lone::start();
+    let base = Extra {
+        classes: strings(["no", "yes"]),
+        positive: Some(1),
+        threshold_micro: 700_000,
+        ..Extra::default()
+    };
+    let neighbours = lone.neighbours(
+        ("x0", TargetKind::Class),
+        CLASSES,
+        &["rare,north,1", "YES,east,1.5", "no,north,9"],
+    );
+    for (role, multi_label) in [("logits", false), ("independent-logits", true)] {
+        let model = lone
+            .python("[-x, x]", LABELS, &format!("{SCORES}\nrole = '{role}'"))
+            .await;
+        lone.check(&[model], &ranked(&base, multi_label, 1), &neighbours, true)
+            .await;
+    }
 }
 
 const LABELS: &str = "labels = ['no', 'yes']";
@@ -372,7 +416,11 @@ async fn a_record_adds_only_its_own_term_to_a_regression() {
     let neighbours = lone.neighbours(("x0", TargetKind::Value), &usual, &unusual);
     lone.check(
         &models,
-        &[ScoreKind::Closeness, ScoreKind::WinRate].map(extra),
+        &[
+            [ScoreKind::Closeness, ScoreKind::WinRate].map(extra).to_vec(),
+            ranked(&extra(ScoreKind::Closeness), false, 2),
+        ]
+        .concat(),
         &neighbours,
         true,
     )
@@ -496,4 +544,50 @@ async fn an_image_of_another_size_changes_no_other() {
     };
     lone.check(&[model], &[extra], &(folder("without", &usual), vec![pair]), true)
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn codes_reach_a_model_as_written_from_task_version_9() {
+    let lone = Lone::start();
+    let code = PREDICT.replace("OUTPUT", "[0.0, 1.0] if x == 0 else [1.0, 0.0]");
+    let categories = "columns = ['zip']\ncategories = { zip = ['01067', '10115'] }";
+    let rest = format!(
+        "{LABELS}\n{}\n{categories}\n[[output]]\nname = 'y'\n{SCORES}\n",
+        input(1)
+    );
+    let models = [lone
+        .publish(("python", "predict.py", code.as_bytes()), &rest)
+        .await];
+    let version = lone.node.runners.release(models[0]).unwrap().task_version();
+    assert_eq!(version, fieldmark_protocol::task::METRIC_VERSION);
+    let [coded, correct, incorrect] = ["yes,north,01067", "no,north,10115", "yes,north,80331"]
+        .map(|row| lone.table("zip", TargetKind::Class, &[row]));
+    let mut task = Task::example().with_statistics(&models, &["clean"], 100);
+    (task.opens_at_ms, task.closes_at_ms) = (now_ms(), now_ms() + 3_600_000);
+    let prepared = prepare(&lone.node, &task, Some(&Declared::of(&coded)))
+        .await
+        .unwrap();
+    for mode in [
+        Mode::Isolated(prepared),
+        Mode::Trusted(lone.entrants(&models).await),
+    ] {
+        for (version, same, other) in [
+            (version - 1, &incorrect, &correct),
+            (version, &correct, &incorrect),
+        ] {
+            task.version = version;
+            let report = lone.report(&task, &mode, &coded).await;
+            assert_eq!(report, lone.report(&task, &mode, same).await);
+            assert_ne!(report, lone.report(&task, &mode, other).await);
+        }
+    }
+    for warnings in [
+        super::input_warnings(&lone.node, &task, &incorrect),
+        lone.node.evaluations.warnings((&task, &incorrect)),
+    ] {
+        assert!(
+            warnings[0].contains("'zip' for 1 of 1 records: '80331' (1)"),
+            "{warnings:?}"
+        );
+    }
 }

@@ -12,12 +12,15 @@ use fieldmark_node_core::served::text;
 use fieldmark_node_data::{Preference, Source, Target, whole_number};
 use fieldmark_pipeline::{Bins, Fit, Output};
 use fieldmark_prediction::{
-    Classification, DatasetSchema, Decoder, Named, Prediction, Regressor, Signature, Unfit, class_of,
+    Classification, DatasetSchema, Decoder, LabelRules, Named, Prediction, Regressor, Signature, Unfit,
 };
-use fieldmark_protocol::task::{ExternalModel, Extra, SCORER_VERSION, ScoreKind};
+use fieldmark_protocol::task::{ExternalModel, Extra, METRIC_VERSION, SCORER_VERSION, ScoreKind};
 use fieldmark_scorers::{ACCURACY, EXACT_MATCH, EXACT_MATCH_V1, Scorer};
 
 use crate::drift::InputBins;
+
+mod labels;
+mod ranking;
 
 /// What a task asks of a dataset and its models.
 #[derive(Debug, Clone, Copy)]
@@ -28,8 +31,8 @@ pub(super) struct Question<'a> {
     pub(super) extra: &'a Extra,
     /// The version of the task, which decides the versions of its scorers.
     pub(super) version: u32,
-    /// The class names that the dataset's file declares, in the order of their indices.
-    pub(super) order: &'a [String],
+    /// How the dataset's labels are matched with classes.
+    rules: LabelRules<'a>,
 }
 
 impl<'a> Question<'a> {
@@ -39,31 +42,38 @@ impl<'a> Question<'a> {
             slices,
             extra,
             version,
-            order: &[],
+            rules: LabelRules::default().under(extra),
         }
     }
 
     /// Whether right answers and confidences on records with every view are all that is asked.
     fn plain(&self) -> bool {
         let extra = self.extra;
-        extra.score == ScoreKind::Correct && extra.collected.is_empty() && !extra.missing_views
+        extra.score == ScoreKind::Correct
+            && extra.collected.is_empty()
+            && !extra.missing_views
+            && extra.ranking.is_none()
     }
 
     /// How the outputs of a release are read.
     pub(super) fn decoder(&self, signature: &Signature) -> Result<Decoder, Unfit> {
+        if self.version < METRIC_VERSION && signature.rules.decision.changes_results() {
+            let message = "its threshold or kind of scores needs task version 9; the operator must update Fieldmark and create the task again";
+            return Err(Unfit::Answer(message.to_owned()));
+        }
         if signature.writes() {
             let measurable = text::measurable(self.extra).map(|()| Decoder::Text);
             return measurable.map_err(|why| Unfit::Answer(why.to_string()));
         }
         if self.extra.target_range.is_some() {
-            return Regressor::new(signature).map(Decoder::Value);
+            return self.for_metric(Decoder::Value(Regressor::new(signature)?));
         }
         let decoder = match Decoder::of(signature) {
-            open @ (Decoder::Labels(_) | Decoder::Word(_)) => return Ok(open),
-            _ => Decoder::classes_for(signature, &[])?,
+            open @ (Decoder::Labels(_) | Decoder::Word(_)) => return self.for_metric(open),
+            _ => self.with_task_classes(Decoder::classes_for(signature, &[])?),
         };
         self.fits(decoder.classes()).map_err(Unfit::Answer)?;
-        Ok(decoder)
+        self.for_metric(decoder)
     }
 
     /// Checks a release against the task and against the columns that a dataset declares.
@@ -74,7 +84,17 @@ impl<'a> Question<'a> {
         dataset: (&str, &DatasetSchema),
     ) -> Result<Fit, CommandError> {
         let bins = bins.map(|bins| Box::new(bins) as Box<dyn Bins>);
-        Fit::new(signature, self.decoder(signature), bins, dataset)
+        let signature = &mut signature.clone();
+        signature.strings.as_written &= self.version >= METRIC_VERSION;
+        if self.version < METRIC_VERSION {
+            signature.rules.inferred.clear();
+        }
+        Fit::new(
+            &signature.under(self.extra),
+            self.decoder(signature),
+            bins,
+            dataset,
+        )
     }
 
     /// Whether models have to be run at all.
@@ -117,7 +137,7 @@ impl<'a> Question<'a> {
         let view = output.and_then(|output| self.read(decoder, &source.target, &output.prediction).ok());
         Some(ViewOutcome {
             outlying: output.and_then(|output| output.bin),
-            ..view.unwrap_or_else(|| self.unanswered(source))
+            ..view.unwrap_or_else(|| self.failed(decoder, source))
         })
     }
 
@@ -129,6 +149,13 @@ impl<'a> Question<'a> {
         target: &Target,
         said: &Prediction,
     ) -> Result<ViewOutcome, String> {
+        Ok(ViewOutcome {
+            observation: self.observe(decoder, target, Some(said)),
+            ..self.scored(decoder, target, said)?
+        })
+    }
+
+    fn scored(&self, decoder: &Decoder, target: &Target, said: &Prediction) -> Result<ViewOutcome, String> {
         // The reader writes `1.0` as `1` only if all labels are whole numbers, so here every one is.
         let whole = target
             .class()
@@ -156,6 +183,12 @@ impl<'a> Question<'a> {
                 (spelled(set), Some(spelled(text.into_owned())))
             }
             Decoder::Word(_) => {
+                let class = self
+                    .extra
+                    .contract
+                    .as_ref()
+                    .and_then(|_| self.rules.class(label, &self.extra.classes));
+                let label = class.map_or(label, String::as_str);
                 let is_same_number = label
                     .parse::<f64>()
                     .is_ok_and(|number| text.parse() == Ok(number));
@@ -163,7 +196,7 @@ impl<'a> Question<'a> {
                 (label.to_owned(), Some(text.to_string()))
             }
             _ => {
-                let class = class_of(label, decoder.classes(), self.order);
+                let class = self.rules.class(label, self.label_classes(decoder.classes()));
                 (class.map_or(label, String::as_str).to_owned(), None)
             }
         };
@@ -173,7 +206,7 @@ impl<'a> Question<'a> {
         )?;
         Ok(match said {
             // The labels are independent, and each is predicted or not, whichever is likelier.
-            Prediction::Labels(_, probabilities) => ViewOutcome {
+            Prediction::Labels(_, probabilities, _) => ViewOutcome {
                 confidence: probabilities.iter().map(|p| p.max(1.0 - p).min(1.0)).product(),
                 ..view
             },
@@ -254,9 +287,15 @@ impl<'a> Question<'a> {
         if self.needs_models() && views.iter().all(Option::is_none) {
             return None;
         }
+        if self.is_unlabelled(&source.target) {
+            return Some(RecordOutcome::detailed(Details::unlabelled(
+                by_model().len(),
+                self.slices.len(),
+            )));
+        }
         let extra = self.extra;
         let truth = source.target.class();
-        let truth = truth.and_then(|label| class_of(label, &extra.classes, self.order));
+        let truth = truth.and_then(|label| self.rules.class(label, &extra.classes));
         let of = |names: &[String], name: Option<&str>| {
             let at = names.iter().position(|n| Some(n.as_str()) == name);
             at.and_then(|at| u16::try_from(at).ok())
@@ -271,7 +310,11 @@ impl<'a> Question<'a> {
             positive: extra.positive.and_then(|positive| Some(class? == positive)),
             target,
             group: of(&extra.groups, source.group.as_deref()),
-            views: by_model().map(<[_]>::to_vec).collect(),
+            views: by_model()
+                .enumerate()
+                .map(|(model, views)| self.binned(model, views))
+                .collect(),
+            is_unlabelled: false,
             preferred: self.preferred(source, titles),
         }))
     }

@@ -13,7 +13,7 @@ use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_core::served::text::TEXT_BYTES_MAX;
 use fieldmark_node_data::{Source, Target, View};
 use fieldmark_pipeline::{Fit, Output, Reading};
-use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Request};
+use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Record, Request};
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::{ExternalModel, Task};
 use fieldmark_serving::{Kind, Model};
@@ -53,6 +53,14 @@ impl Alone {
             let present: Vec<&str> = present
                 .filter(|slice| record.views.contains_key(*slice))
                 .collect();
+            let view = present.first().and_then(|slice| record.views.get(*slice));
+            inputs.count_unknown(
+                view.map(|view| Record {
+                    view,
+                    words: &record.attributes,
+                })
+                .as_slice(),
+            );
             fits.then(|| inputs.alone(&record, &present))?
         });
         let mut outputs = Vec::new();
@@ -159,11 +167,8 @@ pub(super) async fn add_dataset(
     )
     .await?;
     let given = declared::without_sizes(DatasetSchema::of(&file), data);
-    let (statistics, order) = (&task.statistics, file.classes().to_vec());
-    let question = Question {
-        order: &order,
-        ..Question::new(&statistics.slices, &statistics.extra, task.version)
-    };
+    let (statistics, options) = (&task.statistics, file.reading().clone());
+    let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);
     let mut models = Vec::new();
     for (id, timed) in statistics.releases.iter().zip(&prepared.models) {
         models.push(Alone {
@@ -177,6 +182,7 @@ pub(super) async fn add_dataset(
         .flat_map(|model| model.fit.inputs.preparation.columns())
         .collect();
     let mut reading = Reading::in_turn(file, &node.home.dataset_secret);
+    reading.keep_spellings(models.iter().map(|model| &model.fit));
     while let Some(chunk) = reading.next().await {
         for mut source in chunk {
             advance();
@@ -192,6 +198,13 @@ pub(super) async fn add_dataset(
             sums.add(&question, &source, &views);
         }
     }
+    let unknown = models
+        .iter()
+        .flat_map(|model| model.fit.finish().unwrap_or_else(|error| vec![error.message]));
+    node.evaluations.keep_warnings(
+        (task, data),
+        unknown.map(|text| format!("warning: {text}")).collect(),
+    );
     reading.finish().await
 }
 

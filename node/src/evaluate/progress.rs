@@ -1,15 +1,21 @@
 //! How far local evaluations are, for whoever waits for one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(crate) use fieldmark_api::runs::Progress;
+use fieldmark_node_core::io::Dataset;
+use fieldmark_protocol::task::Task;
+
+/// Most finished evaluations whose warnings are kept.
+const WARNED_MAX: usize = 64;
 
 type Running = Mutex<BTreeMap<String, Progress>>;
+type Warnings = Mutex<VecDeque<(String, Vec<String>)>>;
 
-/// The evaluations that are running, by the name that their callers gave them.
+/// The evaluations that are running, by the name that their callers gave them, and the warnings of the latest finished ones.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Evaluations(Arc<Running>);
+pub(crate) struct Evaluations(Arc<Running>, Arc<Warnings>);
 
 /// One that is running; it is forgotten when this is dropped.
 #[derive(Debug)]
@@ -28,6 +34,22 @@ impl Evaluations {
             running: &self.0,
             name,
         }
+    }
+
+    /// Keeps warnings for the owner of a dataset. They quote its values, so they are neither stored nor logged.
+    pub(crate) fn keep_warnings(&self, of: (&Task, &Dataset), warnings: Vec<String>) {
+        let mut all = lock(&self.1);
+        all.push_front((key(of), warnings));
+        all.truncate(WARNED_MAX);
+    }
+
+    /// The warnings of the latest evaluation of a task's models on a dataset.
+    pub(crate) fn warnings(&self, of: (&Task, &Dataset)) -> Vec<String> {
+        let (all, key) = (lock(&self.1), key(of));
+        all.iter()
+            .find(|(known, _)| *known == key)
+            .map(|(_, warnings)| warnings.clone())
+            .unwrap_or_default()
     }
 
     /// How far the one of this name is; `None` where none is running.
@@ -54,8 +76,15 @@ impl Drop for Watched<'_> {
     }
 }
 
-fn lock(running: &Running) -> MutexGuard<'_, BTreeMap<String, Progress>> {
-    running.lock().unwrap_or_else(PoisonError::into_inner)
+fn key((task, data): (&Task, &Dataset)) -> String {
+    format!(
+        "{:?} {} {} {}",
+        task.statistics.releases, task.version, data.name, data.version
+    )
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_node_data::DataKind;
 use fieldmark_package::Weights;
 use fieldmark_pipeline::Reading;
-use fieldmark_prediction::DatasetSchema;
+use fieldmark_prediction::{DatasetSchema, LabelRules};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::task::Statistics;
@@ -176,6 +176,12 @@ async fn gradients(
             kept.images.as_ref().map(|images| images.limits.clone()),
         )
         .await?;
+        let options = file.reading().clone();
+        // Released nodes ignore the class order that a file declares.
+        let rules = LabelRules {
+            order: &[],
+            ..LabelRules::of(&options).under(&statistics.extra)
+        };
         let (mut reading, mut read) = (Reading::in_turn(file, &node.home.dataset_secret), Vec::new());
         let mut records = 0;
         while let Some(chunk) = reading.next().await {
@@ -186,7 +192,12 @@ async fn gradients(
                     continue;
                 }
                 records += 1;
-                if let Some(exercise) = kept.learner.exercise(source, &statistics.slices) {
+                if source
+                    .target
+                    .value()
+                    .is_none_or(|value| statistics.extra.admits_value(value))
+                    && let Some(exercise) = kept.learner.exercise(source, &statistics.slices, rules)
+                {
                     add(&kept.learner, (&weights, &exercise), clip, &mut sum).await?;
                     if kept.keeps {
                         read.push(exercise);
@@ -220,7 +231,9 @@ async fn kept(
     statistics: &Statistics,
     lesson: &Lesson,
 ) -> Result<Arc<Kept>, CommandError> {
-    if let Some(kept) = node.learners.get(&lesson.campaign, &data.version) {
+    // The same file has other labels once it is added with another mapping.
+    let version = format!("{} {}", data.version, data.reading);
+    if let Some(kept) = node.learners.get(&lesson.campaign, &version) {
         return Ok(kept);
     }
     let release = node.runners.release(lesson.base)?;
@@ -235,7 +248,7 @@ async fn kept(
     };
     let base = base(node, lesson)?;
     let spec = Box::pin(node.runners.spec(lesson.base)).await?;
-    let signature = node.runners.signature(lesson.base)?;
+    let signature = node.runners.signature(lesson.base)?.under(&statistics.extra);
     let (sample, views) = (node.runners.sample(&release)?, statistics.slices.len());
     let generated = Largest::default().generated(&spec, &signature, &sample);
     let (sample, calls) = pace::with_views(signature.is_by_record(), generated.unwrap_or(sample), views);
@@ -263,7 +276,7 @@ async fn kept(
         images,
         record: (record + PER_PARAMETER * lesson.length) * calls,
         keeps: bytes.saturating_mul(most) <= KEPT_BYTES,
-        version: data.version.clone(),
+        version,
         exercises: AsyncMutex::default(),
         used: Mutex::new(Instant::now()),
     };

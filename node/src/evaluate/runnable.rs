@@ -1,14 +1,16 @@
 //! Whether any contributor could run the models of a challenge, as far as their releases and manifests tell.
 
 use fieldmark_api::challenges::{ChallengeSpec, Mistake};
+use fieldmark_api::contract::ColumnSpec;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::challenges::{Draft, collect_failures};
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::{blobs, contributor};
+use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_prediction::{Decoder, class_of};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::{ScoreKind, TASK_VERSION_MAX};
+use fieldmark_protocol::task::{ScoreKind, Statistic, TASK_VERSION_MAX, Task};
 
 use super::judge::Question;
 use super::{invalid, storage};
@@ -21,6 +23,20 @@ pub(crate) fn runnable(
     spec: &ChallengeSpec,
 ) -> Result<(ChallengeSpec, Vec<Mistake>), CommandError> {
     let mut spec = Draft(spec).completed(&node.store).map_err(storage)?;
+    // Only the manifest says whether labels are independent, or how many unnamed classes there are.
+    let first = spec
+        .models
+        .first()
+        .and_then(|name| catalogue::resolve(&node.store, name).ok());
+    if Draft(&spec).is_ranked()
+        && let Some(Ok(signature)) = first.map(|id| node.runners.signature(id))
+    {
+        let decoder = Decoder::of(&signature);
+        spec.multi_label |= matches!(decoder, Decoder::Labels(_));
+        if Draft(&spec).lacks_classes() {
+            spec.classes = decoder.classes().to_vec();
+        }
+    }
     let is_run = |extra: &fieldmark_protocol::task::Extra| {
         !matches!(extra.score, ScoreKind::Preference | ScoreKind::Supplied)
     };
@@ -65,6 +81,24 @@ pub(crate) fn runnable(
     Ok((spec, mistakes))
 }
 
+/// Checks that a task's models output what its ranking metric and its threshold need, as far as this node knows them.
+pub(crate) fn check_outputs(node: &NodeHandle, task: &Task) -> Result<(), CommandError> {
+    let extra = &task.statistics.extra;
+    let question = Question::new(&[], extra, task.version);
+    for id in task
+        .statistics
+        .releases
+        .iter()
+        .filter(|_| extra.ranking.is_some() || extra.threshold_micro > 0)
+    {
+        if let Ok(signature) = node.runners.signature(*id) {
+            decoder(node, *id, &question, None)
+                .map_err(|error| invalid(format!("{}: {}", signature.title, error.message)))?;
+        }
+    }
+    Ok(())
+}
+
 /// How a release's outputs would be read; `None` for free text, and if that depends on a manifest that is not here.
 fn decoder(
     node: &NodeHandle,
@@ -82,10 +116,43 @@ fn decoder(
             "it does not generate text, and the task has no labels to classify into",
         ));
     }
-    if release.described && !blobs::is_complete(&node.store, &id).map_err(storage)? {
+    // What an output's scores are may follow only from the model's file.
+    let extra = question.extra;
+    let needs_files = release.described || extra.ranking.is_some() || extra.threshold_micro > 0;
+    if needs_files && !blobs::is_complete(&node.store, &id).map_err(storage)? {
         return Ok(None);
     }
     let decoder = question.decoder(&signature).map_err(invalid)?;
+    let of_probabilities = [
+        Statistic::ScoreHistogram,
+        Statistic::CalibrationBins,
+        Statistic::Brier,
+        Statistic::LogLoss,
+    ];
+    if let Some(statistic) = of_probabilities.iter().find(|one| extra.collected.contains(one)) {
+        // A leaderboard knows only what the release declares.
+        let mut declared = (*signature).clone();
+        declared.rules.inferred.clear();
+        if Decoder::of(&declared).has_probabilities() && !decoder.has_probabilities() {
+            return Err(invalid(format!(
+                "its scores are not probabilities, so '{}' would be wrong; remove that statistic, or import and publish the model again",
+                statistic.name()
+            )));
+        }
+    }
+    let stated = question
+        .extra
+        .contract
+        .as_ref()
+        .map_or(&[][..], |contract| &contract.columns);
+    let mut taken = ColumnSpec::of_inputs(&signature.inputs);
+    taken.retain(|column| !stated.is_empty() && !stated.iter().any(|own| alike(&own.name, &column.name)));
+    if !taken.is_empty() {
+        let names = super::declared::listed(taken.iter().map(|column| &column.name));
+        return Err(invalid(format!(
+            "it reads {names}, which the data contract lacks; add a [[column]] for each"
+        )));
+    }
     let is_known = |label: &String| class_of(label, decoder.classes(), &[]).is_some();
     match (prompt.map(SignedPrompt::labels), &decoder) {
         (Some(labels), Decoder::Class(own)) if !own.assumed && !labels.iter().any(is_known) => {

@@ -40,18 +40,31 @@ fn member(store: &dyn Read, id: &ServedId) -> Result<Option<served::Prediction>,
     }
 }
 
-/// The label and input of a member; `None` if either is missing.
+/// The label and input of a member; `None` if either is missing, or the label is outside the contract.
 fn labelled(
     store: &dyn Read,
+    question: &Question<'_>,
     kept: &served::Prediction,
 ) -> Result<Option<(Source, Vec<Tensor>)>, CommandError> {
     let Some(truth) = kept.reported_truth() else {
         return Ok(None);
     };
+    // The label is stored in the served model's spelling, which may be 0 or 1.
+    let own = served::model(store, &kept.release)
+        .ok()
+        .flatten()
+        .map(|model| model.labels)
+        .unwrap_or_default();
+    let mut renamed = own.iter().zip(question.names_for(&own).unwrap_or_default());
+    let renamed = renamed.find(|(class, _)| **class == truth.label);
+    let target = Target::Class(renamed.map_or_else(|| truth.label.clone(), |(_, name)| name));
+    if question.is_unlabelled(&target) || truth.by_position && question.extra.contract.is_some() {
+        return Ok(None);
+    }
     let input = served::entry::input(store, &kept.request_id).map_err(storage)?;
     let source = Source {
         record_id: kept.request_id.to_string(),
-        target: Target::Class(truth.label.clone()),
+        target,
         group: None,
         attributes: std::collections::BTreeMap::new(),
         views: std::iter::empty().collect(),
@@ -78,7 +91,7 @@ impl Challenger<'_> {
         restarts: u32,
     ) -> Result<ViewOutcome, CommandError> {
         let Some(inputs) = adapted(stored, &self.inputs) else {
-            return Ok(question.unanswered(source));
+            return Ok(question.failed(&self.decoder, source));
         };
         let mut waited = 0;
         let said = loop {
@@ -96,7 +109,7 @@ impl Challenger<'_> {
         let view = said.and_then(|said| question.read(&self.decoder, &source.target, &said).ok());
         Ok(ViewOutcome {
             outlying: self.bins.as_ref().and_then(|bins| bins.of(&inputs, 1).pop()?),
-            ..view.unwrap_or_else(|| question.unanswered(source))
+            ..view.unwrap_or_else(|| question.failed(&self.decoder, source))
         })
     }
 }
@@ -151,7 +164,7 @@ pub(super) async fn window(
                 kept.rating
                     .map(|rating| ViewOutcome::of_score(rating.satisfaction)),
             );
-        } else if let Some((labelled, mut inputs)) = labelled(&node.store, &kept)? {
+        } else if let Some((labelled, mut inputs)) = labelled(&node.store, &question, &kept)? {
             let limit = Some(statistics.extra.text_bytes_max).filter(|limit| *limit > 0 && !is_trusted);
             sums.counts.truncated +=
                 u64::from(limit.is_some_and(|limit| truncate(&mut inputs, limit as usize)));
@@ -197,6 +210,10 @@ fn outcome(
     labelled: Option<&Source>,
     views: &[Option<ViewOutcome>],
 ) -> RecordOutcome {
+    if labelled.is_none() && question.extra.collected.contains(&Statistic::Unlabelled) {
+        let slices = question.slices.len().max(1);
+        return RecordOutcome::detailed(Details::unlabelled(views.len() / slices, slices));
+    }
     let counted = labelled.and_then(|source| question.outcome(source, views, &[]));
     counted.unwrap_or_else(|| {
         RecordOutcome::detailed(Details {
@@ -293,6 +310,7 @@ pub(super) fn mismatch(served: &Signature, other: &Signature) -> Option<String> 
 
 /// Checks that the traffic of these models can be replayed on the releases of a series, as far as this node knows both.
 pub(crate) fn replayable(node: &NodeHandle, task: &Task, traffic: &[String]) -> Result<(), CommandError> {
+    super::check_outputs(node, task)?;
     let known = |id: &RecordId| node.runners.signature(*id).ok();
     let releases = task
         .statistics

@@ -21,7 +21,8 @@ pub(super) fn sums(
     file: DatasetFile,
     secret: &[u8; 32],
 ) -> anyhow::Result<(Sums, Vec<String>)> {
-    let (statistics, question) = (&job.task.statistics, job.question(&[]));
+    let reading = file.reading().clone();
+    let (statistics, question) = (&job.task.statistics, job.question().reading(&reading));
     let extra = &statistics.extra;
     if !extra.needs_only_scores() {
         let message = "this challenge collects statistics of the predictions themselves, which scores do not contain; run its \
@@ -32,11 +33,9 @@ pub(super) fn sums(
     let raw = read(files, options, job.titles, (worst, best))?;
     let columns = columns(job.titles, &raw)?;
     let mut scores: HashMap<(&str, Option<&str>, usize), f64> = HashMap::with_capacity(raw.scores.len());
-    scores.extend(
-        raw.scores
-            .iter()
-            .map(|one| ((key(&one.id), one.view.as_deref(), one.model), one.score)),
-    );
+    for one in &raw.scores {
+        scores.insert((key(&one.id), one.view.as_deref(), one.model), one.score);
+    }
     let mut unmatched: HashSet<&str> = raw.scores.iter().map(|one| key(&one.id)).collect();
     // A row without a slice stands for the record as the file has it, not for its corruptions.
     let corrupted: Vec<String> = file

@@ -81,12 +81,9 @@ impl Trusted<'_> {
         file.again().map_or_else(|| self.open(), Ok)
     }
 
-    pub(super) fn question<'q>(&'q self, order: &'q [String]) -> Question<'q> {
+    pub(super) fn question(&self) -> Question<'_> {
         let statistics = &self.task.statistics;
-        Question {
-            order,
-            ..Question::new(&statistics.slices, &statistics.extra, self.task.version)
-        }
+        Question::new(&statistics.slices, &statistics.extra, self.task.version)
     }
 
     fn selection(&self) -> Selection {
@@ -106,7 +103,8 @@ impl Trusted<'_> {
             .prompt
             .as_ref()
             .map(SignedPrompt::parse)
-            .transpose()?;
+            .transpose()?
+            .map(|prompt| prompt.at_version(self.task.version));
         let is_prompted = |id: &RecordId| prompt.is_some() && host.generates_text(&id.to_string());
         let columns: Vec<bool> = statistics.releases.iter().map(is_prompted).collect();
         let part = |of_prompted: bool| {
@@ -114,7 +112,7 @@ impl Trusted<'_> {
             ids.filter(move |(_, is_prompted)| **is_prompted == of_prompted)
                 .map(|(id, _)| *id)
         };
-        let needs_models = self.question(&[]).needs_models();
+        let needs_models = self.question().needs_models();
         let names: Vec<String> = part(false)
             .filter(|_| needs_models)
             .map(|id| id.to_string())
@@ -130,7 +128,7 @@ impl Trusted<'_> {
         }
         let given = declared::without_sizes(DatasetSchema::of(file), self.dataset);
         for signature in packaged.iter().flat_map(Models::signatures) {
-            self.question(&[])
+            self.question()
                 .fit(signature, None, (&self.dataset.name, &given))?;
         }
         let (own, external): (Vec<RecordId>, _) = (part(true).collect(), &statistics.extra.external);
@@ -188,7 +186,7 @@ impl Trusted<'_> {
         cache: Option<&std::path::Path>,
         advance: &(dyn Fn(Option<usize>) + Sync),
     ) -> Result<(Sums, Vec<String>), CommandError> {
-        let (question, selection) = (self.question(file.classes()), self.selection());
+        let (question, selection) = (self.question().reading(file.reading()), self.selection());
         let given = declared::without_sizes(DatasetSchema::of(file), self.dataset);
         // An estimate on fewer records must not remove the checkpoints of a run on all.
         let run = format!("{} {} {}", self.id, self.dataset.version, selection.count(0));
@@ -230,14 +228,11 @@ impl Trusted<'_> {
             .iter()
             .flat_map(|graded| graded.notes.clone())
             .collect();
-        for (candidate, entrant) in candidates.iter().zip(entrants) {
+        for candidate in &candidates {
             notes.extend(candidate.complete()?);
-            notes.extend(declared::unknown_labels(
-                &question,
-                &entrant.signature,
-                self.dataset,
-            ));
         }
+        let signatures = entrants.iter().map(|entrant| &*entrant.signature);
+        notes.extend(declared::label_notes(&question, signatures, self.dataset));
         Ok((sums, notes))
     }
 }

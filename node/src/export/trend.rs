@@ -3,7 +3,7 @@
 use fieldmark_node_core::board::{Cell, Direction, ModelTrend, Point, Trend, TrendWindow};
 use fieldmark_tables::{Table, TableError, Values};
 
-use super::{cell_columns, named};
+use super::{cell_columns, metric_columns, named};
 
 /// One score with what it belongs to.
 struct Line<'a> {
@@ -43,6 +43,7 @@ pub fn trend_table(trend: &Trend) -> Result<Table, TableError> {
         ("rank_worst", whole(|line| Some(ranked(line)?.rank[1].into()))),
         ("direction", text(direction)),
     ]);
+    columns.extend(metric_columns(trend.ranking.as_ref(), lines.len()));
     named(columns)
 }
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use fieldmark_fl::head::{self, Head, HeadTraining, Label, Linear, Start};
 use fieldmark_node_core::campaigns::Lesson;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_data::{Source, Target, whole_number};
-use fieldmark_prediction::class_of;
+use fieldmark_node_data::{Source, Target};
+use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Statistics;
 
@@ -95,8 +95,8 @@ impl Base {
         head::length(self.head.linear.dimension(), self.head.linear.outputs())
     }
 
-    /// The features and label of a record. `order` holds the class names that its file declares, not the labels that occur in it.
-    pub(crate) fn record(&self, source: &Source, vectors: &Vectors, order: &[String]) -> Record {
+    /// The features and label of a record.
+    pub(crate) fn record(&self, source: &Source, vectors: &Vectors, rules: LabelRules<'_>) -> Record {
         let features = |view: &Option<Vec<f32>>| {
             view.as_deref()
                 .map(|vector| self.head.projection.features(vector))
@@ -105,20 +105,22 @@ impl Base {
         let group = groups.position(|group| Some(group) == source.group.as_ref());
         Record {
             views: vectors.views.iter().map(features).collect(),
-            label: self.label(&source.target, order),
+            label: self.label(&source.target, rules),
             group: group.and_then(|group| u16::try_from(group).ok()),
             held_out: vectors.held_out,
             truncated: false,
         }
     }
 
-    fn label(&self, target: &Target, order: &[String]) -> Option<Label> {
+    fn label(&self, target: &Target, rules: LabelRules<'_>) -> Option<Label> {
         if self.labels.is_empty() {
-            return target.value().map(Label::Value);
+            return target
+                .value()
+                .filter(|value| self.statistics.extra.admits_value(*value))
+                .map(Label::Value);
         }
-        // The reader writes `1.0` as `1` only if all labels are whole numbers, so here every one is.
         let label = target.class()?;
-        let class = class_of(whole_number(label).unwrap_or(label), &self.labels, order)?;
+        let class = rules.under(&self.statistics.extra).class(label, &self.labels)?;
         let index = self.labels.iter().position(|known| known == class);
         index.map(Label::Class)
     }

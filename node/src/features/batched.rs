@@ -8,6 +8,7 @@ use fieldmark_node_data::{DatasetFile, Source, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Reading, SCORE_AGAIN, Selection};
 use fieldmark_prediction::DatasetSchema;
+use fieldmark_protocol::task::{Extra, Statistics};
 
 use super::record::{Vectors, fit};
 use crate::evaluate::{is_held_out, without_sizes};
@@ -20,6 +21,7 @@ pub(crate) struct Batched<'a> {
     pub(super) file: &'a DatasetFile,
     pub(super) schema: DatasetSchema,
     pub(super) slices: &'a [String],
+    pub(super) extra: &'a Extra,
     pub(super) selection: Selection,
     /// The key of corrupted views.
     pub(super) secret: [u8; 32],
@@ -30,14 +32,15 @@ impl<'a> Batched<'a> {
     pub(crate) fn registered(
         dataset: &'a Dataset,
         file: &'a DatasetFile,
-        slices: &'a [String],
+        statistics: &'a Statistics,
         secret: [u8; 32],
     ) -> Self {
         Self {
             name: &dataset.name,
             file,
             schema: without_sizes(DatasetSchema::of(file), dataset),
-            slices,
+            slices: &statistics.slices,
+            extra: &statistics.extra,
             selection: Selection::All,
             secret,
         }
@@ -54,7 +57,7 @@ impl<'a> Batched<'a> {
         self.file.check_slices(self.slices.iter().map(String::as_str))?;
         // Inputs that do not fit are refused before the model is loaded.
         for signature in models.signatures() {
-            fit(signature, (self.name, &self.schema))?;
+            fit(&signature.under(self.extra), (self.name, &self.schema))?;
         }
         let records = self
             .selection
@@ -79,7 +82,7 @@ impl<'a> Batched<'a> {
         advance: &(dyn Fn(Option<usize>) + Sync),
         convert: impl Fn(&Source, Vectors) -> T,
     ) -> Result<(Vec<T>, Vec<String>), CommandError> {
-        let fit = fit(&entrant.signature, (self.name, &self.schema))?;
+        let fit = fit(&entrant.signature.under(self.extra), (self.name, &self.schema))?;
         let columns = fit.inputs.preparation.columns();
         // The same release has other outputs in `evaluate`, whose checkpoints must not be used here.
         let run = format!(

@@ -151,10 +151,18 @@ pub(super) async fn create(
     Json(spec): Json<CampaignSpec>,
 ) -> Result<Json<CampaignDetail>, Failure> {
     let (node, author) = (handle.clone(), handle.home.identity.public());
-    let campaign = super::read(&handle, move |store| {
+    let public_rows = spec.public_rows.clone();
+    let mut campaign = super::read(&handle, move |store| {
         let trained = |release: &Release, part: &str| trained(&node, release, part);
         Ok(campaigns::draft(&spec, store, &author, now_ms(), trained)?)
     })
+    .await?;
+    crate::evaluate::check_outputs(&handle, &campaign.round)?;
+    Box::pin(crate::evaluate::place_edges(
+        &handle,
+        &mut campaign.round,
+        public_rows,
+    ))
     .await?;
     let reply = handle
         .command(Command::Campaign(Request::Create(Box::new(campaign))))
@@ -173,6 +181,7 @@ pub(super) async fn join(
     Json(join): Json<JoinCampaign>,
 ) -> Result<Json<CampaignDetail>, Failure> {
     let view = super::read(&handle, move |store| find(store, &reference)).await?;
+    crate::evaluate::check_outputs(&handle, &view.campaign.round)?;
     super::committee::await_certificates(&handle, &view.campaign.round).await?;
     let campaign = view.id;
     // The owner may have changed whom it trusts since the node started.

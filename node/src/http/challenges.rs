@@ -13,6 +13,7 @@ use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::board;
 use fieldmark_node_core::challenges::{Draft, PlanOptions, to_join};
+use fieldmark_node_core::challenges::{edges, ranking};
 use fieldmark_node_core::committee::key_error;
 use fieldmark_node_core::io::{Command, phase_name};
 use fieldmark_node_core::lifecycle;
@@ -93,6 +94,9 @@ pub(super) async fn check(
     .await
 }
 
+const DEFAULT_EDGES: &str = "warning: this window uses the default bin edges, so its binning error may be large. Later windows take \
+    their edges from its result. To fit the edges from the start, name a few hundred public rows with `public_rows` or --public-rows";
+
 /// Creates and signs a challenge.
 #[utoipa::path(post, path = "/challenges", responses((status = OK, body = CreatedChallenge), Failure))]
 pub(super) async fn create(
@@ -102,7 +106,8 @@ pub(super) async fn create(
     let (now_ms, operator) = (now_ms(), handle.home.identity.public());
     let node = handle.clone();
     let is_risk_accepted = spec.allow_open_early_close;
-    let (task, challenge, plan) = super::read(&handle, move |store| {
+    let public_rows = spec.public_rows.clone();
+    let (mut task, challenge, plan) = super::read(&handle, move |store| {
         let (spec, unrunnable) = evaluate::runnable(&node, &spec)?;
         let draft = Draft(&spec);
         let (task, challenge) = draft.signable(store, &operator, now_ms)?;
@@ -113,7 +118,9 @@ pub(super) async fn create(
         Ok((task, challenge, plan))
     })
     .await?;
+    Box::pin(evaluate::place_edges(&handle, &mut task, public_rows)).await?;
     let mut notes = committee::for_operator(&handle, &task).await?;
+    notes.extend(edges::has_default(&task.statistics).then(|| DEFAULT_EDGES.to_owned()));
     if board::is_open_early_close(&task) && !is_risk_accepted {
         notes.push(OPEN_EARLY_CLOSE.to_owned());
     }
@@ -339,8 +346,10 @@ pub(super) fn detail(
         due_at_ms: task.due_at_ms(),
         records_max: task.statistics.records_max,
         metric: extra.metric().to_owned(),
+        ranking: ranking::describe(extra),
         prompt: extra.prompt.clone().map(|prompt| prompt.toml),
         scoring: extra.supplied.as_ref().map(board::scoring),
+        contract: fieldmark_api::contract::DataContract::of(task),
         task_payload: hex::encode(task.encode()),
         mode,
         paired: task.statistics.paired,

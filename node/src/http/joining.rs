@@ -169,7 +169,13 @@ pub(super) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnCont
         sends_at_ms: Some(own.schedule.leaves_at_ms).filter(|at| *at > 0 && own.waits()),
         progress: handle.evaluations.progress(&view.id.to_string()),
         counts: own.counts.clone(),
-        warnings: data.map_or_else(Vec::new, |data| evaluate::warnings(handle, &view.task, &data)),
+        warnings: data.map_or_else(Vec::new, |data| {
+            [
+                evaluate::warnings(handle, &view.task, &data),
+                handle.evaluations.warnings((&view.task, &data)),
+            ]
+            .concat()
+        }),
     }))
 }
 

@@ -20,8 +20,9 @@ pub(super) async fn next(
     Json(ask): Json<NextWindow>,
 ) -> Result<Json<RegisteredWindow>, Failure> {
     let operator = handle.home.identity.public();
+    let public_rows = ask.public_rows.clone();
     let Next {
-        task,
+        mut task,
         challenge,
         left,
         submitted,
@@ -30,6 +31,13 @@ pub(super) async fn next(
         Ok(compose::next(store, &reference, &operator, &ask, now_ms())?)
     })
     .await?;
+    crate::evaluate::check_outputs(&handle, &task).map_err(|error| {
+        Failure::invalid(format!(
+            "{}; leave it out of the window, or refuse its submission",
+            error.message
+        ))
+    })?;
+    Box::pin(crate::evaluate::place_edges(&handle, &mut task, public_rows)).await?;
     let previous = challenge.previous;
     let reply = handle
         .command(Command::CreateChallenge {

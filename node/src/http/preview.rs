@@ -56,7 +56,13 @@ pub(super) async fn preview(
         Ok(Json(JoinPreview {
             mode,
             isolation: Some(node.runners.config().sandbox.level()),
-            warnings: data.map_or_else(Vec::new, |data| crate::evaluate::warnings(&node, task, &data)),
+            warnings: data.map_or_else(Vec::new, |data| {
+                [
+                    crate::evaluate::warnings(&node, task, &data),
+                    crate::evaluate::input_warnings(&node, task, &data),
+                ]
+                .concat()
+            }),
             ..shown(store, &found, dataset, &trust, *preview)?
         }))
     })
@@ -123,6 +129,7 @@ fn words(name: &str) -> &'static str {
         ("scores", _) => "record count, and each model's score on each slice",
         ("paired", _) => "score variance across records, and differences between models",
         ("calibration", _) => "mean confidence of each model",
+        ("metric", _) => "the sums of the ranking metric, such as confusion counts or score histograms",
         ("views", _) => "record count per slice",
         (_, Some(Statistic::Confusion)) => "confusion matrix: counts by true and predicted class",
         (_, Some(Statistic::CalibrationBins)) => "accuracy by confidence bin",
@@ -134,6 +141,7 @@ fn words(name: &str) -> &'static str {
         (_, Some(Statistic::GroupConfusion)) => "correct and incorrect predictions by group",
         (_, Some(Statistic::Drift)) => "distribution of predictions",
         (_, Some(Statistic::InputDrift)) => "how unusual the inputs are",
+        (_, Some(Statistic::Unlabelled)) => "how many records have no usable label",
         (_, Some(Statistic::Failures)) => "how many records timed out or failed, for each model",
         _ => "",
     }

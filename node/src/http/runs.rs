@@ -182,6 +182,9 @@ pub(super) async fn evaluate(
         path,
         reading,
         name,
+        metric,
+        positive,
+        threshold,
     } = evaluate;
     if releases.is_empty() || releases.len() > RELEASES_MAX {
         let found = releases.len();
@@ -208,6 +211,11 @@ pub(super) async fn evaluate(
     let watched = handle.evaluations.begin(name, file.summary().records);
     let run = Run {
         secret: handle.home.dataset_secret,
+        metrics: fieldmark_results::MetricOptions {
+            metric,
+            positive,
+            threshold,
+        },
         ..Run::default()
     };
     let advance = |done| watched.advance(done);

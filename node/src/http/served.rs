@@ -133,7 +133,10 @@ pub(super) async fn feedback(
         (None, false) => {
             super::read(&handle, move |store| spelled(store, &request_id, feedback.truth)).await?
         }
-        (Some(right), true) => super::read(&handle, move |store| judged(store, &request_id, right)).await?,
+        (Some(right), true) => super::read(&handle, move |store| judged(store, &request_id, right))
+            .await?
+            .as_str()
+            .into(),
         _ => {
             return Err(Failure::invalid(
                 "provide either the label or whether the response was correct",
@@ -148,12 +151,12 @@ pub(super) async fn feedback(
 }
 
 /// A label as the model of a prediction spells it.
-fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<String, Failure> {
+fn spelled(store: &dyn Read, id: &ServedId, label: String) -> Result<served::labels::Matched, Failure> {
     let model = served::prediction(store, id)?.map(|kept| served::model(store, &kept.release));
     let labels = model.transpose()?.flatten().map(|model| model.labels);
     Ok(labels
-        .and_then(|labels| traffic::matching_class(&label, &labels))
-        .unwrap_or(label))
+        .and_then(|labels| traffic::matching_class(&label, &labels, Default::default()))
+        .unwrap_or_else(|| label.as_str().into()))
 }
 
 /// Records labels and ratings for requests, by the ids that their callers gave them. It can be repeated, and later feedback replaces
@@ -244,15 +247,18 @@ pub(super) async fn list(
                 labels,
             });
         }
-        let mut counted: BTreeMap<RecordId, (Tally, Calibration)> = BTreeMap::new();
+        let mut counted: BTreeMap<RecordId, (Tally, Calibration, Option<Vec<String>>)> = BTreeMap::new();
         view::each(store, |kept| {
-            let (tally, calibration) = counted.entry(kept.release).or_default();
+            let (tally, calibration, labels) = counted.entry(kept.release).or_default();
+            if labels.is_none() {
+                *labels = served::model(store, &kept.release)?.map(|model| model.labels);
+            }
             view::count(tally, &kept);
-            drift::add_to_calibration(calibration, &kept);
+            drift::add_to_calibration(calibration, &kept, labels.as_deref().unwrap_or_default());
             Ok(())
         })?;
         let mut tallies = Vec::new();
-        for (release, (tally, live)) in counted {
+        for (release, (tally, live, _)) in counted {
             let (name, _) = about(store, &release)?;
             let reference = runners
                 .release(release)

@@ -278,7 +278,7 @@ impl Converter<'_> {
         {
             _ if label.trim().is_empty() => return Ok(Err(NO_LABEL)),
             None | Some([]) => Some(label.to_owned()),
-            Some(classes) => super::matching_class(label, classes),
+            Some(classes) => fieldmark_prediction::class_of(label, classes, &[]).cloned(),
         };
         if label.is_none() {
             return Ok(Err(NO_CLASS));

@@ -147,13 +147,8 @@ pub fn read(
     let classes = at_label.and_then(|at| table.classes.get(table.names.get(at)?));
     let mut ids = table.rows.iter().filter_map(|row| row.get(at_id)).map(text);
     let are_floats = ids.all(|id| id.is_empty() || id.ends_with(".0") && whole_number(&id).is_some());
-    let (mut imported, at_ms) = (
-        Imported {
-            notes: table.notes.clone(),
-            ..Imported::default()
-        },
-        now_ms(),
-    );
+    let (mut imported, at_ms) = (Imported::default(), now_ms());
+    imported.notes.clone_from(&table.notes);
     for (row, location) in table.rows.iter().zip(locations) {
         let cell = |at: Option<usize>| at.and_then(|at| row.get(at)).unwrap_or(&Value::Null);
         let number = |at: Option<usize>| Some(text(cell(at))).filter(|text| !is_gap(text));
@@ -163,9 +158,11 @@ pub fn read(
                 path.display()
             ))
         };
-        let label = label(cell(at_label), classes)
-            .map_err(refused)?
-            .filter(|label| !is_gap(label) || is_class(label));
+        let label = label(cell(at_label), classes).map_err(refused)?;
+        let label = match at_label.and(options.mapping.label(label.as_deref().unwrap_or_default())) {
+            Some(class) => Some(class.to_owned()).filter(|class| !class.is_empty()),
+            None => label.filter(|label| !is_gap(label) || is_class(label)),
+        };
         let rating = number(at_rating).map(|rating| satisfaction(&rating.replace(',', "."), columns.scale));
         if label.is_none() && rating.is_none() {
             imported.empty += 1;
@@ -178,6 +175,11 @@ pub fn read(
                 .transpose()
                 .map_err(refused)?,
             model: columns.model.clone(),
+            column: columns
+                .label
+                .as_ref()
+                .map(|name| options.mapping.original(name).to_owned()),
+            by_name: !options.mapping.labels.is_empty(),
             label,
             satisfaction: rating.transpose().map_err(refused)?,
             at_ms,
@@ -240,7 +242,7 @@ pub fn prepare(
     }
     let checked = items.iter().step_by(step);
     let keyed = checked.clone().map(|item| (keys.prefix(&item.id), item));
-    let mut preview = labels::preview(store, keyed, super::matching_class)?;
+    let mut preview = labels::preview(store, keyed, super::class_of_item)?;
     if is_queued && preview.outcome.accepted == 0 {
         let (mut models, name) = (
             served::traffic::models(store)?,
@@ -248,12 +250,12 @@ pub fn prepare(
         );
         models.retain(|model| name.is_none_or(|name| is_named(model, name)));
         if !models.is_empty() && models.iter().all(|model| !model.labels.is_empty()) {
-            for label in checked.filter_map(|item| item.label.as_ref()) {
+            for item in checked.filter(|item| item.label.is_some()) {
                 preview.labels += 1;
                 preview.matched += usize::from(
                     models
                         .iter()
-                        .any(|model| super::matching_class(label, &model.labels).is_some()),
+                        .any(|model| super::class_of_item(item, &model.labels).is_some()),
                 );
             }
             preview.classes = models.into_iter().flat_map(|model| model.labels).collect();

@@ -62,6 +62,9 @@ pub enum Role {
     /// A number for each label, of which the softmax is the probabilities. One alone is the log-odds of the second of
     /// two labels.
     Logits,
+    /// A number for each label that is higher for a likelier label, but gives no probability, such as an SVM's margin. One alone
+    /// is that of the second of two labels.
+    DecisionValues,
     /// A probability for each label, of which any number may hold at once: those of one half or more do.
     IndependentProbabilities,
     /// A number for each label, whose sigmoid is its probability; any number of labels may hold at once.
@@ -85,6 +88,7 @@ impl Role {
             Self::Logits => "logits",
             Self::IndependentProbabilities => "independent-probabilities",
             Self::IndependentLogits => "independent-logits",
+            Self::DecisionValues => "decision-values",
             Self::Value => "value",
             Self::Embedding => "embedding",
             Self::Unscored => "unscored",
@@ -218,6 +222,21 @@ impl Input {
     #[must_use]
     pub fn is_described(&self) -> bool {
         !self.columns.is_empty() || !self.categories.is_empty() || self.picture.is_some()
+    }
+
+    /// Whether a category is spelled in a way that parsing a table loses, such as `01067`, `True` or `20.12.2026`.
+    pub(super) fn has_coded_categories(&self) -> bool {
+        self.categories
+            .values()
+            .flatten()
+            .any(|category| match category.parse::<f64>() {
+                Ok(number) => number.to_string() != *category,
+                Err(_) => {
+                    category.trim() != category
+                        || ["true", "false"].contains(&category.to_lowercase().as_str())
+                        || category.chars().all(|c| c.is_ascii_digit() || ",./ ".contains(c))
+                }
+            })
     }
 
     /// Name, datatype and shape.

@@ -38,6 +38,7 @@ impl Release {
             described: false,
             trained: None,
             measured_from: 0,
+            decision: Default::default(),
             origin: None,
             restriction: None,
             languages: Vec::new(),

@@ -120,11 +120,13 @@ pub enum Statistic {
     InputDrift,
     /// The fraction of views for which a model timed out or failed.
     Failures,
+    /// The number of records without a usable label.
+    Unlabelled,
 }
 
 impl Statistic {
     /// Every statistic, in the order of their numbers, which start at 1.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Confusion,
         Self::CalibrationBins,
         Self::Brier,
@@ -136,6 +138,7 @@ impl Statistic {
         Self::Drift,
         Self::InputDrift,
         Self::Failures,
+        Self::Unlabelled,
     ];
 
     /// Its name in a challenge specification.
@@ -153,6 +156,7 @@ impl Statistic {
             Self::Drift => "drift",
             Self::InputDrift => "input-drift",
             Self::Failures => "failures",
+            Self::Unlabelled => "unlabelled",
         }
     }
 

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeSet;
 
+use super::contract::Contract;
 use super::kinds::{ScoreKind, Statistic};
+use super::ranking::Ranking;
 use super::scoring::{ExternalModel, PromptTask, SuppliedScore};
-use super::{RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX, TaskError, range};
+use super::{METRIC_VERSION, RECORDS_MAX, RELEASES_MAX, SCORER_VERSION, SLICES_MAX, TaskError, range};
 use crate::text;
 use crate::{RecordId, wire};
 
@@ -53,6 +55,10 @@ impl TargetRange {
 pub struct Extra {
     /// How a view is scored.
     pub score: ScoreKind,
+    /// The metric that ranks, if that is not the mean score.
+    pub ranking: Option<Ranking>,
+    /// The probability, in millionths, from which every model predicts the positive class; 0: each model decides.
+    pub threshold_micro: u32,
     /// Statistics beyond scores.
     pub collected: BTreeSet<Statistic>,
     /// Class names, in the order of tables; empty when no statistic needs them.
@@ -69,6 +75,8 @@ pub struct Extra {
     pub by_slice: bool,
     /// Whether records may lack views in some slices.
     pub missing_views: bool,
+    /// The data that contributors must provide. Set it with [`Self::with_contract`].
+    pub contract: Option<Box<Contract>>,
     /// Models that are not releases. Their columns follow those of the releases.
     pub external: Vec<ExternalModel>,
     /// How language models are prompted and scored.
@@ -134,6 +142,9 @@ impl Statistics {
         let titles: Vec<String> = self.extra.external.iter().map(ExternalModel::title).collect();
         distinct("the models", &titles)?;
         distinct("the slices", &self.slices)?;
+        if let Some(ranking) = &self.extra.ranking {
+            ranking.check(&self.extra, models.len())?;
+        }
         self.extra.check()
     }
 
@@ -165,6 +176,8 @@ impl Statistics {
             paired: self.paired,
             calibration: self.calibration,
             score: extra.score.to_wire().into(),
+            ranking: extra.ranking.as_ref().map(Ranking::to_wire),
+            threshold_micro: extra.threshold_micro,
             collected: extra.collected.iter().map(number).collect(),
             classes: extra.classes.clone(),
             positive: positive.cloned().unwrap_or_default(),
@@ -176,6 +189,7 @@ impl Statistics {
             }),
             by_slice: extra.by_slice,
             missing_views: extra.missing_views,
+            contract: extra.contract.as_deref().map(Contract::to_wire),
             external: extra.external.iter().map(ExternalModel::to_wire).collect(),
             prompt: extra.prompt.clone().map(|prompt| wire::PromptTask {
                 toml: prompt.toml,
@@ -193,16 +207,24 @@ impl Statistics {
 }
 
 impl Extra {
-    /// The name of what is measured: the scorer of the prompt, or else the kind of score.
+    /// The name of what is measured: the ranking metric, the scorer of the prompt, or else the kind of score.
     #[must_use]
     pub fn metric(&self) -> &str {
         let scorer = self.prompt.as_ref().map(|prompt| prompt.scorer.as_str());
-        scorer.unwrap_or(self.score.name())
+        let ranking = self.ranking.as_ref().map(|ranking| ranking.metric.as_str());
+        ranking.or(scorer).unwrap_or(self.score.name())
     }
 
     /// The lowest task version that can express these choices.
     #[must_use]
     pub fn least_version(&self) -> u32 {
+        if self.ranking.is_some()
+            || self.contract.is_some()
+            || self.threshold_micro != 0
+            || self.collected.contains(&Statistic::Unlabelled)
+        {
+            return METRIC_VERSION;
+        }
         let is_newer = !self.external.is_empty()
             || self.prompt.is_some()
             || self.supplied.is_some()
@@ -215,12 +237,20 @@ impl Extra {
     /// Whether a score for each view is all that is collected, so that no class, probability or number is needed.
     #[must_use]
     pub fn needs_only_scores(&self) -> bool {
-        let of_scores = |statistic| matches!(statistic, &Statistic::Wins | &Statistic::Failures);
+        let of_scores = |statistic| {
+            matches!(
+                statistic,
+                &Statistic::Wins | &Statistic::Failures | &Statistic::Unlabelled
+            )
+        };
         let is_plain = matches!(
             self.score,
             ScoreKind::Correct | ScoreKind::Graded | ScoreKind::Supplied
         );
-        is_plain && self.collected.iter().all(of_scores)
+        is_plain
+            && self.ranking.is_none()
+            && self.threshold_micro == 0
+            && self.collected.iter().all(of_scores)
     }
 
     /// Checks external models, the prompt, the supplied score and the limits.
@@ -305,6 +335,13 @@ impl Extra {
                 });
             }
         }
+        range(
+            "the threshold (in millionths)",
+            0,
+            1_000_000,
+            self.threshold_micro.into(),
+        )?;
+        self.check_contract()?;
         self.check_scoring()?;
         self.needs()
     }
@@ -324,6 +361,12 @@ impl Extra {
             !(classes && target),
             "a target range",
             "an empty class list: a target is either a class or a number",
+        )?;
+        let is_multi_label = self.ranking.as_ref().is_some_and(|ranking| ranking.multi_label);
+        need(
+            self.threshold_micro == 0 || positive || is_multi_label,
+            "predictions at a threshold",
+            "a positive class",
         )?;
         match self.score {
             ScoreKind::Closeness => need(target, "closeness", "a target range")?,
@@ -366,7 +409,7 @@ impl Extra {
                     "input drift",
                     "models to be run: preferences contain no information about the inputs",
                 )?,
-                Statistic::Wins | Statistic::Failures => {}
+                Statistic::Wins | Statistic::Failures | Statistic::Unlabelled => {}
             }
         }
         Ok(())
@@ -386,6 +429,8 @@ impl Extra {
         }
         Ok(Self {
             score: ScoreKind::from_wire(wire.score)?,
+            ranking: wire.ranking.as_ref().map(Ranking::from_wire),
+            threshold_micro: wire.threshold_micro,
             collected: collected.into_iter().collect(),
             classes: wire.classes.clone(),
             positive: positive.and_then(|at| u16::try_from(at).ok()),
@@ -397,6 +442,12 @@ impl Extra {
             }),
             by_slice: wire.by_slice,
             missing_views: wire.missing_views,
+            contract: wire
+                .contract
+                .as_ref()
+                .map(Contract::from_wire)
+                .transpose()?
+                .map(Box::new),
             external: wire.external.iter().map(ExternalModel::from_wire).collect(),
             prompt: wire.prompt.clone().map(|prompt| PromptTask {
                 toml: prompt.toml,
@@ -413,7 +464,7 @@ impl Extra {
     }
 }
 
-fn distinct<T: Ord>(what: &'static str, items: &[T]) -> Result<(), TaskError> {
+pub(super) fn distinct<T: Ord>(what: &'static str, items: &[T]) -> Result<(), TaskError> {
     let set: BTreeSet<&T> = items.iter().collect();
     if set.len() == items.len() {
         Ok(())

@@ -138,7 +138,10 @@ fn rich() -> Task {
             .filter(|s| {
                 !matches!(
                     s,
-                    Statistic::Regression | Statistic::InputDrift | Statistic::Failures
+                    Statistic::Regression
+                        | Statistic::InputDrift
+                        | Statistic::Failures
+                        | Statistic::Unlabelled
                 )
             })
             .collect(),

@@ -44,6 +44,22 @@ sends a fixed number of records and sites differ widely, the full interval cover
 between sites are then not sampling error, and no aggregate reveals their size.
 ";
 
+const METRICS: &str = "
+## Ranking metrics
+
+Each metric ranks three models on one slice, with two aggregators, in three settings: 5,000 records at ε = 4, and
+25,000 records at ε = 1 and ε = 4. The true value is the exact metric of the population, without bins. Bin edges
+come from 500 separate records, unless the scenario says otherwise. Each setting has up to 2,000 challenges, and the
+target is at least 93%.
+
+*full* is the minimum over models and settings. If a value was estimable in less than a quarter of the challenges,
+its misses are divided by that quarter. *±* is the mean half width with 25,000 records at ε = 4, in the metric's
+unit. Regression targets range from 0 to 100.
+
+| metric | scenario | estimable | full | differences | ± | |
+| --- | --- | --: | --: | --: | --: | --- |
+";
+
 impl Coverage {
     /// The study as Markdown: what `docs/coverage.md` keeps, and a table for each structure.
     #[must_use]
@@ -63,6 +79,19 @@ impl Coverage {
             }
         ));
         page.push_str(&table(self.settings.iter()));
+        page.push_str(METRICS);
+        for row in &self.metrics {
+            page.push_str(&format!(
+                "| `{}` | {} | {} | {} | {} | {:.3} | {} |\n",
+                row.metric,
+                row.scenario,
+                percent(row.estimable),
+                percent(row.full),
+                percent(row.differences),
+                row.half_width,
+                if row.passed { "" } else { "✗" }
+            ));
+        }
         for structure in STRUCTURES {
             page.push_str(&format!(
                 "\n## {}\n\n{}.\n\n",

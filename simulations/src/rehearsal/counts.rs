@@ -131,8 +131,16 @@ impl Counts {
 
 impl Shown {
     /// Adds a board whose models have these rates.
-    pub(super) fn add(&mut self, table: &ScoreTable, rates: &[Rates]) {
-        let fields: Vec<f64> = rates.iter().map(|rates| mean(&rates.truth)).collect();
+    pub(super) fn add(&mut self, table: &ScoreTable, rates: &[Rates], is_lower_better: bool) {
+        // Ranks and pairs are counted as if higher were better.
+        let sign = if is_lower_better { -1.0 } else { 1.0 };
+        let fields: Vec<f64> = rates.iter().map(|rates| sign * mean(&rates.truth)).collect();
+        let mut comparisons = table.comparisons.clone();
+        for pair in comparisons.iter_mut().filter(|_| is_lower_better) {
+            [pair.difference, pair.interval.low, pair.interval.high] =
+                [pair.difference, pair.interval.high, pair.interval.low]
+                    .map(|value| Micro(value.0.saturating_neg()));
+        }
         for (model, (row, rates)) in (0u16..).zip(table.rows.iter().zip(rates)) {
             self.scores
                 .field(model, row.field, mean(&rates.clear), mean(&rates.truth));
@@ -143,18 +151,18 @@ impl Shown {
         }
         let ranking = Ranking {
             sets: table.rows.iter().map(|row| row.rank).collect::<Vec<RankSet>>(),
-            comparisons: table.comparisons.clone(),
+            comparisons,
             separable: table.separable,
         };
         self.scores.ranking(&ranking, &fields);
-        let ahead = table
+        let ahead = ranking
             .comparisons
             .iter()
             .filter(|pair| pair.second == pair.first + 1 && pair.interval.low > Micro(0));
         self.ordered += u64::from(ahead.count() + 1 == rates.len());
         let pairs = pairs_of(u16::try_from(rates.len()).unwrap_or(u16::MAX)).zip(&mut self.pairs);
         for (pair, counts) in pairs {
-            let found = table
+            let found = ranking
                 .comparisons
                 .iter()
                 .find(|one| (one.first, one.second) == pair);

@@ -1,6 +1,7 @@
 //! The page of a study: the plan beside what came, and the board of its first seed.
 
 use fieldmark_node_core::board::{Board, Trend};
+use fieldmark_node_core::challenges::{Draft, ranking};
 use fieldmark_node_core::paper::{self, PaperError, PaperWindow};
 use fieldmark_pages::{Comparison, HalfWidth, SimulationPage};
 
@@ -40,7 +41,7 @@ impl Study {
             half_widths: settings.iter().filter_map(half).collect(),
             comparison: settings
                 .into_iter()
-                .flat_map(comparison)
+                .flat_map(|setting| comparison(&report, setting))
                 .chain(false_alarms(&report))
                 .collect(),
             seed: self.seeds.first().map_or(0, |[first, _]| *first),
@@ -62,6 +63,10 @@ impl Study {
         let hours = spec.window_seconds as f64 / 3_600.0;
         let points = |part: f64| format!("{:.1} points", part * 100.0);
         let scores = match report.source.as_str() {
+            ASSUMED if report.metric.is_some() => format!(
+                "assumed: {}",
+                ranking::assumptions(&Draft(spec).extra().unwrap_or_default(), assumed)
+            ),
             ASSUMED => format!(
                 "assumed: {} models around {}, adjacent ranks {} apart",
                 spec.models.len(),
@@ -106,14 +111,16 @@ pub(super) fn run(boards: &Result<(Board, Trend), PaperError>) -> Result<(&Board
     found.map_err(ToString::to_string)
 }
 
-fn comparison((setting, planned, came): (&str, &ShownReport, &ShownReport)) -> Vec<Comparison> {
+fn comparison(
+    report: &StudyReport,
+    (setting, planned, came): (&str, &ShownReport, &ShownReport),
+) -> Vec<Comparison> {
     let row = |what: String, planned: String, simulated: String| Comparison {
         what: format!("{what}, {setting}"),
         planned,
         simulated,
     };
-    let half =
-        |value: Option<f64>| value.map_or("hidden".to_owned(), |value| format!("± {:.2}%", value * 100.0));
+    let half = |value: Option<f64>| value.map_or("hidden".to_owned(), |value| report.half_width(value));
     let mut rows = vec![
         row("Field score".to_owned(), half(planned.field), half(came.field)),
         row("One slice".to_owned(), half(planned.slice), half(came.slice)),

@@ -5,6 +5,7 @@ use fieldmark_fl::normal::{Z95, upper_quantile};
 use fieldmark_fl::rank::FAMILY_ERROR;
 use fieldmark_fl::rehearsal::Expected;
 use fieldmark_fl::schema::pairs_of;
+use fieldmark_node_core::challenges::{Draft, ranking};
 use fieldmark_tables::{Table, TableError, Values};
 use serde::Serialize;
 
@@ -20,6 +21,9 @@ pub struct StudyReport {
     pub challenge: String,
     /// Where scores come from.
     pub source: String,
+    /// The ranking metric, in whose unit the half-widths are; absent for mean scores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub metric: Option<String>,
     /// The answer in a sentence.
     pub verdict: String,
     /// Simulations.
@@ -90,7 +94,9 @@ impl Study {
     pub fn report(&self) -> StudyReport {
         let (rehearsal, counts) = (&self.rehearsal, &self.counts);
         let of_windows = |count: u64| count as f64 / counts.windows.max(1) as f64;
+        let extra = Draft(&rehearsal.challenge).extra().unwrap_or_default();
         let mut report = StudyReport {
+            metric: extra.ranking.is_some().then(|| ranking::label(&extra)),
             challenge: rehearsal.challenge.name.clone(),
             source: rehearsal.source.clone(),
             verdict: String::new(),
@@ -170,6 +176,12 @@ impl Study {
 }
 
 impl StudyReport {
+    /// A half-width as text.
+    #[must_use]
+    pub fn half_width(&self, value: f64) -> String {
+        ranking::half_width_text(value, self.metric.is_some())
+    }
+
     fn words(&self) -> String {
         let percent = |part: f64| format!("{:.0}%", (part * 100.0).floor());
         let least = |shown: &ShownReport| shown.neighbours.iter().map(|next| next.apart).reduce(f64::min);

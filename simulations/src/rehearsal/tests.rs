@@ -83,3 +83,46 @@ fn a_dishonest_site_shows_in_coverage_and_late_ones_in_the_count() {
     assert!(report.window.covered.unwrap() < 0.5, "{report:#?}");
     assert!(Draft(&rehearsal.challenge).plan(&PlanOptions::default()).is_ok());
 }
+
+#[test]
+fn a_ranking_metric_is_simulated_as_planned() {
+    for keys in [
+        "metric = 'auroc'\npositive = 'yes'",
+        "metric = 'rmse'\ntarget_range = [0, 1000]",
+    ] {
+        let options = PlanOptions {
+            sites: vec![
+                SiteSpec {
+                    records: 2_000,
+                    ..SiteSpec::default()
+                };
+                8
+            ],
+            assumed: Assumed {
+                score: 0.7,
+                gap: 0.25,
+                ..Assumed::default()
+            },
+            ..PlanOptions::default()
+        };
+        let spec = ChallengeSpec {
+            epsilon: 8.0,
+            ..toml::from_str(&format!("{keys}{WARDS}")).unwrap()
+        };
+        let rehearsal = Rehearsal::new(spec, &options, 1, ASSUMED.to_owned()).unwrap();
+        let report = rehearsal.run(None, 0..20, 1, |_| {}).unwrap().report();
+        let (planned, shown) = (&report.planned, &report.window);
+        assert!(
+            (shown.field.unwrap() / planned.field.unwrap() - 1.0).abs() < 0.1,
+            "{report:?}"
+        );
+        assert!(
+            shown.covered > Some(0.85) && shown.ranks == Some(1.0),
+            "{report:?}"
+        );
+        assert!(
+            planned.neighbours[0].apart > 0.99 && shown.neighbours[0].apart > 0.99,
+            "{report:?}"
+        );
+    }
+}

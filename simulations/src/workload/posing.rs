@@ -67,8 +67,10 @@ impl Workload {
         };
         let further = Statistic::ALL
             .into_iter()
-            // It needs a number as the target.
-            .filter(|statistic| plan.further && *statistic != Statistic::Regression);
+            // They need a number as the target, or a data contract.
+            .filter(|statistic| {
+                plan.further && !matches!(statistic, Statistic::Regression | Statistic::Unlabelled)
+            });
         ChallengeSpec {
             name: "field".to_owned(),
             scenario: "Simulated records under simulated conditions.".to_owned(),

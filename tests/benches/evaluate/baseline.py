@@ -1,6 +1,8 @@
 """Scores a model of `make.py` with ONNX Runtime, as one does it in Python, and prints how long it took.
 
-python baseline.py FOLDER table|wide|pictures|texts
+python baseline.py FOLDER table|wide|pictures|texts [POSITIVE]
+
+The score is the accuracy or, with a positive class, its AUROC.
 """
 
 import json
@@ -13,6 +15,8 @@ import numpy as np
 import onnxruntime
 import pandas
 from PIL import Image
+from scipy.special import softmax
+from sklearn.metrics import roc_auc_score
 from tokenizers import Tokenizer
 
 BATCH = 256
@@ -63,21 +67,29 @@ def texts(folder: pathlib.Path) -> Iterator[Batch]:
         yield {name: np.array(values, np.int64) for name, values in inputs.items()}, some["label"].to_numpy()
 
 
-def main(folder: pathlib.Path, name: str) -> None:
+def main(folder: pathlib.Path, name: str, positive: str | None = None) -> None:
     classes = json.loads((folder / name / "config.json").read_text())["id2label"]
     classes = np.array([classes[str(at)] for at in range(len(classes))])
     session = onnxruntime.InferenceSession(folder / name / "model.onnx")
     started = time.perf_counter()
     within, right, count = 0.0, 0, 0
+    outputs, targets = [], []
     for inputs, labels in {"table": table, "wide": wide, "pictures": pictures, "texts": texts}[name](folder):
         asked = time.perf_counter()
         (logits,) = session.run(None, inputs)
         within += time.perf_counter() - asked
         right += int((classes[logits.argmax(-1)] == labels).sum())
         count += len(labels)
+        if positive:
+            outputs.append(logits)
+            targets.append(labels == positive)
+    score = right / count
+    if positive:
+        probabilities = softmax(np.concatenate(outputs), axis=1)[:, list(classes).index(positive)]
+        score = float(roc_auc_score(np.concatenate(targets), probabilities))
     seconds = time.perf_counter() - started
-    print(json.dumps({"seconds": seconds, "seconds_in_model": within, "records": count, "score": right / count}))
+    print(json.dumps({"seconds": seconds, "seconds_in_model": within, "records": count, "score": score}))
 
 
 if __name__ == "__main__":
-    main(pathlib.Path(sys.argv[1]), sys.argv[2])
+    main(pathlib.Path(sys.argv[1]), *sys.argv[2:])

@@ -9,27 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fieldmark_tests::{CommandOutput, Programs, answer, prepared, skip, until, user_cache};
-use serde_json::json;
 
-/// Where `cargo xtask test` has installed scikit-learn, XGBoost, LightGBM, pandas and the converters.
+/// Where `cargo xtask test` has installed pandas.
 const MODULE: &str = "FIELDMARK_MODULE";
 const COMMAND_MAX: Duration = Duration::from_secs(180);
-
-/// Saves a table that depends on its first column alone, and a classifier of it in every format that has a conversion command.
-const SAVE_MODELS: &str = r#"
-import joblib, lightgbm, numpy, sklearn.linear_model, xgboost
-x = numpy.random.default_rng(0).normal(size=(100, 2)).astype("float32")
-x[:, 0] += 2 * numpy.sign(x[:, 0])
-y = (x[:, 0] > 0).astype(int)
-numpy.savetxt("data.csv", numpy.c_[x, y], ["%f", "%f", "%d"], ",", header="a,b,label", comments="")
-joblib.dump(sklearn.linear_model.LogisticRegression().fit(x, y), "my files/linear.joblib")
-boosted = xgboost.XGBClassifier(n_estimators=5, n_jobs=1).fit(x, y)
-boosted.save_model("my files/xgboost.json")
-joblib.dump(boosted, "my files/pickled-xgboost.pkl")
-boosted = lightgbm.LGBMClassifier(n_estimators=5, n_jobs=1, verbose=-1).fit(x, y)
-boosted.booster_.save_model("my files/lightgbm.txt")
-joblib.dump(boosted, "my files/pickled-lightgbm.pkl")
-"#;
 
 const SAVE_TABLES: &str = r#"
 import pandas
@@ -112,45 +95,14 @@ fn printed(text: &str, start: &str) -> Result<String> {
 
 #[test]
 #[ignore = "slow: downloads Python packages"]
-fn models_are_converted_as_printed() -> Result<()> {
-    let Some(packages) = prepared(MODULE) else {
-        return Ok(());
-    };
-    let terminal = Terminal::new(packages)?;
-    terminal.python(SAVE_MODELS)?;
-    for file in [
-        "linear.joblib",
-        "xgboost.json",
-        "pickled-xgboost.pkl",
-        "lightgbm.txt",
-        "pickled-lightgbm.pkl",
-    ] {
-        let import = format!("fieldmark import --from 'my files/{file}' package");
-        terminal.run(&terminal.advice(&import, "python3 -c")?)?;
-        let converted = Path::new("my files").join(file).with_extension("onnx");
-        let evaluate = format!(
-            "fieldmark evaluate '{}' --dataset data.csv --json",
-            converted.display()
-        );
-        let result = terminal.run(&evaluate)?.json()?;
-        assert_eq!(
-            result.pointer("/models/0/overall/value"),
-            Some(&json!(1.0)),
-            "{file}: {result}"
-        );
-    }
-    Ok(())
-}
-
-#[test]
-#[ignore = "slow: downloads Python packages"]
 fn tables_are_converted_as_printed() -> Result<()> {
     let Some(packages) = prepared(MODULE) else {
         return Ok(());
     };
     let terminal = Terminal::new(packages)?;
     terminal.python(SAVE_TABLES)?;
-    for file in ["a.json", "b.jsonl", "c.pkl", "d.dta"] {
+    terminal.run("fieldmark data check 'my files/b.jsonl'")?;
+    for file in ["a.json", "c.pkl", "d.dta"] {
         let check = format!("fieldmark data check 'my files/{file}'");
         terminal.run(&terminal.advice(&check, "python3 -c")?)?;
         let converted = terminal

@@ -152,3 +152,64 @@ fn several_labels_may_hold_at_once_or_none() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn options_that_do_not_apply_are_named_and_change_no_score() -> Result<()> {
+    let home = tempfile::tempdir()?;
+    let done = Programs::beside_this_test()?
+        .fieldmark()
+        .env("FIELDMARK_DATA", home.path().join("none"))
+        .env("XDG_CACHE_HOME", home.path())
+        .current_dir(fixture("pipeline"))
+        .args("--json evaluate ./model.onnx --dataset data.csv --threads 1".split(' '))
+        .args("--sheet one --size 8x8 --context 512 --repeat 2".split(' '))
+        .output()?;
+    let warnings = String::from_utf8(done.stderr)?;
+    assert!(
+        done.status.success() && warnings.lines().count() == 4,
+        "{warnings}"
+    );
+    for option in ["--sheet", "--size", "--context", "--repeat"] {
+        assert!(
+            warnings.contains(&format!(r#"{{"warning":"{option} has no effect"#)),
+            "{warnings}"
+        );
+    }
+    let found: Value = serde_json::from_slice(&done.stdout)?;
+    assert_eq!(found["models"][0]["overall"]["value"], 1.0);
+    Ok(())
+}
+
+#[test]
+fn a_piped_table_may_have_junk_unlabelled_rows_and_unknown_categories() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let data = folder.path().join("export");
+    let table = "sample_id,city,age,label,income,ticket\n1,Köln,66,leaves,52674.89,7\n2,Kiel,75,leaves,52610.24,PC 8\n\
+                 3,KIEL,75,stays,52610.24,\n4,Kiel,30,,1000,9\n";
+    let piped = |table: &str| -> Result<std::process::Output> {
+        fs::write(&data, table)?;
+        Ok(Programs::beside_this_test()?
+            .fieldmark()
+            .env("FIELDMARK_DATA", folder.path().join("none"))
+            .env("XDG_CACHE_HOME", folder.path().join("cache"))
+            .args(["--json", "evaluate", "--dataset", "-"])
+            .arg(fixture("pipeline").join("model.onnx"))
+            .stdin(fs::File::open(&data)?)
+            .output()?)
+    };
+    // This model's encoder fails on an unknown category.
+    let error = String::from_utf8(piped(table)?.stderr)?;
+    assert!(error.contains("'city' for 1 of 3 records: 'KIEL' (1)"), "{error}");
+    let done = piped(&table.replace("KIEL", "Kiel"))?;
+    ensure!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    let found: Value = serde_json::from_slice(&done.stdout)?;
+    assert_eq!(
+        (&found["dataset"], &found["records"]),
+        (&"stdin".into(), &3.into())
+    );
+    assert!(
+        found["notes"].to_string().contains("left out 1 of 4 rows"),
+        "{found}"
+    );
+    Ok(())
+}

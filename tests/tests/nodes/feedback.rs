@@ -18,6 +18,7 @@ mod companies;
 mod joining;
 mod kills;
 mod local;
+mod metrics;
 mod mistakes;
 mod ratings;
 mod released;

@@ -3,6 +3,7 @@
 mod access;
 mod audit;
 mod browser;
+mod contracts;
 mod entering;
 mod feedback;
 mod gguf_in_use;

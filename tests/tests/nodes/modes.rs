@@ -16,6 +16,7 @@ mod isolation;
 mod kills;
 mod language;
 mod policy;
+mod ranking;
 pub(crate) mod relay;
 mod scores;
 

@@ -65,6 +65,23 @@ fn models_answer_as_in_python_and_interpreters_share_a_node() -> Result<()> {
     succeed(python.args(tests).arg(here("python")))
 }
 
+#[test]
+#[ignore = "slow: downloads Python packages"]
+fn saved_models_predict_as_in_their_own_libraries() -> Result<()> {
+    let Some(packages) = fieldmark_tests::prepared(MODULE) else {
+        return Ok(());
+    };
+    let (programs, folder) = (Programs::beside_this_test()?, tempfile::tempdir()?);
+    // The converter's environment is kept between runs, but its results are not.
+    let environments = fieldmark_tests::user_cache()?.join("environments");
+    fs::create_dir_all(&environments)?;
+    fs::create_dir_all(folder.path().join("cache/fieldmark"))?;
+    symlink(environments, folder.path().join("cache/fieldmark/environments"))?;
+    let mut python = python(&programs, folder.path(), &packages)?;
+    python.env("XDG_CACHE_HOME", folder.path().join("cache"));
+    succeed(python.arg(here("python/saved_models.py")))
+}
+
 /// Has the demo's operator pose the challenge that the example of `join` takes part in.
 fn pose_another(programs: &Programs, folder: &Path) -> Result<()> {
     let first = fs::read_to_string(folder.join("tour/digits-in-the-field.toml"))?;

@@ -20,6 +20,8 @@ use crate::workspace::{PROGRAMS, Workspace};
 enum Part {
     /// Models that a node runs
     Models,
+    /// Of those, only the table that is not registered
+    TableFile,
     /// Peak memory on a table of `--rows` rows, and of ten times as many; measured only on request
     Memory,
     /// Servers of language models
@@ -55,12 +57,16 @@ pub(crate) struct Options {
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<ExitCode> {
     workspace.build(PROGRAMS)?;
     let mut is_good = true;
-    if matches!(options.only, None | Some(Part::Models | Part::Memory)) {
+    if matches!(
+        options.only,
+        None | Some(Part::Models | Part::TableFile | Part::Memory)
+    ) {
         let mut command = bench(workspace, "evaluate");
         command
             .env(EVALUATION.variable, EVALUATION.ensure(workspace)?)
             .args([options.rows, options.images, options.texts].map(|count| count.to_string()))
-            .args((options.only == Some(Part::Memory)).then_some("memory"));
+            .args((options.only == Some(Part::Memory)).then_some("memory"))
+            .args((options.only == Some(Part::TableFile)).then_some("table-file"));
         is_good &= ends_well(&mut command, options)?;
     }
     if matches!(options.only, None | Some(Part::Servers | Part::Scores)) {

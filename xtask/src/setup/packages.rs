@@ -59,7 +59,7 @@ pub(crate) const TRANSFORMERS: Packages = Packages {
 /// ONNX Runtime and what reads data for it, beside which `evaluate` is measured.
 pub(crate) const EVALUATION: Packages = Packages {
     variable: "FIELDMARK_EVALUATION",
-    title: "Python packages for a bench (200 MB)",
+    title: "Python packages for a bench (350 MB)",
     requirements: "tests/benches/evaluate/requirements.txt",
     prefix: "evaluation",
 };

@@ -19,21 +19,6 @@ const ADVICE: &str = "tests/tests/local/advice.rs";
 /// The start of each printed command of another program, the file that runs it, and what shows that there.
 const RUN_BY: &[(&str, &str, &str)] = &[
     (
-        "python3 -c \"import joblib",
-        ADVICE,
-        "fn models_are_converted_as_printed",
-    ),
-    (
-        "python3 -c \"import xgboost",
-        ADVICE,
-        "fn models_are_converted_as_printed",
-    ),
-    (
-        "python3 -c \"import lightgbm",
-        ADVICE,
-        "fn models_are_converted_as_printed",
-    ),
-    (
         "python3 -c \"import pandas",
         ADVICE,
         "fn tables_are_converted_as_printed",
@@ -66,11 +51,6 @@ const RUN_BY: &[(&str, &str, &str)] = &[
         "pip install skl2onnx",
         "tests/python/requirements.txt",
         "skl2onnx==",
-    ),
-    (
-        "pip install onnxmltools",
-        "tests/python/requirements.txt",
-        "onnxmltools==",
     ),
     (
         "pip install 'fieldmark[transformers]'",

@@ -5,15 +5,17 @@ use std::path::{Component, Path, PathBuf};
 use fieldmark_api::campaigns::{CampaignDetail, CampaignPreview, CampaignSpec};
 use fieldmark_api::challenges::Mistake;
 use fieldmark_fl::gradient::INLINE_LENGTH_MAX;
+use fieldmark_node_core::campaigns::comparison_metric;
 use fieldmark_node_core::spec_file::Spec as _;
 use fieldmark_package::Package;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
+use fieldmark_protocol::task::Extra;
 
 use super::{futile_comparison, plan, show, size};
 use crate::args::campaigns::Create;
 use crate::args::{self, Global};
 use crate::commands::publish;
-use crate::commands::spec_files::Written;
+use crate::commands::spec_files::{Written, public_rows};
 use crate::failure::Exit;
 use crate::output::{Output, causes};
 use crate::text;
@@ -21,6 +23,9 @@ use crate::text;
 /// `campaign create`
 pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Result<()> {
     let mut file = Written::<CampaignSpec>::read(&args.file)?;
+    if let Some(rows) = &mut file.spec_mut().public_rows {
+        *rows = public_rows(&args.file.with_file_name(&*rows), out)?;
+    }
     if let Some(directory) = package_path(&args.file, &file.spec().model) {
         // A release cannot be deleted, so everything is checked before it is published.
         if let Err(mistake) = check_package(&directory, file.spec()) {
@@ -97,6 +102,9 @@ fn check_package(directory: &Path, spec: &CampaignSpec) -> Result<(), Mistake> {
     if manifest.model.version == spec.version {
         let message = format!("the base is {title}; choose a different version for the result");
         return Err(Mistake::new("version", message));
+    }
+    if spec.mistakes().is_empty() {
+        comparison_metric(spec, &manifest.model.labels, Extra::default())?;
     }
     if !spec.train.is_empty() {
         let checked = plan::check_trainable(&package, &spec.train);

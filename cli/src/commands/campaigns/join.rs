@@ -7,7 +7,7 @@ use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_node::features::{self, Features};
 use fieldmark_node::home::{Home, read_policy};
 use fieldmark_node_data::ReadOptions;
-use fieldmark_prediction::class_of;
+use fieldmark_prediction::LabelRules;
 use serde_json::{Value, json};
 
 use super::{find, futile_comparison, invalid, listed, registered, signed};
@@ -15,6 +15,7 @@ use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::campaigns::Join;
 use crate::client::{Client, data_dir};
+use crate::commands::contract::{self, Check};
 use crate::commands::host;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -29,12 +30,18 @@ struct Joining<'a> {
     campaign: CampaignDetail,
     /// The base release of a head campaign, if this node knows it.
     base: Option<ReleaseDetail>,
+    /// The classes of any campaign's base release.
+    classes: Vec<String>,
 }
 
 /// `campaign join`
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
     let mode = joining.mode()?;
+    if args.dry_run {
+        return joining.dry_run(mode);
+    }
+    let mut warnings = joining.check_data(mode)?;
     let features = match mode {
         Mode::Trusted => Some(joining.features()?),
         Mode::Isolated if args.runner.is_default() => {
@@ -47,12 +54,13 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
             return Err(Failure::usage(message).into());
         }
     };
-    let mut warnings = match &features {
-        Some(features) => warnings(features),
+    let mut more = match &features {
+        Some(features) => self::warnings(features),
         None => joining.unknown_labels()?.into_iter().collect(),
     };
-    warnings.extend(futile_comparison(&joining.campaign));
-    warnings.iter().for_each(|warning| out.warning(warning));
+    more.extend(futile_comparison(&joining.campaign));
+    more.iter().for_each(|warning| out.warning(warning));
+    warnings.append(&mut more);
     let joined = joining.post(mode, false)?;
     let mut value = serde_json::to_value(&joined)?;
     if let Some(fields) = value.as_object_mut() {
@@ -91,7 +99,7 @@ impl<'a> Joining<'a> {
         let client = Client::connect(global)?;
         let campaign = find(&client, &args.campaign.reference)?;
         // If the release is unknown, joining reports that.
-        let base = campaign.summary.base.as_ref().filter(|_| campaign.summary.head);
+        let base = campaign.summary.base.as_ref();
         let base = base.and_then(|base| {
             let path = format!("releases/{}", base.release);
             client.get::<ReleaseDetail>(&path).ok()
@@ -101,8 +109,9 @@ impl<'a> Joining<'a> {
             args,
             out,
             client,
+            classes: base.as_ref().map(|base| base.labels.clone()).unwrap_or_default(),
+            base: base.filter(|_| campaign.summary.head).map(Answer::into_read),
             campaign,
-            base: base.map(Answer::into_read),
         })
     }
 
@@ -139,6 +148,55 @@ impl<'a> Joining<'a> {
         self.client.post(&path, &body)
     }
 
+    /// Lists every mismatch, and whether the node would join.
+    fn dry_run(&self, mode: Mode) -> anyhow::Result<()> {
+        let (task, dataset) = (
+            signed(&self.campaign)?.round,
+            registered(&self.client, &self.args.dataset)?,
+        );
+        let found = Check::new(&task, mode)
+            .with_models(self.global, self.out)
+            .dataset(&dataset);
+        let refused = self.post(mode, true).and_then(|_| self.unknown_labels()).err();
+        let refused = refused
+            .map(|error| crate::output::causes(&error))
+            .or_else(|| found.errors.first().cloned());
+        self.out.result(
+            &json!({ "mode": mode, "refused": refused, "mismatches": found }),
+            || {
+                let verdict = refused.as_ref().map_or_else(
+                    || "would succeed.".to_owned(),
+                    |why| format!("would be rejected: {why}"),
+                );
+                format!(
+                    "Nothing was sent or charged. Joining '{}' {verdict}\n{}",
+                    task.name,
+                    found.lines().join("\n")
+                )
+            },
+        )
+    }
+
+    /// Prints how the labels are mapped, and checks the dataset against the contract. Returns the warnings.
+    fn check_data(&self, mode: Mode) -> anyhow::Result<Vec<String>> {
+        // If the dataset is unknown, joining reports that.
+        let Ok(dataset) = registered(&self.client, &self.args.dataset) else {
+            return Ok(Vec::new());
+        };
+        if self.campaign.summary.contract.is_some() {
+            let found = Check::new(&signed(&self.campaign)?.round, mode).dataset(&dataset);
+            contract::confirm(&found, self.args.yes, self.out)?;
+            return Ok(found.warnings);
+        }
+        let options = ReadOptions::of_note(&dataset.reading).unwrap_or_default();
+        let (rules, classes) = (LabelRules::of(&options), &self.classes);
+        let mapped = rules.describe("the campaign", classes, &rules.classes(&dataset.labels, classes));
+        for note in options.mapping.describe().iter().chain(&mapped) {
+            self.out.note(&text::plain(note));
+        }
+        Ok(Vec::new())
+    }
+
     /// Computes and caches the features, once the node has confirmed that it would join.
     fn features(&self) -> anyhow::Result<Features> {
         let campaign = signed(&self.campaign)?;
@@ -147,7 +205,10 @@ impl<'a> Joining<'a> {
         let host = host::new(self.global, &self.args.runner, self.out);
         let computed = features::for_join(&host, &data_dir(self.global)?, &campaign, &dataset);
         let features = computed.context("nothing was charged or sent")?;
-        if features.unknown_labels > 0 && features.training.iter().all(|example| example.label.is_none()) {
+        if self.campaign.summary.contract.is_none()
+            && features.unknown_labels > 0
+            && features.training.iter().all(|example| example.label.is_none())
+        {
             return Err(self.no_known_label());
         }
         Ok(features)
@@ -164,7 +225,10 @@ impl<'a> Joining<'a> {
 
     /// A warning about the dataset's labels that are not classes of a head campaign; an error if none is.
     fn unknown_labels(&self) -> anyhow::Result<Option<String>> {
-        let base = self.base.as_ref().filter(|base| !base.labels.is_empty());
+        let base = self
+            .base
+            .as_ref()
+            .filter(|base| !base.labels.is_empty() && self.campaign.summary.contract.is_none());
         // If the dataset is unknown, joining reports that.
         let (Some(base), Ok(dataset)) = (base, registered(&self.client, &self.args.dataset)) else {
             return Ok(None);
@@ -172,7 +236,7 @@ impl<'a> Joining<'a> {
         let (classes, Ok(options)) = (&base.labels, ReadOptions::of_note(&dataset.reading)) else {
             return Ok(None);
         };
-        let is_unknown = |label: &&String| class_of(label, classes, options.declared_classes()).is_none();
+        let is_unknown = |label: &&String| LabelRules::of(&options).class(label, classes).is_none();
         let unknown: Vec<&String> = dataset.labels.iter().filter(is_unknown).collect();
         if !unknown.is_empty() && unknown.len() == dataset.labels.len() {
             return Err(self.no_known_label());

@@ -1,15 +1,22 @@
 //! The score that `plan` and `refit` compare models by, and its text.
 
+use fieldmark_fl::head::Scoring;
+use fieldmark_fl::registry::Definition;
+
 /// What a model is scored by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Metric {
     Accuracy,
     MeanAbsoluteError,
+    /// The metric that the campaign states.
+    Stated(&'static Definition),
 }
 
 impl Metric {
-    pub(super) const fn of(is_regression: bool) -> Self {
-        if is_regression {
+    pub(super) const fn of(scoring: Option<Scoring>, is_regression: bool) -> Self {
+        if let Some(scoring) = scoring {
+            Self::Stated(scoring.metric)
+        } else if is_regression {
             Self::MeanAbsoluteError
         } else {
             Self::Accuracy
@@ -21,6 +28,7 @@ impl Metric {
         match self {
             Self::Accuracy => "accuracy",
             Self::MeanAbsoluteError => "mean_absolute_error",
+            Self::Stated(metric) => metric.name,
         }
     }
 
@@ -29,6 +37,7 @@ impl Metric {
         match self {
             Self::Accuracy => "accuracy",
             Self::MeanAbsoluteError => "mean absolute error",
+            Self::Stated(metric) => metric.title,
         }
     }
 
@@ -38,6 +47,7 @@ impl Metric {
             Self::Accuracy => difference,
             // Unlike negation, this does not turn 0 into −0.
             Self::MeanAbsoluteError => 0.0 - difference,
+            Self::Stated(metric) => 0.0 + metric.sign() * difference,
         }
     }
 
@@ -45,7 +55,7 @@ impl Metric {
     pub(super) fn text(self, score: f64) -> String {
         match self {
             Self::Accuracy => format!("{}%", self.number(score)),
-            Self::MeanAbsoluteError => self.number(score),
+            _ => self.number(score),
         }
     }
 
@@ -53,8 +63,9 @@ impl Metric {
     pub(super) fn number(self, score: f64) -> String {
         match self {
             Self::Accuracy => format!("{:.1}", score * 100.0),
-            Self::MeanAbsoluteError if score != 0.0 && score.abs() < 0.01 => format!("{score:.3e}"),
-            Self::MeanAbsoluteError => format!("{score:.4}"),
+            Self::Stated(metric) if metric.range.1.is_finite() => format!("{score:.4}"),
+            _ if score != 0.0 && score.abs() < 0.01 => format!("{score:.3e}"),
+            _ => format!("{score:.4}"),
         }
     }
 }

@@ -6,8 +6,9 @@ use std::path::{Component, Path, PathBuf};
 
 use fieldmark_api::campaigns::CampaignSummary;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
-use fieldmark_fl::head::{self, Example, Head, Objective};
+use fieldmark_fl::head::{self, Example, Head, Objective, Scoring};
 use fieldmark_node::features::{self, Features};
+use fieldmark_node_core::challenges::ranking;
 use fieldmark_package::Package;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE, Manifest};
@@ -58,13 +59,8 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
     let notes = join::warnings(&features);
     notes.iter().for_each(|note| out.warning(note));
     let (training, held_out) = usable_records(&dataset.name, &features)?;
-    let range = campaign
-        .round
-        .statistics
-        .extra
-        .target_range
-        .as_ref()
-        .map(|range| range.ends());
+    let extra = &campaign.round.statistics.extra;
+    let range = extra.target_range.as_ref().map(|range| range.ends());
     let objective = range.map_or(Objective::Classes, |(low, high)| Objective::Value { low, high });
     let spinner = out.spinner("refitting the head");
     let comparison = head::refit(
@@ -74,7 +70,10 @@ pub(super) fn refit(global: &Global, args: &Refit, out: &Output) -> anyhow::Resu
         &features.training,
     );
     spinner.finish_and_clear();
-    let scores = Scores::new(objective, &comparison, &features.held_out)?;
+    let scores = match Scoring::of(extra) {
+        Some(scoring) => Scores::stated((scoring, ranking::label(extra)), &comparison, &features.held_out)?,
+        None => Scores::new(objective, &comparison, &features.held_out)?,
+    };
     let refitted = Head {
         projection: result.head.projection.clone(),
         linear: comparison.refitted,

@@ -165,6 +165,12 @@ fn show_text(found: &CampaignDetail) -> String {
         "your charge",
     ];
     let mut parts = vec![summary(found)];
+    parts.extend(
+        campaign
+            .contract
+            .as_deref()
+            .map(crate::commands::contract::describe),
+    );
     if !rows.is_empty() {
         parts.push(text::table(&header, &rows));
     }
@@ -350,6 +356,14 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
         ("companies", companies),
         ("influence", influence),
         ("committee", names(&campaign.committee)),
+        (
+            "metric",
+            campaign
+                .ranking
+                .as_ref()
+                .map(|metric| metric.label.clone())
+                .unwrap_or_default(),
+        ),
         ("comparison", comparison.unwrap_or_default()),
         ("rehearsal", rehearsed.unwrap_or_default()),
     ]

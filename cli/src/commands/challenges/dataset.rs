@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
 use fieldmark_node_core::budgets::EPSILON_DEFAULT;
-use fieldmark_node_core::contributor;
-use fieldmark_pipeline::SignedPrompt;
+use fieldmark_node_data::{ReadOptions, TargetKind};
 use fieldmark_protocol::task::Task;
 
 use crate::args::challenges::Join;
+use crate::args::scopes::Fact;
 use crate::client::Client;
+use crate::commands::contract;
+use crate::commands::datasets::reading::fields;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -46,12 +48,8 @@ pub(super) fn find(client: &Client, args: &Join, out: &Output) -> anyhow::Result
         }
     };
     if let Some(dataset) = registered {
-        if args.budget.is_some() {
-            let name = &dataset.name;
-            out.note(&format!(
-                "--budget has no effect: dataset '{name}' is registered, and its budget is fixed"
-            ));
-        }
+        out.observe(&[(Fact::Registered, true)]);
+        check_mapping(dataset, args)?;
         return Ok(Named::Registered(Box::new(dataset.clone())));
     }
     let Some(path) = path else {
@@ -89,6 +87,42 @@ pub(super) fn find(client: &Client, args: &Join, out: &Output) -> anyhow::Result
     Ok(Named::File(path, name))
 }
 
+/// Refuses a mapping that differs from the one that a dataset was registered with, which other tasks may be using.
+fn check_mapping(dataset: &Dataset, args: &Join) -> anyhow::Result<()> {
+    let stated = args.mapping.parse()?;
+    if stated.is_empty() || stated == ReadOptions::of_note(&dataset.reading)?.mapping {
+        return Ok(());
+    }
+    let message = format!(
+        "dataset '{}' is registered with another mapping; to change it, add the file again under that name with `fieldmark data add` \
+         and these --label-map and --column options. Its privacy budget stays the same",
+        dataset.name
+    );
+    Err(Failure::usage(message).into())
+}
+
+/// Reads a file that is not registered with the options that the task needs.
+pub(super) fn read_for<T>(
+    path: &Path,
+    (task, args): (&Task, &Join),
+    read: impl Fn(&ReadOptions) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let stated = ReadOptions {
+        mapping: args.mapping.parse()?,
+        ..ReadOptions::default()
+    };
+    let options = contract::reading(task, path, stated.clone())?;
+    let needs_labels = task.statistics.extra.contract.is_some() || args.scores.is_empty();
+    match read(&options) {
+        // Scores need nothing but the ids.
+        Err(_) if !needs_labels && options.target != TargetKind::None => read(&ReadOptions {
+            target: TargetKind::None,
+            ..stated
+        }),
+        result => result,
+    }
+}
+
 /// Registers a file, with the label column and type that the task needs.
 pub(super) fn register(
     client: &Client,
@@ -105,18 +139,7 @@ pub(super) fn register(
         );
         return Err(Failure::new(Exit::Budget, "budget", message).into());
     }
-    let extra = &task.statistics.extra;
-    let prompt = extra.prompt.as_ref().map(SignedPrompt::parse).transpose()?;
-    let label = prompt.as_ref().and_then(SignedPrompt::answer_column);
-    let target = match &prompt {
-        _ if extra.supplied.is_some() => "none",
-        Some(_) if label.is_none() => "none",
-        Some(prompt) if prompt.labels().is_empty() => "text",
-        _ => contributor::target(extra),
-    };
-    let add = |target: &str, label: Option<&str>| {
-        let reading = [("target", Some(target)), ("label", label)].into_iter();
-        let reading = reading.filter_map(|(key, value)| Some((key.to_owned(), value?.into())));
+    let add = |options: &ReadOptions| {
         let body = AddDataset {
             path: path.clone(),
             name: name.clone(),
@@ -124,17 +147,12 @@ pub(super) fn register(
             epsilon: args.budget,
             delta: None,
             order: None,
-            reading: reading.collect(),
+            reading: fields(options)?,
         };
         client.post::<AddedDataset>("datasets", &body)
     };
     let spinner = out.spinner(&format!("reading {}", args.dataset));
-    let added = match add(target, label) {
-        // Scores need nothing but the ids.
-        Err(_) if !args.scores.is_empty() && target != "none" => add("none", None),
-        added => added,
-    };
-    let added = added?.into_read();
+    let added = read_for(&path, (task, args), add)?.into_read();
     spinner.finish_and_clear();
     out.note(&format!(
         "registered {} as dataset '{}', with {} records; its source '{}' has a privacy budget of ε = {}",

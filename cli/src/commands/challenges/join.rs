@@ -8,6 +8,7 @@ use fieldmark_api::challenges::{
 };
 use fieldmark_api::datasets::Dataset;
 use fieldmark_node::evaluate::Trusted;
+use fieldmark_node::evaluate::conformance::Findings;
 use fieldmark_pipeline::{Prompting, Request};
 use fieldmark_protocol::task::Task;
 use fieldmark_supervisor::IsolationLevel;
@@ -18,8 +19,10 @@ use super::{entering, preview, tell};
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::challenges::Join;
+use crate::args::scopes::Fact;
 use crate::client::{Client, encoded};
 use crate::commands::audit::events;
+use crate::commands::contract::{self, Check};
 use crate::commands::{host, isolation, releases};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -45,6 +48,7 @@ pub(super) struct Joining<'a> {
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
     let named = dataset::find(&joining.client, args, out)?;
+    out.warn_unused();
     if args.dry_run && args.follow {
         out.note("this previews one window; --follow would also join the later ones, up to a total ε of --epsilon-max");
     }
@@ -52,9 +56,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         return preview::preview(&joining, &named);
     }
     // Before it costs anything.
-    for release in &joining.task.statistics.releases {
-        releases::tell_withdrawn(global, &release.to_string(), out);
-    }
+    let shown = joining.review(&named)?;
     let dataset = match named {
         Named::Registered(dataset) => Some(*dataset),
         Named::File(path, name) => {
@@ -73,11 +75,12 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let is_new = (joining.challenge.contribution.as_ref()).is_none_or(|own| own.state == "failed");
     let scored = match &dataset {
         Some(dataset) if is_new && joining.mode == Mode::Trusted => {
-            Some(joining.admitted_and_scored(dataset)?)
+            Some(joining.admitted_and_scored(dataset, &shown)?)
         }
         _ => None,
     };
     let (scored, warnings) = scored.unzip();
+    let warnings = warnings.or_else(|| (!shown.is_empty()).then(|| shown.clone()));
     let body = JoinChallenge {
         dataset: name.clone(),
         scored,
@@ -104,7 +107,8 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
             None => window,
         }
     })?;
-    if let Some(own) = own.filter(|own| own.mode == Mode::Isolated) {
+    if let Some(mut own) = own.filter(|own| own.mode == Mode::Isolated) {
+        own.warnings.retain(|warning| !shown.contains(warning));
         tell(&own.warnings, out);
     }
     tell(&joined.notes, out);
@@ -135,6 +139,12 @@ impl<'a> Joining<'a> {
         if mode == Mode::Isolated {
             isolation::check_node(&client, args.runner.isolation)?;
         }
+        let extra = &task.statistics.extra;
+        out.observe(&[
+            (Fact::Prompted, mode == Mode::Trusted && extra.prompt.is_some()),
+            (Fact::Server, !extra.external.is_empty()),
+            (Fact::Runner, !task.statistics.releases.is_empty()),
+        ]);
         Ok(Self {
             global,
             args,
@@ -144,6 +154,40 @@ impl<'a> Joining<'a> {
             task,
             mode,
         })
+    }
+
+    /// Reports withdrawn models and mismatches with the data contract. Returns the lines about the data.
+    fn review(&self, named: &Named) -> anyhow::Result<Vec<String>> {
+        for release in &self.task.statistics.releases {
+            releases::tell_withdrawn(self.global, &release.to_string(), self.out);
+        }
+        if self.challenge.contract.is_none() {
+            return Ok(Vec::new());
+        }
+        let found = self.findings(&Check::new(&self.task, self.mode), named);
+        contract::confirm(&found, self.args.yes, self.out)?;
+        Ok(found.lines())
+    }
+
+    /// Compares the data with the task. A file is not registered for that.
+    pub(super) fn findings(&self, check: &Check<'_>, named: &Named) -> Findings {
+        let path = match named {
+            Named::Registered(dataset) => return check.dataset(dataset),
+            Named::Unknown => return Findings::default(),
+            Named::File(path, _) => path,
+        };
+        let report = dataset::read_for(path, (&self.task, self.args), |options| {
+            Ok(fieldmark_node_data::check(path, options)?)
+        });
+        let (mut found, errors) = match report {
+            Ok(report) => (
+                check.file(path, &report),
+                report.errors.iter().map(ToString::to_string).collect(),
+            ),
+            Err(error) => (Findings::default(), vec![crate::output::causes(&error)]),
+        };
+        found.errors.extend(errors);
+        found
     }
 
     /// What the node says of joining with a dataset.
@@ -157,7 +201,11 @@ impl<'a> Joining<'a> {
     }
 
     /// Scores the records in trusted mode, once the node has said that it would take them. Also returns the warnings it printed.
-    fn admitted_and_scored(&self, dataset: &Dataset) -> anyhow::Result<(ScoredSums, Vec<String>)> {
+    fn admitted_and_scored(
+        &self,
+        dataset: &Dataset,
+        shown: &[String],
+    ) -> anyhow::Result<(ScoredSums, Vec<String>)> {
         if let Some(refused) = self.preview(&dataset.name)?.into_read().refused {
             return Err(Failure::new(Exit::of_code(&refused.code), &refused.code, refused.message).into());
         }
@@ -166,8 +214,9 @@ impl<'a> Joining<'a> {
         }
         let (scored, mut notes) = self.score(dataset, None).context("nothing was charged or sent")?;
         notes.extend(scored.counts.warnings());
+        notes.retain(|note| !shown.contains(note));
         tell(&notes, self.out);
-        Ok((scored, notes))
+        Ok((scored, [shown, &notes].concat()))
     }
 
     /// Scores the records, or at most `limit` of them.

@@ -5,6 +5,7 @@ use fieldmark_api::challenges::{
     ChallengeSpec, EpsilonRow, GroupsCost, Plan, PlanRow, PlannedSites, Stage, StatisticRow,
 };
 use fieldmark_fl::rehearsal::Assumed;
+use fieldmark_node_core::challenges::ranking::half_width_text;
 use fieldmark_node_core::challenges::{Draft, PlanOptions};
 use fieldmark_node_core::feedback::offers;
 use serde_json::json;
@@ -13,6 +14,7 @@ use super::pose::{read, refusals, tell_withdrawn};
 use super::{run_time, sites};
 use crate::args::Global;
 use crate::args::challenges::{Assumptions, ChallengePlan};
+use crate::args::scopes::Fact;
 use crate::client::Client;
 use crate::commands::feedback::series;
 use crate::failure::{Exit, Failure};
@@ -20,11 +22,24 @@ use crate::output::Output;
 use crate::text;
 
 impl Assumptions {
-    /// The same for `fl`, for so many models.
+    /// The same for `fl`, for a challenge.
     ///
     /// # Errors
     /// A number that is no part of 1, or scores that would lie outside 0 to 1.
-    pub(crate) fn checked(&self, models: usize) -> anyhow::Result<Assumed> {
+    pub(crate) fn checked(&self, spec: &ChallengeSpec, out: &Output) -> anyhow::Result<Assumed> {
+        let (models, extra) = (spec.models.len(), Draft(spec).extra().unwrap_or_default());
+        let has_positives = extra.positive.is_some() || extra.classes.len() == 2 || spec.multi_label;
+        if self.prevalence.is_some() && !(extra.ranking.is_some() && has_positives) {
+            out.warning(
+                "--prevalence has no effect: it applies only to a ranking metric with a positive class",
+            );
+        }
+        if self.prevalence.is_some_and(|share| share <= 0.0 || share >= 1.0) {
+            return Err(Failure::usage(
+                "invalid --prevalence: expected a fraction above 0 and below 1".to_owned(),
+            )
+            .into());
+        }
         let wrong = |(_, value): &(_, Option<f64>)| value.is_some_and(|value| !(0.0..=1.0).contains(&value));
         if let Some((name, Some(value))) = self.all().into_iter().find(wrong) {
             return Err(Failure::usage(format!(
@@ -38,6 +53,8 @@ impl Assumptions {
             gap: self.gap.unwrap_or(usual.gap),
             view_correlation: self.view_correlation.unwrap_or(usual.view_correlation),
             model_correlation: self.model_correlation.unwrap_or(usual.model_correlation),
+            prevalence: self.prevalence.unwrap_or(usual.prevalence),
+            ..usual
         };
         let reach = assumed.gap * (models.max(1) - 1) as f64 / 2.0;
         if assumed.score + reach > 1.0 || assumed.score < reach {
@@ -57,13 +74,17 @@ pub(super) fn plan(global: &Global, args: &ChallengePlan, out: &Output) -> anyho
     let path = &args.spec.spec;
     let file = read(path)?;
     let spec = file.spec();
+    out.observe(&[
+        (Fact::SeveralModels, spec.models.len() > 1),
+        (Fact::SeveralSlices, spec.slice.len() > 1),
+    ]);
     let sites = args
         .sites
         .as_deref()
         .map(|sites| sites::read(sites, spec))
         .transpose()?;
     let options = PlanOptions {
-        assumed: args.assumed.checked(spec.models.len())?,
+        assumed: args.assumed.checked(spec, out)?,
         sites: sites.unwrap_or_default(),
         epsilons: args.epsilon.clone(),
         answers: None,
@@ -135,30 +156,40 @@ fn heading(spec: &ChallengeSpec, plan: &Plan) -> String {
 }
 
 fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
-    let compares = spec.models.len() > 1;
+    let (compares, is_ranked) = (spec.models.len() > 1, plan.assumptions.is_some());
     let groups = plan
         .replicate_groups
         .as_ref()
-        .map(|cost| groups_text(cost, compares));
+        .map(|cost| groups_text(cost, compares, is_ranked));
+    let assumed = match &plan.assumptions {
+        Some(words) => format!(
+            " of {}. The metric is then about {:.4}, and comparisons are conservative. Change the assumptions with --score, \
+             --gap and --prevalence. The plan is for one window",
+            text::plain(words),
+            plan.score
+        ),
+        None => format!(
+            ", assuming a score of {:.0}% and a correlation of {} between a model's results on the same record in different slices",
+            plan.score * 100.0,
+            plan.view_correlation
+        ),
+    };
     let parts = [
         Some(heading(spec, plan)),
         Some(plan.verdict.words.clone()),
         plan.sites.as_ref().map(|sites| sites_text(spec, sites)),
-        Some(epsilons_table(&plan.epsilons, compares)),
+        Some(epsilons_table(&plan.epsilons, compares, is_ranked)),
         plan.sites
             .as_ref()
             .and_then(|_| series_text(spec, &plan.epsilons)),
         plan.sites
             .is_none()
-            .then(|| expected_table(&plan.expected, compares)),
+            .then(|| expected_table(&plan.expected, compares, is_ranked)),
         early_close_text(spec, plan),
         groups,
         Some(cost_table(&plan.statistics)),
         Some(format!(
-            "± values are half-widths of 95% confidence intervals, assuming a score of {:.0}% and a correlation of {} \
-             between a model's results on the same record in different slices{}.{}",
-            plan.score * 100.0,
-            plan.view_correlation,
+            "± values are half-widths of 95% confidence intervals{assumed}{}.{}",
             match plan.sites {
                 Some(_) => String::new(),
                 None => format!(
@@ -168,8 +199,8 @@ fn plan_text(spec: &ChallengeSpec, plan: &Plan) -> String {
             },
             if compares {
                 format!(
-                    " Models of adjacent rank are assumed to be {:.1} points apart.",
-                    plan.gap * 100.0
+                    " Models of adjacent rank are assumed to be {} apart.",
+                    gap_text(plan.gap, is_ranked)
                 )
             } else {
                 String::new()
@@ -188,6 +219,14 @@ fn early_close_text(spec: &ChallengeSpec, plan: &Plan) -> Option<String> {
              narrow the intervals. Raise or remove reports_expected to count them."
         )
     })
+}
+
+/// A difference of scores: in points, or in the unit of a ranking metric.
+fn gap_text(gap: f64, is_ranked: bool) -> String {
+    match is_ranked {
+        true => half_width_text(gap, true).replace("± ", ""),
+        false => format!("{:.1} points", gap * 100.0),
+    }
 }
 
 /// A cell that compares models, or a dash if there is only one model.
@@ -249,8 +288,8 @@ fn series_text(spec: &ChallengeSpec, rows: &[EpsilonRow]) -> Option<String> {
 }
 
 /// A row for each ε.
-fn epsilons_table(rows: &[EpsilonRow], compares: bool) -> String {
-    let percent = |value: f64| format!("± {:.2}%", value * 100.0);
+fn epsilons_table(rows: &[EpsilonRow], compares: bool, is_ranked: bool) -> String {
+    let width = |value: f64| half_width_text(value, is_ranked);
     let row = |row: &EpsilonRow| {
         let chances = row
             .neighbours
@@ -267,9 +306,9 @@ fn epsilons_table(rows: &[EpsilonRow], compares: bool) -> String {
         };
         vec![
             row.epsilon.to_string(),
-            percent(row.field),
-            percent(row.slice),
-            comparison(compares, percent(row.difference)),
+            width(row.field),
+            width(row.slice),
+            comparison(compares, width(row.difference)),
             if chances.is_empty() {
                 "–".to_owned()
             } else {
@@ -293,16 +332,16 @@ fn epsilons_table(rows: &[EpsilonRow], compares: bool) -> String {
 }
 
 /// What replicate groups cost, beside what would be without them.
-fn groups_text(cost: &GroupsCost, compares: bool) -> String {
-    let percent = |value: f64| format!("± {:.2}%", value * 100.0);
+fn groups_text(cost: &GroupsCost, compares: bool, is_ranked: bool) -> String {
+    let width = |value: f64| half_width_text(value, is_ranked);
     let row = |name: String, row: &PlanRow| {
         vec![
             name,
-            percent(row.field),
-            comparison(compares, percent(row.difference)),
-            percent(row.field_noise),
+            width(row.field),
+            comparison(compares, width(row.difference)),
+            width(row.field_noise),
             comparison(compares, format!("{:.1} ranks", row.rank_set)),
-            comparison(compares, format!("{:.1} points", row.told_apart * 100.0)),
+            comparison(compares, gap_text(row.told_apart, is_ranked)),
         ]
     };
     let table = text::table(
@@ -330,18 +369,18 @@ fn groups_text(cost: &GroupsCost, compares: bool) -> String {
     )
 }
 
-fn expected_table(rows: &[PlanRow], compares: bool) -> String {
-    let percent = |value: f64| format!("± {:.2}%", value * 100.0);
+fn expected_table(rows: &[PlanRow], compares: bool, is_ranked: bool) -> String {
+    let width = |value: f64| half_width_text(value, is_ranked);
     let row = |row: &PlanRow| {
         vec![
             row.reports.to_string(),
             row.records.to_string(),
-            percent(row.field),
-            percent(row.slice),
-            comparison(compares, percent(row.difference)),
-            percent(row.field_noise),
+            width(row.field),
+            width(row.slice),
+            comparison(compares, width(row.difference)),
+            width(row.field_noise),
             comparison(compares, format!("{:.1} ranks", row.rank_set)),
-            comparison(compares, format!("{:.1} points", row.told_apart * 100.0)),
+            comparison(compares, gap_text(row.told_apart, is_ranked)),
         ]
     };
     let rows: Vec<Vec<String>> = rows.iter().map(row).collect();

@@ -17,8 +17,8 @@ use crate::args::Global;
 use crate::client::Client;
 use crate::commands::feedback::series;
 use crate::commands::releases;
-use crate::commands::spec_files::Written;
-use crate::output::Output;
+use crate::commands::spec_files::{Written, public_rows};
+use crate::output::{Output, causes};
 use crate::text;
 
 /// Everything for which the node would not sign the challenge.
@@ -26,6 +26,21 @@ pub(in crate::commands) fn refusals(client: &Client, spec: &ChallengeSpec) -> an
     let is_lacking = |found: &ChallengeMistakes| found.mistakes.iter().any(|mistake| mistake.is_unknown);
     let found = client.post_patiently("challenge-checks", spec, is_lacking)?;
     Ok(found.into_read().mistakes)
+}
+
+/// Downloads the models of a challenge with a ranking metric, so that the node can check their outputs and score public rows.
+pub(in crate::commands) fn fetch_ranked(global: &Global, spec: &ChallengeSpec, out: &Output) {
+    let draft = Draft(spec);
+    if draft.is_ranked()
+        && draft.mistakes().is_empty()
+        && let Ok(client) = Client::connect(global)
+        && let Err(error) = run_time::fetch(&client, &spec.models, out)
+    {
+        out.warning(&format!(
+            "cannot check the outputs of every model: {}",
+            causes(&error)
+        ));
+    }
 }
 
 /// Tells which models are withdrawn.
@@ -74,7 +89,11 @@ fn pin(spec: &mut ChallengeSpec, out: &Output) {
 /// `challenge create`
 pub(super) fn create(global: &Global, path: &Path, out: &Output) -> anyhow::Result<()> {
     let mut file = read(path)?;
+    if let Some(rows) = &mut file.spec_mut().public_rows {
+        *rows = public_rows(&path.with_file_name(&*rows), out)?;
+    }
     pin(file.spec_mut(), out);
+    fetch_ranked(global, file.spec(), out);
     tell_withdrawn(global, file.spec(), out);
     let spec = file.spec();
     // Before the window opens, which would otherwise lose this time.

@@ -8,6 +8,7 @@ use fieldmark_api::challenges::{
 };
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::failure::Refusal;
+use fieldmark_node::evaluate::conformance::Findings;
 use fieldmark_node_core::committee::UNCERTIFIED;
 use fieldmark_node_core::contributor;
 use fieldmark_supervisor::{FileAccess, IsolationLevel};
@@ -16,6 +17,7 @@ use serde_json::{Value, json};
 use super::dataset::Named;
 use super::join::Joining;
 use super::{run_time, tell};
+use crate::commands::contract::{self, Check};
 use crate::commands::{isolation, releases};
 use crate::failure::classify;
 use crate::output::causes;
@@ -57,6 +59,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     if joining.mode == Mode::Trusted {
         found.isolation = joining.own_isolation()?;
     }
+    let mismatches = mismatches(joining, named, &mut found);
     let estimate = found
         .refused
         .is_none()
@@ -64,6 +67,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         .flatten();
     if let Some(fields) = value.as_object_mut() {
         fields.insert("isolation".to_owned(), json!(found.isolation));
+        fields.insert("mismatches".to_owned(), json!(mismatches));
         fields.insert("refused".to_owned(), json!(found.refused));
         fields.insert(
             "run_time".to_owned(),
@@ -75,7 +79,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
             // The rest of the preview describes a guarantee that would not hold.
             _ if is_uncertified => return verdict(&found),
             Named::File(..) if found.refused.is_none() => format!(
-                "Nothing was sent or charged. {} is not registered, so it was not checked against the challenge and your trust \
+                "Nothing was sent or charged. {} is not registered, so it was not checked against your budget and your trust \
                  policy; joining would register it as dataset '{name}'. For a complete preview, run \
                  `fieldmark data add FILE --name NAME` first (with `--target text` for free-text answers, or \
                  `--target none` without labels).",
@@ -83,11 +87,30 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
             ),
             _ => verdict(&found),
         };
-        let more = prompt(&joining.challenge).into_iter().chain(estimate.map(|(_, text)| text));
+        let more = terms(&joining.challenge).chain(estimate.map(|(_, text)| text));
         [verdict, words(&found)].into_iter().chain(more).collect::<Vec<_>>().join("\n\n")
     })?;
-    tell(&found.warnings, joining.out);
+    let lines = mismatches.lines();
+    found.warnings.retain(|warning| !lines.contains(warning));
+    tell(&[found.warnings, lines].concat(), joining.out);
     Ok(())
+}
+
+/// Compares the data with the contract and the models. What would fail becomes the preview's refusal.
+fn mismatches(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview) -> Findings {
+    let mut check = Check::new(&joining.task, joining.mode);
+    // No model is downloaded for a challenge that this node refuses.
+    if found.refused.is_none() && joining.args.scores.is_empty() {
+        check = check.with_models(joining.global, joining.out);
+    }
+    let mismatches = joining.findings(&check, named);
+    if let Some(error) = mismatches.errors.first() {
+        found.refused.get_or_insert_with(|| Refusal {
+            code: "refused".to_owned(),
+            message: error.clone(),
+        });
+    }
+    mismatches
 }
 
 /// The run time on this machine, as JSON and as text. What this shows to fail becomes the preview's refusal.
@@ -142,8 +165,14 @@ fn estimate(
     Some((json!({ "seconds": seconds }), text))
 }
 
-/// The prompt of a challenge, if it has one.
-pub(super) fn prompt(challenge: &ChallengeDetail) -> Option<String> {
+/// The prompt and the data contract of a challenge, if it has them.
+pub(super) fn terms(challenge: &ChallengeDetail) -> impl Iterator<Item = String> {
+    prompt(challenge)
+        .into_iter()
+        .chain(challenge.contract.as_deref().map(contract::describe))
+}
+
+fn prompt(challenge: &ChallengeDetail) -> Option<String> {
     let prompt = challenge.prompt.as_ref()?;
     Some(format!(
         "Prompt and scorer for language models\n{}",

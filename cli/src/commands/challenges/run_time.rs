@@ -74,7 +74,7 @@ fn estimate(
 }
 
 /// Downloads the releases that are missing, unless they are large.
-pub(super) fn fetch(client: &Client, releases: &[String], out: &Output) -> anyhow::Result<()> {
+pub(crate) fn fetch(client: &Client, releases: &[String], out: &Output) -> anyhow::Result<()> {
     let mut missing = Vec::new();
     for name in releases {
         let release = client.get::<ReleaseDetail>(&format!("releases/{}", encoded(name)))?;

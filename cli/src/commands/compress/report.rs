@@ -1,6 +1,7 @@
 //! The result of `model compress` as text.
 
-use fieldmark_compress::search::{Measured, Report, Variant};
+use fieldmark_compress::search::{Difference, Measured, Report, Variant};
+use fieldmark_pages::metrics::number;
 
 use crate::text;
 
@@ -36,11 +37,26 @@ fn variant_cells(variant: &Variant) -> String {
     let slower = variant
         .slower
         .map(|times| format!("; {times:.1}× slower on this machine"));
+    let guards = variant.guards.iter().map(|guard| {
+        let Difference { points, lo, hi, .. } = guard.difference;
+        let [before, after] = [guard.original, guard.value].map(|value| number(&guard.metric, value));
+        let method = if guard.metric.conservative {
+            " (conservative interval)"
+        } else {
+            ""
+        };
+        let label = text::plain(&guard.metric.label);
+        format!(
+            "\n      {label}: {before} → {after}, {}{method}",
+            told(points, [lo, hi]).trim_start()
+        )
+    });
     format!(
-        "{}  {}{}",
+        "{}  {}{}{}",
         measured_cells(measured),
         told(difference.points, [difference.lo, difference.hi]),
-        slower.unwrap_or_default()
+        slower.unwrap_or_default(),
+        guards.collect::<String>()
     )
 }
 

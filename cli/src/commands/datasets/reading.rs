@@ -1,10 +1,14 @@
 //! From the options of the command line to those of the reader.
 
+use std::collections::BTreeMap;
+
 use fieldmark_fl::corrupt::Corruption;
-use fieldmark_node_data::{CorruptionRule, Decimal, ImageShape, Range, ReadOptions, SliceRule, TargetKind};
+use fieldmark_node_data::{
+    CorruptionRule, Decimal, ImageShape, Mapping, Range, ReadOptions, SliceRule, TargetKind,
+};
 use serde_json::{Map, Value};
 
-use crate::args::datasets::Reading;
+use crate::args::datasets::{MappingArgs, Reading};
 use crate::args::models;
 use crate::failure::Failure;
 
@@ -33,6 +37,7 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
         decimal: args.decimal.as_ref().map(decimal).transpose()?,
         attributes: args.attributes.clone(),
         labels: args.labels.clone(),
+        mapping: args.mapping.parse()?,
         range: args.range.as_deref().map(range).transpose()?,
         fill: args.fill,
         image: ImageShape {
@@ -53,6 +58,50 @@ pub(in crate::commands) fn options(args: &Reading) -> Result<ReadOptions, Failur
             .collect::<Result<_, _>>()?,
         ..ReadOptions::default()
     })
+}
+
+impl MappingArgs {
+    pub(in crate::commands) fn parse(&self) -> Result<Mapping, Failure> {
+        let columns = pairs("--column", "THEIRS=OURS, such as Betrag=amount", &self.column)?;
+        if columns.iter().any(|(from, to)| from.is_empty() || to.is_empty()) {
+            return Err(Failure::usage(
+                "invalid --column: both names are required, as in Betrag=amount",
+            ));
+        }
+        let labels = pairs(
+            "--label-map",
+            "VALUE=CLASS, such as 1=fraud,2=fraud,0=legit",
+            &self.label_map,
+        )?;
+        Ok(Mapping { columns, labels })
+    }
+}
+
+/// Parses `a=b,c=d`. A backslash makes the next comma or equals sign part of a name.
+fn pairs(flag: &str, expected: &str, texts: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let name = |text: &str| text.trim().replace("\\,", ",").replace("\\=", "=");
+    let mut pairs = BTreeMap::new();
+    for pair in texts.iter().flat_map(|text| split_unescaped(text, ',')) {
+        let invalid = |why: String| Failure::usage(format!("invalid {flag} '{pair}': {why}"));
+        let Ok([from, to]) = <[&str; 2]>::try_from(split_unescaped(pair, '=')) else {
+            return Err(invalid(format!(
+                "expected {expected}; write \\, or \\= for these characters in a name"
+            )));
+        };
+        if let Some(other) = pairs
+            .insert(name(from), name(to))
+            .filter(|other| *other != name(to))
+        {
+            return Err(invalid(format!("'{from}' is already mapped to '{other}'")));
+        }
+    }
+    Ok(pairs)
+}
+
+fn split_unescaped(text: &str, delimiter: char) -> Vec<&str> {
+    let mut previous = delimiter;
+    text.split(|c: char| std::mem::replace(&mut previous, c) != '\\' && c == delimiter)
+        .collect()
 }
 
 /// Whether nothing is stated.
@@ -125,6 +174,17 @@ pub(in crate::commands) fn corruption(text: &str) -> Result<CorruptionRule, Fail
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mappings_allow_escapes_and_refuse_ambiguity() {
+        let parse =
+            |text: &str| pairs("--label-map", "", &[text.to_owned()]).map(|pairs| serde_json::json!(pairs));
+        let expected = serde_json::json!({ "1": "a", "2": "a", "<=50K": "b, c", "open": "" });
+        assert_eq!(parse(r"1=a, 2=a,<\=50K=b\, c,open=").unwrap(), expected);
+        for wrong in ["1", "1,2=a", "<=50K=b", "1=a,1=b"] {
+            assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
 
     #[test]
     fn severities_are_parsed_and_refused_with_the_fix() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_node::evaluate::conformance::Findings;
 use fieldmark_node_data::Report;
 use fieldmark_results::{ColumnProfile, Profile};
 
@@ -31,6 +32,20 @@ pub(super) fn whole(report: &Report, errors: &[String]) -> String {
         out.push_str(&format!("\nerror: {}", text::plain(error)));
     }
     out
+}
+
+/// The comparison with the task called `name`.
+pub(super) fn mismatches(name: &str, found: &Findings) -> String {
+    let lines: String = found
+        .lines()
+        .iter()
+        .map(|line| format!("\n{}", text::plain(line)))
+        .collect();
+    format!(
+        "\n\nCompared with '{name}': {}, {}{lines}",
+        text::plural(found.errors.len(), "error"),
+        text::plural(found.warnings.len(), "warning")
+    )
 }
 
 /// What a model gets of each row: `2`, `text`, or `pictures of 16 × 24`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fieldmark_api::datasets::Datasets;
 use fieldmark_api::runs::{Evaluate as Ask, Progress};
-use fieldmark_results::Evaluated;
+use fieldmark_results::{Evaluated, MetricOptions};
 use fieldmark_sources::is_hub;
 use indicatif::ProgressBar;
 use serde_json::Map;
@@ -44,7 +44,12 @@ pub(super) fn asked(global: &Global, args: &Evaluate, out: &Output) -> anyhow::R
     let name = format!("evaluate-{}", std::process::id());
     let bar = out.records_bar(&format!("evaluating on {}", args.data()));
     watch(&client, &name, &bar);
+    let options = args.metrics.options();
+    let is_default = options == MetricOptions::default();
     let body = Ask {
+        metric: options.metric,
+        positive: options.positive,
+        threshold: options.threshold,
         releases: args.references.clone(),
         dataset: args.data().to_owned(),
         path: None,
@@ -53,7 +58,8 @@ pub(super) fn asked(global: &Global, args: &Evaluate, out: &Output) -> anyhow::R
     };
     let compared = client.post::<Evaluated>("evaluate", &body);
     bar.finish_and_clear();
-    Ok(Some(compared?.into_read()))
+    // A node of an earlier version ignores the options.
+    Ok(Some(compared?.into_read()).filter(|found| is_default || found.scoring.is_some()))
 }
 
 /// Moves a bar until it is finished.

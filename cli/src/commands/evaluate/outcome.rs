@@ -61,6 +61,8 @@ pub(super) fn write(
         create(path, fieldmark_pages::comparison(found, samples).as_bytes())?;
         out.note(&format!("wrote the HTML report to {}", path.display()));
     }
+    // Hundreds of points would bury the scores in the JSON.
+    found.models.iter_mut().for_each(|model| model.curves = None);
     Ok(())
 }
 

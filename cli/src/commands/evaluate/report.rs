@@ -1,7 +1,8 @@
 //! The result of `evaluate` for people: a table, and in words which models can be told apart.
 
 use fieldmark_node::traffic::dataset::PREFIX;
-use fieldmark_results::{Compared, Evaluated, LocalScores};
+use fieldmark_pages::metrics::{self, rounded};
+use fieldmark_results::{Compared, Evaluated, LocalScores, MetricInfo, MetricValue};
 
 use crate::text;
 
@@ -9,14 +10,28 @@ mod asked;
 
 /// Classes that are counted in the first line.
 const CLASSES_MAX: usize = 6;
+/// The heading of the mean score over classes.
+const BALANCED: &str = "balanced accuracy";
 
 pub(super) fn text(found: &Evaluated) -> String {
     let about = match found.task {
         Some(_) => asked::about(found),
         None => about(found),
     };
-    let mut parts = vec![about, String::new(), table(found)];
-    parts.extend(verdicts(found));
+    let metric = metrics::headline(found, asked::metric(found));
+    let (mut parts, others) = (vec![about], other_metrics(found, &metric));
+    if let Some(scoring) = found
+        .scoring
+        .as_ref()
+        .filter(|scoring| others.is_some() || scoring.ranked_by.is_some())
+    {
+        let settings = metrics::settings(scoring).into_iter();
+        parts.extend(settings.map(|(name, value)| format!("{name}: {}", text::plain(&value))));
+    }
+    parts.extend([String::new(), table(found, &metric)]);
+    parts.extend(others.map(|table| format!("\n{table}")));
+    let lines = metrics::verdicts(found).unwrap_or_else(|| verdicts(found));
+    parts.extend(lines.iter().map(|line| text::plain(line)));
     parts.extend(asked::worst(found));
     if let Some(correlation) = found.view_correlation {
         parts.push(format!(
@@ -64,72 +79,62 @@ fn slices(found: &Evaluated) -> Vec<&String> {
     }
 }
 
-fn table(found: &Evaluated) -> String {
-    let are_numbers = found
-        .models
-        .iter()
-        .any(|model| model.mean_absolute_error.is_some());
-    let is_ranked = found.models.len() > 1;
-    let slices = slices(found);
-    let mut header: Vec<&str> = if is_ranked {
-        vec!["rank", "model"]
-    } else {
-        vec!["model"]
-    };
-    let answering = asked::Columns::of(found);
-    let metric = format!(
-        "{} [95% CI]",
-        if are_numbers { "R²" } else { asked::metric(found) }
-    );
-    header.push(&metric);
-    let others: &[&str] = match (are_numbers, found.task.is_some() || answering.is_any()) {
-        (true, _) => &["MAE", "RMSE"],
-        (false, false) if found.models.iter().any(|model| model.balanced.is_some()) => &["balanced accuracy"],
-        (false, _) => &[],
-    };
-    header.extend(others);
+fn table(found: &Evaluated, metric: &MetricInfo) -> String {
+    let is_ranked = found.models.len() > 1 && !metrics::is_unranked(found);
+    let (slices, answering) = (slices(found), asked::Columns::of(found));
+    let has_balanced = found.task.is_none()
+        && !answering.is_any()
+        && metric.label != BALANCED
+        && found.models.iter().any(|model| model.balanced.is_some());
+    let title = text::plain(&format!("{} [95% CI]", metrics::title(metric)));
+    let mut header = Vec::from_iter(is_ranked.then_some("rank"));
+    header.extend(["model", title.as_str()]);
+    header.extend(has_balanced.then_some(BALANCED));
     header.extend(answering.names());
     header.extend(slices.iter().map(|slice| slice.as_str()));
-    let score = |value: f64| {
-        if are_numbers {
-            format!("{value:.3}")
-        } else {
-            percent(value)
-        }
-    };
-    let row = |model: &&LocalScores| {
-        let mut cells = if is_ranked {
-            vec![ranks(model.ranks)]
-        } else {
-            Vec::new()
-        };
-        cells.push(model.name.clone());
-        cells.push(model.overall.as_ref().map_or_else(none, |overall| {
-            let ends = [overall.lo, overall.hi].map(|end| score(end).trim_end_matches('%').to_owned());
-            format!("{} [{}]", score(overall.value), ends.join(", "))
-        }));
-        if are_numbers {
-            let errors = [model.mean_absolute_error, model.root_mean_squared_error];
-            cells.extend(errors.map(|found| found.filter(|found| found.is_finite()).map_or_else(none, unit)));
-        } else if !others.is_empty() {
-            cells.push(model.balanced.map_or_else(none, percent));
-        }
+    let row = |model: &LocalScores| {
+        let overall = model.overall.as_ref().map(|overall| MetricValue {
+            value: overall.value,
+            lo: overall.lo,
+            hi: overall.hi,
+        });
+        let mut cells = Vec::from_iter(is_ranked.then(|| ranks(model.ranks)));
+        cells.extend([model.name.clone(), metrics::estimate(metric, overall.as_ref())]);
+        cells.extend(has_balanced.then(|| model.balanced.map_or_else(none, percent)));
         cells.extend(answering.cells(model));
         let by_slice = slices
             .iter()
             .map(|slice| model.slices.get(*slice).copied().flatten());
-        cells.extend(by_slice.map(|found| found.map_or_else(none, score)));
+        cells.extend(by_slice.map(|found| found.map_or_else(none, |value| metrics::number(metric, value))));
         cells
     };
-    let mut models: Vec<&LocalScores> = found.models.iter().collect();
-    let value = |model: &LocalScores| {
-        model
-            .overall
-            .as_ref()
-            .map_or(f64::NEG_INFINITY, |overall| overall.value)
+    text::table(
+        &header,
+        &Vec::from_iter(metrics::ranked(found).into_iter().map(row)),
+    )
+}
+
+/// A table of the metrics that are shown beside the `headline`, if there are any.
+fn other_metrics(found: &Evaluated, headline: &MetricInfo) -> Option<String> {
+    let all = &found.scoring.as_ref()?.metrics;
+    let shown = Vec::from_iter(
+        all.iter()
+            .filter(|metric| metric.shown && metric.label != headline.label),
+    );
+    let labels = Vec::from_iter(shown.iter().map(|metric| text::plain(&metric.label)));
+    let header = Vec::from_iter(std::iter::once("model").chain(labels.iter().map(String::as_str)));
+    let row = |model: &LocalScores| {
+        let cells = shown
+            .iter()
+            .map(|metric| metrics::estimate(metric, model.metrics.get(&metric.name)));
+        Vec::from_iter(std::iter::once(model.name.clone()).chain(cells))
     };
-    models.sort_by(|a, b| a.ranks.cmp(&b.ranks).then(value(b).total_cmp(&value(a))));
-    text::table(&header, &models.iter().map(row).collect::<Vec<_>>())
+    (!shown.is_empty()).then(|| {
+        text::table(
+            &header,
+            &Vec::from_iter(metrics::ranked(found).into_iter().map(row)),
+        )
+    })
 }
 
 /// The best model beside the next, and what would tell apart those that cannot be.
@@ -212,10 +217,4 @@ fn ranks([best, worst]: [u64; 2]) -> String {
     } else {
         format!("{best}–{worst}")
     }
-}
-
-/// With two digits.
-fn rounded(number: u64) -> u64 {
-    let unit = 10_u64.pow(number.max(1).ilog10().saturating_sub(1));
-    number.div_ceil(unit).saturating_mul(unit)
 }

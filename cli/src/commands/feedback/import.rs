@@ -4,7 +4,7 @@ use fieldmark_api::feedback::{Feedback, FeedbackOutcome};
 use fieldmark_node::home::Home;
 use fieldmark_node::traffic::import::{self, Columns};
 use fieldmark_node_core::served::{self, labels::Preview};
-use fieldmark_node_data::ReadOptions;
+use fieldmark_node_data::{ReadOptions, boolean};
 use serde::Serialize;
 
 use crate::args::Global;
@@ -50,8 +50,14 @@ pub(super) fn import(global: &Global, args: &Import, out: &Output) -> anyhow::Re
     let reading = ReadOptions {
         sheet: args.sheet.clone(),
         encoding: args.encoding.clone(),
+        mapping: args.mapping.parse()?,
         ..ReadOptions::default()
     };
+    reading
+        .mapping
+        .describe()
+        .iter()
+        .for_each(|note| out.note(&text::plain(note)));
     let (spinner, mut known) = (out.spinner(&format!("reading {}", args.file.display())), None);
     let is_class = |label: &str| {
         known
@@ -108,11 +114,31 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
     let is_queued = Client::connect(global)
         .and_then(|client| super::catch_up(&client))
         .is_err();
+    let is_code = |label: &str| boolean(label).is_some() || label.parse::<f64>().is_ok();
+    if is_queued
+        && items
+            .iter()
+            .any(|item| !item.by_name && item.label.as_deref().is_some_and(is_code))
+    {
+        out.note("Numbers and booleans that are not classes are read as class indices, unless the column is named after a class. Use --label-map to state their meaning.");
+    }
     if is_queued && args.dry_run {
         out.note("The node is not running, so requests that it has not stored yet count as unknown.");
     }
-    let preview = super::stored(global)
-        .and_then(|(home, store)| Ok(import::prepare(&home, &store, items, (args.dry_run, is_queued))?));
+    let preview = super::stored(global).and_then(|(home, store)| {
+        for model in served::traffic::models(&store)? {
+            let labels = items.iter().filter_map(|item| item.label.as_ref());
+            if args
+                .model
+                .as_ref()
+                .is_none_or(|name| served::report::is_named(&model, name))
+                && let Some(warning) = crate::commands::contract::unnamed_classes(&model, labels)
+            {
+                out.warning(&warning);
+            }
+        }
+        Ok(import::prepare(&home, &store, items, (args.dry_run, is_queued))?)
+    });
     let preview = match preview {
         // A node that has never run has no store.
         Err(_) if is_queued && !args.dry_run => Preview::default(),
@@ -124,7 +150,7 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
     let classes = Vec::from_iter(preview.classes.iter().take(CLASSES_MAX).cloned());
     let message = format!(
         "{}: {} of {} checked values in the column '{}' are classes of the model ({}{}); nothing was imported. Choose another \
-         column, or pass --force to count the other predictions as incorrect",
+         column, map its values with --label-map VALUE=CLASS, or pass --force to count the other predictions as incorrect",
         args.file.display(),
         preview.matched,
         preview.labels,
@@ -196,6 +222,14 @@ fn listed(items: impl Iterator<Item = String>, all: u64) -> String {
     format!("{}{more}", text::joined(&shown))
 }
 
+fn mapped_text(outcome: &FeedbackOutcome) -> String {
+    let pairs = outcome.mapped_labels.iter();
+    listed(
+        pairs.map(|(label, class)| format!("{label} → {class}")),
+        outcome.mapped_labels.len() as u64,
+    )
+}
+
 pub(super) fn outcome_text(outcome: &FeedbackOutcome, empty: u64) -> String {
     let line = |count: u64, what: &str| {
         if count > 0 {
@@ -246,6 +280,7 @@ pub(super) fn outcome_text(outcome: &FeedbackOutcome, empty: u64) -> String {
                 " came after their window was reported, and count locally only",
             ),
         ),
+        ("mapped labels", mapped_text(outcome)),
         ("empty", line(empty, " without a value")),
         (
             "unknown ids",

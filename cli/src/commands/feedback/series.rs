@@ -16,7 +16,7 @@ use crate::args::Global;
 use crate::args::feedback::{JoinWindows, RequestSeries};
 use crate::client::{Client, encoded};
 use crate::commands::challenges::{pose, preview, run_time};
-use crate::commands::pull;
+use crate::commands::{pull, spec_files};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -48,12 +48,16 @@ pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTim
         forecast.records,
         forecast.requests()
     );
-    let interval = match forecast.half_width {
-        Some(half_width) => format!(
+    let interval = match (forecast.half_width, &forecast.assumptions) {
+        (Some(half_width), Some(words)) => format!(
+            "± {half_width:.3} on a slice (95% confidence; {})",
+            text::plain(words)
+        ),
+        (Some(half_width), None) => format!(
             "± {:.1} points on a slice's score (95% confidence, at a score of 80%)",
             half_width * 100.0
         ),
-        None => "none, a window would show \"too few records\"".to_owned(),
+        (None, _) => "none, a window would show \"too few records\"".to_owned(),
     };
     let more = if forecast.may_have_more {
         " More reports narrow it."
@@ -112,7 +116,15 @@ pub(super) fn join(global: &Global, args: &JoinWindows, out: &Output) -> anyhow:
     let spinner = out.spinner("checking the series and timing its models");
     let enrolled = client.post::<EnrolledRelease>(&format!("{path}/enrol"), &body)?;
     spinner.finish_and_clear();
-    out.result(&enrolled, || joined_text(&task.name, args, &enrolled))?;
+    out.result(&enrolled, || {
+        let contract = challenge.contract.as_deref().map(|contract| {
+            format!(
+                "\n\n{}\n\n{BY_NAME}",
+                crate::commands::contract::describe(contract)
+            )
+        });
+        joined_text(&task.name, args, &enrolled) + &contract.unwrap_or_default()
+    })?;
     for warning in &enrolled.warnings {
         out.note(&format!("warning: {}", text::plain(warning)));
     }
@@ -138,6 +150,10 @@ fn untrusted(series: &str, committee: &[ChallengeSeat]) -> String {
         Vec::from_iter(committee.iter().map(word)).join(" ")
     )
 }
+
+/// What a data contract means for the labels of served requests.
+const BY_NAME: &str = "Other labels, and labels given as class indices, count as unlabelled. Map them with the --label-map option of \
+     `feedback import` or `serve --feedback`.";
 
 /// How the cost of a series relates to `--epsilon` and to the output of `budget`.
 const BUDGET: &str = "--epsilon is the limit of the budget for these requests, not their cost. After the first report, `fieldmark \
@@ -244,6 +260,14 @@ pub(super) fn request(global: &Global, args: &RequestSeries, out: &Output) -> an
         records_max: args.records_max,
         has_ratings: args.ratings,
         follows_releases: !args.no_follow,
+        metric: args.metric.clone(),
+        positive: args.positive.clone(),
+        threshold: args.threshold,
+        public_rows: args
+            .public_rows
+            .as_deref()
+            .map(|path| spec_files::public_rows(path, out))
+            .transpose()?,
     };
     let file = request.file();
     let read = SpecFile::<ChallengeSpec>::read(file.as_bytes());
@@ -266,6 +290,7 @@ pub(super) fn request(global: &Global, args: &RequestSeries, out: &Output) -> an
         return Ok(());
     }
     let client = Client::connect(global)?;
+    pose::fetch_ranked(global, &spec, out);
     refuse(&pose::refusals(&client, &spec)?)?;
     pose::tell_withdrawn(global, &spec, out);
     let run_time = run_time::of_series(&client, &spec, out);
@@ -281,7 +306,8 @@ fn refuse(mistakes: &[Mistake]) -> Result<(), Failure> {
     let line = |mistake: &Mistake| match mistake.key.as_str() {
         "slice" | "clean_slice" => format!("--slices: {}", mistake.message),
         "window_seconds" => format!("--every: {}", mistake.message),
-        key @ ("name" | "committee" | "eligible" | "epsilon" | "records_max") => {
+        key @ ("name" | "committee" | "eligible" | "epsilon" | "records_max" | "metric" | "positive"
+        | "threshold" | "public_rows") => {
             format!("--{}: {}", key.replace('_', "-"), mistake.message)
         }
         _ => mistake.message.clone(),
@@ -312,6 +338,7 @@ mod tests {
                 may_have_more: false,
                 records: 9,
                 half_width: None,
+                assumptions: None,
                 records_needed: 72,
                 epsilon,
                 windows: 1,

@@ -2,7 +2,10 @@
 
 use anyhow::Context as _;
 use fieldmark_api::traffic::{ModelTraffic, TrafficReport, TrafficScores};
-use fieldmark_pages::{SATISFACTION_NOTE, estimate_text, period_start, traffic_findings};
+use fieldmark_pages::{
+    SATISFACTION_NOTE, estimate_text, metrics, period_start, traffic_findings, traffic_metrics,
+};
+use fieldmark_results::MetricSummary;
 
 use crate::args::Global;
 use crate::args::feedback::Show;
@@ -12,15 +15,26 @@ use crate::text;
 
 /// `feedback show`
 pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result<()> {
-    let query = args
-        .model
-        .as_ref()
-        .map(|model| format!("?model={}", encoded(model)));
+    let options = args.metrics.options();
+    let parameters = [
+        ("model", args.model.clone()),
+        ("metric", options.metric),
+        ("positive", options.positive),
+        (
+            "threshold",
+            options.threshold.map(|threshold| threshold.to_string()),
+        ),
+        ("curves", args.html.as_ref().map(|_| true.to_string())),
+    ];
+    let stated = parameters
+        .into_iter()
+        .filter_map(|(name, value)| Some(format!("{name}={}", encoded(&value?))));
+    let query = Vec::from_iter(stated).join("&");
     let (client, spinner) = (
         Client::connect(global)?,
         out.spinner("reading the stored requests"),
     );
-    let report = client.get::<TrafficReport>(&format!("served/report{}", query.unwrap_or_default()))?;
+    let report = client.get::<TrafficReport>(&format!("served/report?{query}"))?;
     spinner.finish_and_clear();
     if let Some(path) = &args.html {
         let written = std::fs::write(path, fieldmark_pages::traffic(&report));
@@ -83,6 +97,12 @@ fn model_text(model: &ModelTraffic) -> String {
             .accuracy
             .map(|_| ("accuracy", estimate_text(overall.accuracy))),
     );
+    // Their headings have the name of a class.
+    let (headings, values): (Vec<String>, Vec<String>) = traffic_metrics(model)
+        .into_iter()
+        .map(|(name, value)| (text::plain(name), value))
+        .unzip();
+    fields.extend(headings.iter().map(String::as_str).zip(values));
     if overall.rated > 0 {
         fields.extend([
             ("rated", overall.rated.to_string()),
@@ -96,7 +116,7 @@ fn model_text(model: &ModelTraffic) -> String {
             .periods
             .iter()
             .map(|period| (period_start(period.from_ms, model.period_seconds), &period.scores));
-        parts.push(table("from (UTC)", periods, overall));
+        parts.push(table("from (UTC)", periods, model));
     }
     if !model.slices.is_empty() {
         let slices = model
@@ -107,7 +127,7 @@ fn model_text(model: &ModelTraffic) -> String {
             .other_slices
             .iter()
             .map(|scores| ("(other or none)".to_owned(), scores));
-        parts.push(table("slice", slices.chain(others), overall));
+        parts.push(table("slice", slices.chain(others), model));
     }
     parts.join("\n\n")
 }
@@ -116,7 +136,7 @@ fn model_text(model: &ModelTraffic) -> String {
 fn table<'a>(
     heading: &str,
     rows: impl Iterator<Item = (String, &'a TrafficScores)>,
-    overall: &TrafficScores,
+    model: &ModelTraffic,
 ) -> String {
     fn shown<T>(cells: [T; 7], overall: &TrafficScores) -> Vec<T> {
         let counts = [
@@ -134,11 +154,15 @@ fn table<'a>(
             .filter_map(|(cell, count)| (count > 0).then_some(cell))
             .collect()
     }
+    let (overall, requested) = (
+        &model.overall,
+        model.scoring.as_ref().and_then(MetricSummary::ranking),
+    );
     let row = |(name, scores): (String, &TrafficScores)| {
         let [requests, failed, rated] =
             [scores.requests, scores.failed, scores.rated].map(|count| count.to_string());
         let [accuracy, satisfaction] = [scores.accuracy, scores.satisfaction].map(estimate_text);
-        shown(
+        let mut cells = shown(
             [
                 name,
                 requests,
@@ -149,9 +173,12 @@ fn table<'a>(
                 satisfaction,
             ],
             overall,
-        )
+        );
+        cells.extend(requested.map(|metric| metrics::estimate(metric, scores.metrics.get(&metric.name))));
+        cells
     };
-    let header = shown(
+    let title = requested.map(|metric| text::plain(&metrics::title(metric)));
+    let mut header = shown(
         [
             heading,
             "requests",
@@ -163,5 +190,6 @@ fn table<'a>(
         ],
         overall,
     );
+    header.extend(title.as_deref());
     text::table(&header, &Vec::from_iter(rows.map(row)))
 }

@@ -27,8 +27,8 @@ pub(in crate::commands) fn distinguished(found: &BoardWithSpeed) -> BoardWithSpe
 fn metrics_text(board: &Board) -> Option<String> {
     let is_overall = |cell: &&MetricCell| cell.applies_to(board) && cell.is_overall(&board.clean_slice);
     let named = |cell: &MetricCell| match &cell.slice {
-        Some(slice) => format!("{} {slice}", cell.label),
-        None => cell.label.clone(),
+        Some(slice) => format!("{} {slice}", cell.title()),
+        None => cell.title(),
     };
     let cells = || board.models.iter().flat_map(|model| &model.metrics);
     let mut names: Vec<String> = Vec::new();
@@ -67,7 +67,12 @@ fn metric(cell: Option<&MetricCell>) -> String {
         return "–".to_owned();
     };
     match (cell.value, cell.lo, cell.hi, &cell.reason) {
-        (Some(value), Some(lo), Some(hi), _) => Estimate { value, lo, hi }.to_string(),
+        (Some(value), Some(lo), Some(hi), _) => {
+            let error = cell
+                .binning_error
+                .map(|error| format!(" (binning error ±{error})"));
+            format!("{}{}", Estimate { value, lo, hi }, error.unwrap_or_default())
+        }
         (.., Some(reason)) => format!("not estimable: {reason}"),
         _ => "not estimable".to_owned(),
     }
@@ -78,7 +83,7 @@ fn parents_text(board: &Board) -> Option<String> {
     let row = |model: &ModelRow| {
         let against = model.against_parent.as_ref()?;
         let difference = format!("{:+}", against.difference);
-        let verdict = fieldmark_api::campaigns::Outcome::of(&against.difference)
+        let verdict = fieldmark_api::campaigns::Outcome::of(&against.difference, board.ranking.as_ref())
             .label()
             .to_owned();
         Some(vec![
@@ -212,7 +217,14 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
             publication.released_at_ms.map(text::when).unwrap_or_default(),
         ),
         ("cosigned by", cosigners.join(", ")),
-        ("metric", board.metric.clone()),
+        (
+            "metric",
+            board
+                .ranking
+                .as_ref()
+                .map_or(&board.metric, |metric| &metric.label)
+                .clone(),
+        ),
         ("phase", board.phase.clone()),
         ("abort", board.abort.clone().unwrap_or_default()),
         (
@@ -221,6 +233,13 @@ fn facts_text(board: &Board, disclosures: &Disclosures) -> String {
         ),
         ("records (with privacy noise)", estimate(board.records)),
         ("unlabelled", unlabelled.unwrap_or_default()),
+        (
+            "unlabelled fraction",
+            board
+                .unlabelled_rate()
+                .map(|rate| rate.to_string())
+                .unwrap_or_default(),
+        ),
         (
             "previous window",
             board.previous.map(|id| id.to_string()).unwrap_or_default(),
@@ -284,7 +303,7 @@ fn row(model: &ModelRow, slices: &[String]) -> Vec<String> {
     cells
 }
 
-/// The slice with the lowest score, and the interval of that score.
+/// The slice with the worst score, and the interval of that score.
 fn worst(model: &ModelRow) -> String {
     let slice = model.worst_slice.clone().unwrap_or_default();
     match model.worst_score {

@@ -53,6 +53,12 @@ pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
         .flat_map(|model| rows(model, first..windows.len()))
         .collect();
     let mut lines = vec![text::table(&header, &rows), String::new()];
+    lines.extend(
+        trend
+            .ranking
+            .iter()
+            .map(|metric| format!("metric: {}", text::plain(&metric.label))),
+    );
     let changes = || trend.models.iter().flat_map(|model| &model.changes);
     if windows.iter().filter(|window| window.phase == "released").count() < 2 {
         lines.push("a trend needs at least two windows with a result".to_owned());

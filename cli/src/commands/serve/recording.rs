@@ -8,6 +8,7 @@ use anyhow::Context as _;
 use fieldmark_api::feedback::GiveFeedback;
 use fieldmark_node::home::{Endpoint, Home, HomeError};
 use fieldmark_node::traffic::{Recordable, Request};
+use fieldmark_node_data::Mapping;
 use fieldmark_prompts::Labels;
 use fieldmark_protocol::ServedId;
 use fieldmark_results::traffic::{Feedback, FeedbackOutcome, ROWS_MAX, ServedModel};
@@ -18,6 +19,7 @@ use fieldmark_spool::{BYTES_MAX, Ids, Keys, Limits, QUEUE_BYTES_MAX, Spool, Writ
 use serde::Serialize;
 
 use crate::args::Global;
+use crate::args::datasets::MappingArgs;
 use crate::client::{Client, data_dir};
 use crate::failure::Failure;
 use crate::text;
@@ -41,6 +43,7 @@ pub(crate) struct Recording {
     rate_ppm: u32,
     days: u64,
     bytes_max: u64,
+    mapping: Mapping,
     node: Mutex<Node>,
 }
 
@@ -67,11 +70,22 @@ pub(super) struct Summary {
     /// Whether the upstream server's models are recorded too.
     upstream: bool,
     node_running: bool,
+    #[serde(skip_serializing_if = "Mapping::is_empty")]
+    mapping: Mapping,
 }
 
 impl Recording {
     /// Starts to write to the spool of the data directory, at `rate` or else the configured one.
-    pub(super) fn start(global: &Global, rate: Option<f64>) -> anyhow::Result<Arc<Self>> {
+    pub(super) fn start(
+        global: &Global,
+        rate: Option<f64>,
+        label_map: &[String],
+    ) -> anyhow::Result<Arc<Self>> {
+        let mapping = MappingArgs {
+            label_map: label_map.to_vec(),
+            column: Vec::new(),
+        }
+        .parse()?;
         let data = data_dir(global)?;
         let mut home = match Home::open(&data) {
             Err(error @ HomeError::Missing { .. }) => {
@@ -111,6 +125,7 @@ impl Recording {
             rate_ppm: keeping.rate.ppm(),
             days: keeping.age_ms_max / DAY_MS,
             bytes_max: keeping.bytes_max,
+            mapping,
             node: Mutex::default(),
             spool,
             data,
@@ -124,6 +139,11 @@ impl Recording {
         generates_text: bool,
     ) -> Arc<dyn Recorder> {
         let model = Arc::new(recordable.model().clone());
+        if let Some(warning) =
+            crate::commands::contract::unnamed_classes(&model, self.mapping.labels.values())
+        {
+            tracing::warn!("{warning}");
+        }
         Arc::new(ModelRecorder {
             recording: Arc::clone(self),
             labels: (generates_text && !model.labels.is_empty()).then(|| Labels::new(model.labels.clone())),
@@ -166,6 +186,7 @@ impl Recording {
             recorded,
             not_recorded,
             upstream,
+            mapping: self.mapping.clone(),
             node_running: Endpoint::find(&self.data).is_ok_and(listens),
         })
     }
@@ -194,7 +215,18 @@ impl FeedbackStore for Recording {
         self.ids.generate()
     }
 
-    fn store(&self, items: Vec<Feedback>) -> Result<FeedbackOutcome, Refused> {
+    fn store(&self, mut items: Vec<Feedback>) -> Result<FeedbackOutcome, Refused> {
+        for item in &mut items {
+            item.by_name = !self.mapping.labels.is_empty();
+            if let Some(class) = item
+                .label
+                .as_ref()
+                .and_then(|label| self.mapping.label(label.trim()))
+            {
+                item.label = Some(class.to_owned()).filter(|class| !class.is_empty());
+            }
+        }
+        items.retain(|item| item.label.is_some() || item.satisfaction.is_some());
         // The node must find the requests that the labels are for.
         self.flush();
         let (body, began) = (GiveFeedback { items }, Instant::now());
@@ -263,6 +295,7 @@ impl Summary {
                 ),
             ),
             ("node", node),
+            ("labels", self.mapping.describe().concat()),
         ];
         if !self.not_recorded.is_empty() {
             let reason = "only classifiers and models that generate text are recorded";

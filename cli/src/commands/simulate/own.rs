@@ -2,12 +2,12 @@
 
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node::evaluate::{self, Answers};
-use fieldmark_node_core::challenges::{ChallengeSpec, Draft};
+use fieldmark_node_core::challenges::{ChallengeSpec, Draft, edges};
 use fieldmark_node_core::contributor;
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, SliceRule, TargetKind, alike, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Host, data as source};
-use fieldmark_protocol::task::Extra;
+use fieldmark_protocol::task::{Extra, Ranking, TASK_VERSION_MAX};
 
 use crate::args::Global;
 use crate::args::models::RunnerArgs;
@@ -35,7 +35,11 @@ pub(crate) fn answers(
         models: models.to_vec(),
         ..spec.clone()
     };
-    let extra = Draft(&spec).extra()?;
+    anyhow::ensure!(
+        !Draft(&spec).lacks_classes(),
+        "to simulate this metric with your own models, list their `classes` in the challenge file"
+    );
+    let mut extra = Draft(&spec).extra()?;
     let spinner = out.spinner("loading the models");
     let host = host::new(global, &RunnerArgs::default(), out);
     let models = Models::find(&host, models, &spinner)?;
@@ -48,7 +52,16 @@ pub(crate) fn answers(
     let bar = out.records_bar(&format!("evaluating on {data}"));
     bar.set_length(file.summary().records);
     let slices: Vec<String> = spec.slice.iter().map(|slice| slice.name.clone()).collect();
+    let public = spec
+        .public_rows
+        .as_ref()
+        .map(|path| evaluate::open_public_rows(path, &models.signatures()));
+    let public = public.transpose()?.zip(edges::bins(&extra));
     let (answers, more) = models.ask(async |entrants| {
+        if let Some((rows, bins)) = public {
+            let edges = evaluate::public_edges(entrants, rows, (&extra, TASK_VERSION_MAX), bins).await?;
+            extra.ranking = extra.ranking.take().map(|ranking| Ranking { edges, ..ranking });
+        }
         let advance = |done| bar.inc(done as u64);
         evaluate::answers(entrants, (data, file, column), (&slices, &extra), &KEY, advance).await
     })?;

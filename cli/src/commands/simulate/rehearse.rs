@@ -4,16 +4,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use fieldmark_api::boards::RankingMetric;
 use fieldmark_api::challenges::{ChallengeSpec, SiteSpec};
 use fieldmark_fl::rehearsal::{Answers, Assumed, Division};
 use fieldmark_fl::schema::Schema;
-use fieldmark_node_core::challenges::{Draft, PlanOptions};
+use fieldmark_node_core::challenges::{Draft, PlanOptions, ranking};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_simulations::{ASSUMED, Rehearsal, ShownReport, Study, StudyReport};
 use serde::{Deserialize, Serialize};
 
 use super::own;
 use crate::args::Global;
+use crate::args::scopes::Fact;
 use crate::args::simulate::{Merge, Rehearse, Simulate};
 use crate::commands::challenges::sites;
 use crate::failure::{Exit, Failure};
@@ -36,6 +38,9 @@ struct Kept {
     /// Where they come from, in words.
     source: String,
     answers: Answers,
+    /// The ranking metric for which they were measured. Several metrics have vectors of one length.
+    #[serde(default)]
+    ranking: Option<RankingMetric>,
 }
 
 /// Whether a file has a challenge, and no scenario.
@@ -54,7 +59,25 @@ pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Outp
     }
     let mut spec = file.spec().clone();
     spec.epsilon = args.rehearsal.epsilon.unwrap_or(spec.epsilon);
-    let kept = kept(global, &args.rehearsal, &spec, out)?;
+    out.observe(&[
+        (Fact::Network, false),
+        (Fact::SeveralModels, spec.models.len() > 1),
+        (Fact::SeveralSlices, spec.slice.len() > 1),
+    ]);
+    // The study keeps the path as written, so that parts from other machines can be merged.
+    let public_rows = spec
+        .public_rows
+        .as_ref()
+        .map(|rows| from.with_file_name(rows).to_string_lossy().into_owned());
+    let kept = kept(
+        global,
+        &args.rehearsal,
+        &ChallengeSpec {
+            public_rows,
+            ..spec.clone()
+        },
+        out,
+    )?;
     let mut source = ASSUMED.to_owned();
     if let Some(kept) = &kept {
         spec.models.clone_from(&kept.models);
@@ -77,7 +100,7 @@ pub(super) fn rehearse(global: &Global, args: &Simulate, from: &Path, out: &Outp
         assumed: if kept.is_some() {
             Assumed::default()
         } else {
-            assumed.checked(spec.models.len())?
+            assumed.checked(&spec, out)?
         },
         sites: expected_sites(&args.rehearsal, &spec, kept.as_ref(), out)?,
         epsilons: Vec::new(),
@@ -165,7 +188,8 @@ fn read(file: &Path, args: &Rehearse, spec: &ChallengeSpec) -> anyhow::Result<Ke
         return Err(Failure::new(Exit::Failed, "invalid", message).into());
     }
     anyhow::ensure!(
-        kept.answers.fits(&schema(spec, &kept.models)?),
+        kept.answers.fits(&schema(spec, &kept.models)?)
+            && kept.ranking == ranking::describe(&Draft(spec).extra()?),
         "{}: the predictions were saved for a challenge with different slices or statistics; run the models again",
         file.display()
     );
@@ -215,6 +239,7 @@ fn asked(
         divide,
         source,
         answers,
+        ranking: ranking::describe(&Draft(spec).extra()?),
     })
 }
 
@@ -316,8 +341,7 @@ fn told(study: &Study, folder: Option<&Path>, out: &Output) -> anyhow::Result<()
 fn report_text(report: &StudyReport) -> String {
     let percent =
         |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("{:.1}%", value * 100.0));
-    let half =
-        |value: Option<f64>| value.map_or("–".to_owned(), |value| format!("± {:.2}%", value * 100.0));
+    let half = |value: Option<f64>| value.map_or("–".to_owned(), |value| report.half_width(value));
     let together = format!("{} windows", report.windows);
     let boards = [
         ("planned", &report.planned),
@@ -362,6 +386,7 @@ fn report_text(report: &StudyReport) -> String {
             ),
         ),
         ("scores", report.source.clone()),
+        ("metric", report.metric.clone().unwrap_or_default()),
         (
             "reports per window",
             format!(

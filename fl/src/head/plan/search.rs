@@ -10,7 +10,7 @@ use super::defaults::{self, LONG, SHORT, SUMS_ONLY, short};
 use super::stage::{Cast, Company, Stage};
 use super::{Forecast, Scenario, Scores, Settings};
 use crate::head::fit::{HALFWAY_EVIDENCE, Learner, TESTING_RECORDS, evidence};
-use crate::head::model::{Model, unit};
+use crate::head::model::{Model, Row, unit};
 use crate::head::{HeadError, Objective};
 use crate::normal;
 
@@ -56,23 +56,29 @@ impl<'a> Search<'a> {
         mistakes.iter().sum::<f64>() / mistakes.len().max(1) as f64
     }
 
+    /// The error in the scenario's metric, on one stand-in's held-out records or on those of all. The latter also stand in where a
+    /// company lacks a class that the metric needs.
+    fn metric_error(&self, model: &Model, own: Option<&[Row]>) -> f64 {
+        let Some(scoring) = &self.scenario.scoring else {
+            return own.map_or_else(|| self.pooled_error(model), |rows| model.error(rows));
+        };
+        let all = self.cast.companies.iter().flat_map(|company| &company.held_out);
+        let own = own.and_then(|rows| model.shortfall(scoring, rows));
+        own.or_else(|| model.shortfall(scoring, all)).unwrap_or(f64::NAN)
+    }
+
     /// The mean error of the campaign over some draws of the noise.
-    fn mean_error(
-        &self,
-        settings: &Settings,
-        attack: Option<Attack>,
-        draws: Range<u64>,
-    ) -> Result<f64, HeadError> {
+    fn mean_error(&self, settings: &Settings, draws: Range<u64>) -> Result<f64, HeadError> {
         let (mut total, count) = (0.0, (draws.end - draws.start) as f64);
         for draw in draws {
-            total += self.pooled_error(&self.run(settings, attack, draw)?.joint);
+            total += self.metric_error(&self.run(settings, None, draw)?.joint, None);
         }
         Ok(total / count)
     }
 
     /// The error by which settings are compared. A single round is cheap and noisy, so it is repeated.
     fn error(&self, settings: &Settings) -> Result<f64, HeadError> {
-        self.mean_error(settings, None, if settings.rounds == 1 { 0..3 } else { 0..1 })
+        self.mean_error(settings, if settings.rounds == 1 { 0..3 } else { 0..1 })
     }
 
     /// A difference that is too small to act on.
@@ -202,16 +208,25 @@ impl<'a> Search<'a> {
         const FRESH: u64 = 10;
         let joint = self.run(settings, None, FRESH)?.joint;
         let (own, all) = self.compare(&joint);
+        if all.joint.is_nan() {
+            return Err(HeadError::Invalid(
+                "the metric is undefined on these rows; they need examples of every class, or targets that vary",
+            ));
+        }
         let mut hostile = all.joint;
         for attack in Attack::ALL {
-            hostile = hostile.max(self.mean_error(settings, Some(attack), FRESH..FRESH + 1)?);
+            hostile = hostile.max(self.metric_error(&self.run(settings, Some(attack), FRESH)?.joint, None));
         }
-        let is_classes = self.scenario.objective == Objective::Classes;
+        let is_accuracy = self.scenario.objective == Objective::Classes && self.scenario.scoring.is_none();
         let beats = |error: f64, rival: f64| {
-            rival - error >= (0.05 * rival).max(if is_classes { 0.01 } else { f64::MIN_POSITIVE })
+            rival - error >= (0.05 * rival).max(if is_accuracy { 0.01 } else { f64::MIN_POSITIVE })
         };
         let (_, half) = unit(self.scenario.objective);
-        let score = |error: f64| if is_classes { 1.0 - error } else { error * half };
+        let score = |error: f64| match &self.scenario.scoring {
+            Some(scoring) => scoring.best() - scoring.metric.sign() * error,
+            None if is_accuracy => 1.0 - error,
+            None => error * half,
+        };
         let scores = |errors: Scores| Scores {
             base: score(errors.base),
             alone: score(errors.alone),
@@ -240,10 +255,10 @@ impl<'a> Search<'a> {
         for Company { training, held_out } in companies.iter().take(count) {
             let (alone, helped) = (alone.fit(training), helped.fit(training));
             for (sum, model) in own.iter_mut().zip([base, &alone, joint, &helped]) {
-                *sum += model.error(held_out) / count as f64;
+                *sum += self.metric_error(model, Some(held_out)) / count as f64;
             }
             for (sum, model) in all.iter_mut().zip([&alone, &helped]) {
-                *sum += self.pooled_error(model) / count as f64;
+                *sum += self.metric_error(model, None) / count as f64;
             }
             gains.extend(
                 held_out
@@ -263,9 +278,9 @@ impl<'a> Search<'a> {
         };
         let [all_alone, all_helped] = all;
         let all = [
-            self.pooled_error(base),
+            self.metric_error(base, None),
             all_alone,
-            self.pooled_error(joint),
+            self.metric_error(joint, None),
             all_helped,
         ];
         (errors(own), errors(all))

@@ -8,6 +8,7 @@ const SIZES: (usize, usize) = (6, 16);
 
 fn scenario(objective: Objective, outputs: usize) -> Scenario {
     Scenario {
+        scoring: None,
         companies: 5,
         records: 300,
         aggregators: 3,

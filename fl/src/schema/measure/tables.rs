@@ -5,6 +5,24 @@ use super::super::outcome::{Details, ViewOutcome};
 use super::super::{LOG_LOSS_MAX, Schema, Statistic};
 
 impl Schema {
+    /// Adds a record's views to the sums of the ranking metric.
+    pub(super) fn add_ranked(&self, details: &Details, values: &mut [u64]) {
+        let Some(layout) = self
+            .params()
+            .statistics
+            .extra
+            .ranked
+            .and_then(|ranked| ranked.layout())
+        else {
+            return;
+        };
+        for (copy, cells) in values.chunks_mut(layout.cells()).enumerate() {
+            if let Some(view) = details.view(copy / self.slices(), copy % self.slices()) {
+                layout.add(&view.observation, cells);
+            }
+        }
+    }
+
     /// Adds what a record contributes to a table, for each model and slice.
     pub(super) fn add_table(&self, table: ExtraTable, block: &Block, details: &Details, values: &mut [u64]) {
         let apart = usize::from(self.slices_of(table));
@@ -43,6 +61,9 @@ fn quantised_sum<'v>(
     details: &Details,
     views: impl Iterator<Item = &'v ViewOutcome>,
 ) -> u64 {
+    if table == ExtraTable::Unlabelled {
+        return u64::from(details.is_unlabelled) * u64::from(SUM_STEPS);
+    }
     let half = u64::from(SUM_STEPS / 2);
     let target = match details.target {
         None if table.statistic() == Statistic::Regression => return half,
@@ -102,7 +123,7 @@ fn cell_of(table: ExtraTable, details: &Details, view: &ViewOutcome, cells: usiz
     clippy::cast_sign_loss,
     reason = "clamped to the steps; what is not a number saturates to zero"
 )]
-pub(super) fn steps_of(value: f64, steps: u32) -> u64 {
+pub(crate) fn steps_of(value: f64, steps: u32) -> u64 {
     libm::floor(value.clamp(0.0, 1.0) * f64::from(steps) + 0.5) as u64
 }
 
@@ -112,6 +133,6 @@ pub(super) fn steps_of(value: f64, steps: u32) -> u64 {
     clippy::cast_sign_loss,
     reason = "clamped to the bins; what is not a number saturates to zero"
 )]
-fn bin_of(value: f64, bins: usize) -> usize {
+pub(crate) fn bin_of(value: f64, bins: usize) -> usize {
     (libm::floor(value.clamp(0.0, 1.0) * bins as f64) as usize).min(bins.saturating_sub(1))
 }

@@ -44,6 +44,7 @@ fn extremes() -> Vec<ViewOutcome> {
             quality: f64::from(code),
             outlying: Some(if sure { 9 } else { 0 }),
             failed: !right,
+            ..ViewOutcome::default()
         });
     }
     views
@@ -57,6 +58,7 @@ fn details(views: Vec<Vec<Option<ViewOutcome>>>, code: usize) -> RecordOutcome {
         group: (code & 4 == 4).then_some(1),
         views,
         preferred: None,
+        is_unlabelled: false,
     })
 }
 

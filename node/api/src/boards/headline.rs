@@ -3,17 +3,17 @@
 use super::{Board, Fixed, ModelRow};
 
 impl Board {
-    /// The model with the highest field score.
+    /// The model with the best field score.
     #[must_use]
     pub fn first(&self) -> Option<&ModelRow> {
         self.models.first().filter(|row| row.field.score.is_some())
     }
 
-    /// The difference between the two highest field scores.
+    /// The difference between the two best field scores.
     #[must_use]
     pub fn lead(&self) -> Option<Fixed> {
         let second = self.models.get(1)?.field.score?;
-        Some(Fixed(self.first()?.field.score?.0.saturating_sub(second.0)))
+        Some(Fixed(self.first()?.field.score?.0.saturating_sub(second.0)).merit(self.ranking.as_ref()))
     }
 
     /// Whether one contributor could have caused the lead, by raising one score and lowering the other.
@@ -36,7 +36,12 @@ impl Board {
         let rivals = usize::from(first.rank[1].saturating_sub(1));
         let mut others = self.models.iter().skip(1);
         let significance = match (rivals, others.find(|row| row.rank[0] == 1)) {
-            (0, _) if self.is_lead_within_influence() => {
+            (0, _) if self.is_misleading() => {
+                "With imbalanced classes, that does not show which model is better".to_owned()
+            }
+            (0, _)
+                if self.is_lead_within_influence() || self.ranking.is_some() && self.influence.is_none() =>
+            {
                 "That is significant only if every contributor was honest".to_owned()
             }
             (0, _) => "Significantly better than every other model".to_owned(),
@@ -63,7 +68,7 @@ impl Board {
         let first = self.first()?;
         let score = first.field.estimate()?;
         Some(match self.margin() {
-            Some(margin) => format!("{} has the highest field score, {score}. {margin}", first.name),
+            Some(margin) => format!("{} has the {}, {score}. {margin}", first.name, self.superlative()),
             None => format!("{} has a field score of {score}.", first.name),
         })
     }
@@ -71,7 +76,7 @@ impl Board {
     /// Reasons to doubt the whole result, which belong above it.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(self.imbalance().filter(|_| self.is_misleading()));
         if self.eligibility == "open" {
             let closes = match self.publication.reports_expected {
                 0 => String::new(),

@@ -7,7 +7,7 @@ use fieldmark_protocol::RecordId;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Cell, Estimate, Fixed};
+use super::{Cell, Estimate, Fixed, RankingMetric};
 
 /// Results across all windows of a challenge.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
@@ -16,6 +16,9 @@ pub struct Trend {
     pub challenge: RecordId,
     /// The challenge's windows, in order of opening time.
     pub windows: Vec<TrendWindow>,
+    /// The ranking metric, if it is not a mean score or has a threshold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranking: Option<RankingMetric>,
     /// Models from all windows, starting with those of the latest window.
     pub models: Vec<ModelTrend>,
 }

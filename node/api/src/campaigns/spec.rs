@@ -1,5 +1,6 @@
 //! A campaign as its author writes it.
 
+use crate::contract::{ClassSpec, ColumnSpec, LabelSpec};
 use crate::keys::section;
 
 section! {
@@ -31,6 +32,22 @@ section! {
         /// ε per source record for the comparison. Default: 2.
         #[serde(default = "comparison_epsilon")]
         pub comparison_epsilon: f64,
+        /// The metric of the comparison, such as `auroc` or `rmse`. Default: accuracy, or closeness for regression.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub metric: Option<String>,
+        /// The positive class.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub positive: Option<String>,
+        /// The probability from which every model predicts the positive class. Default: each model's own threshold.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub threshold: Option<f64>,
+        /// For a binned metric such as AUROC: public rows on whose scores the bin edges are placed. A path relative to this file; in
+        /// the API, an absolute path. Default: fixed edges.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub public_rows: Option<String>,
+        /// Number of bins of a binned metric, 2 to 50. Default: 32.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub bins: Option<u32>,
         /// Number of rounds. Default: 30.
         #[serde(default = "rounds")]
         pub rounds: u32,
@@ -92,6 +109,15 @@ section! {
         /// Scores on the author's own data before and after a rehearsal, from 0 to 1.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub rehearsed: Option<[f64; 2]>,
+        /// The data contract's label.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub label: Option<LabelSpec>,
+        /// The data contract's classes.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub class: Vec<ClassSpec>,
+        /// The data contract's columns.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub column: Vec<ColumnSpec>,
     }
 }
 

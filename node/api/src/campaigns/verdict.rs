@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::NamedRelease;
-use crate::boards::{Estimate, Fixed};
+use crate::boards::{Estimate, Fixed, RankingMetric};
 
 /// Marks a result that is significantly worse than its parent, in lists and tables.
 pub const WORSE_LABEL: &str = "worse than its parent";
 
-/// The warning about a release whose score minus its parent's is significantly negative.
+/// The warning about a release that is significantly worse than its parent.
 #[must_use]
 pub fn worse_warning(release: &str, difference: Estimate) -> String {
     format!(
@@ -23,21 +23,22 @@ pub fn worse_warning(release: &str, difference: Estimate) -> String {
 #[serde(rename_all = "kebab-case")]
 #[schema(as = ComparisonOutcome)]
 pub enum Outcome {
-    /// The confidence interval lies below zero.
+    /// The confidence interval lies on the worse side of zero.
     Worse,
     /// The confidence interval includes zero.
     NoSignificantDifference,
-    /// The confidence interval lies above zero.
+    /// The confidence interval lies on the better side of zero.
     Better,
 }
 
 impl Outcome {
     /// The outcome for a release's score minus its parent's.
     #[must_use]
-    pub fn of(difference: &Estimate) -> Self {
-        if difference.hi < Fixed(0) {
+    pub fn of(difference: &Estimate, metric: Option<&RankingMetric>) -> Self {
+        let [one, other] = [difference.lo, difference.hi].map(|end| end.merit(metric));
+        if one.max(other) < Fixed(0) {
             Self::Worse
-        } else if difference.lo > Fixed(0) {
+        } else if one.min(other) > Fixed(0) {
             Self::Better
         } else {
             Self::NoSignificantDifference
@@ -62,8 +63,11 @@ impl Outcome {
 pub struct Verdict {
     /// `worse`, `no-significant-difference` or `better`.
     pub outcome: Outcome,
-    /// The result's field score minus the parent's, with its paired 95% confidence interval.
+    /// The result's field score minus the parent's, with its 95% confidence interval: paired, or conservative with a ranking metric.
     pub difference: Estimate,
+    /// The ranking metric, if it is not a mean score or has a threshold.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ranking: Option<RankingMetric>,
     /// ID of the Release record that was compared.
     pub release: RecordId,
     /// The release that the campaign started from.
@@ -89,8 +93,12 @@ impl Verdict {
             Outcome::Worse | Outcome::Better => "than",
         };
         let caveat = if self.trusted { "" } else { "; untrusted committee" };
+        let metric = self
+            .ranking
+            .as_ref()
+            .map_or_else(String::new, |metric| format!(" in {}", metric.label));
         format!(
-            "{} {preposition} its parent: {:+} (95% confidence interval{caveat})",
+            "{} {preposition} its parent{metric}: {:+} (95% confidence interval{caveat})",
             self.outcome.label(),
             self.difference
         )

@@ -93,6 +93,9 @@ pub struct Plan {
     pub gap: f64,
     /// Assumed correlation between views of a record.
     pub view_correlation: f64,
+    /// With a ranking metric, what is assumed of the models. Scores and half-widths are then in the unit of that metric.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assumptions: Option<String>,
     /// Half-widths of 95% confidence intervals, and rank sets, for several numbers of source records.
     pub expected: Vec<PlanRow>,
     /// The statistics collected, and the noise that each adds.

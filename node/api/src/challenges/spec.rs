@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::contract::{ClassSpec, ColumnSpec, LabelSpec};
 use crate::keys::section;
 
 section! {
@@ -67,8 +68,8 @@ section! {
         /// Time allowed for the committee after the window closes, in seconds. Default: ten minutes.
         #[serde(default)]
         pub patience_seconds: u64,
-        /// Scoring metric: `accuracy` (default), `brier-score`, `closeness`, `win-rate`, `preference`, `supplied` or, in a
-        /// feedback series, `rating`. A `task` sets the metric itself.
+        /// The metric that ranks: `accuracy` (default), any other ranking metric such as `auroc`, `f1` or `rmse`, or `brier-score`,
+        /// `closeness`, `win-rate`, `preference`, `supplied` or, in a feedback series, `rating`. A `task` sets the metric itself.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub metric: Option<String>,
         /// The prompt, parameters and scorer for language models: the path of a task file, relative to this file. In the API, the
@@ -97,10 +98,20 @@ section! {
         /// The positive class.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub positive: Option<String>,
+        /// The probability from which every model predicts the positive class. Default: each model's own threshold.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub threshold: Option<f64>,
+        /// For a binned metric such as AUROC: public rows on whose scores the bin edges are placed. A path relative to this file; in
+        /// the API, an absolute path. Default: fixed edges.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub public_rows: Option<String>,
+        /// Whether `classes` are the labels of multi-label models, for a ranking metric. Default: as the first model declares.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub multi_label: bool,
         /// Groups compared for fairness.
         #[serde(default)]
         pub groups: Vec<String>,
-        /// Number of histogram bins, 2 to 50. Default: 10 for statistics that use bins.
+        /// Number of histogram bins, 2 to 50. Default: 32 for a ranking metric, and 10 for statistics that use bins.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub bins: Option<u32>,
         /// Minimum and maximum regression target.
@@ -112,10 +123,12 @@ section! {
         /// Whether records may lack views in some slices. Default: false.
         #[serde(default)]
         pub missing_views: bool,
-        /// Whether to collect squared sums for paired confidence intervals. Default: true, unless views may be missing.
+        /// Whether to collect squared sums for paired confidence intervals. Default: true, unless views may be missing or
+        /// there is a ranking metric.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub paired: Option<bool>,
-        /// Whether to collect confidence sums for calibration. Default: true for classification with no missing views.
+        /// Whether to collect confidence sums for calibration. Default: true for classification with no missing views and no
+        /// ranking metric.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub calibration: Option<bool>,
         /// Makes the challenge a series of feedback windows on production traffic.
@@ -124,8 +137,18 @@ section! {
         /// What the weights of external models must be.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub pin: Vec<PinSpec>,
-        /// The slices, in leaderboard order.
-        pub slice: Vec<SliceSpec> => "",
+        /// The data contract's label.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        pub label: Option<LabelSpec>,
+        /// The data contract's classes.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub class: Vec<ClassSpec>,
+        /// The data contract's columns.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub column: Vec<ColumnSpec>,
+        /// The slices, in leaderboard order. Default in a file: one slice with all records.
+        #[serde(default)]
+        pub slice: Vec<SliceSpec>,
     }
 }
 

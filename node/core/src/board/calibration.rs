@@ -4,9 +4,10 @@
 //! its error rate. The decision uses the signed Release alone, so every node shows the same board. It follows the rules by
 //! which `fieldmark_prediction::Classifier` finds class scores, as far as they do not need the manifest.
 
+use fieldmark_fl::registry::Needs;
 use fieldmark_ledger::board::BoardInputs;
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::release::{Release, TensorSpec};
+use fieldmark_protocol::release::{ClassScores, Release, TensorSpec};
 
 use super::MetricCell;
 
@@ -15,7 +16,22 @@ pub(super) fn applies(inputs: &BoardInputs, release: &RecordId) -> bool {
     let view = inputs.releases.iter().find(|view| view.id == *release);
     let statistics = &inputs.task.task.statistics;
     let is_run = statistics.extra.supplied.is_none() && statistics.external(release).is_none();
-    is_run && view.is_none_or(|view| has_probabilities(&view.release))
+    is_run && view.is_none_or(|view| provides(&view.release) == Needs::Probabilities)
+}
+
+/// What a model's release states of its scores.
+pub(super) fn scores(inputs: &BoardInputs, release: &RecordId) -> ClassScores {
+    let view = inputs.releases.iter().find(|view| view.id == *release);
+    view.map(|view| view.release.decision.scores).unwrap_or_default()
+}
+
+/// The most that a metric may need of a release, as far as its record shows.
+pub(crate) fn provides(release: &Release) -> Needs {
+    match release.decision.scores {
+        ClassScores::Unstated if has_probabilities(release) => Needs::Probabilities,
+        ClassScores::DecisionValues => Needs::Scores,
+        _ => Needs::Prediction,
+    }
 }
 
 /// A cell with the reason in place of its numbers.

@@ -5,10 +5,10 @@ use fieldmark_fl::metrics::{self, Context, Measured, Metric, MetricValue};
 use fieldmark_fl::schema::Schema;
 use fieldmark_ledger::board::BoardInputs;
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::release::Release as ReleaseManifest;
+use fieldmark_protocol::release::{ClassScores, Release as ReleaseManifest};
 use fieldmark_protocol::task::Task;
 
-use super::{MetricCell, calibration, fixed};
+use super::{Fixed, MetricCell, calibration, fixed, ranked};
 
 /// The metrics of every model, in the order of the task's releases; none if the sum cannot be read,
 /// which the table of scores then says.
@@ -23,13 +23,44 @@ pub(super) fn of_models(inputs: &BoardInputs, schema: &Schema, sum: &[i128]) -> 
         let found = metrics::metrics(&release, model, &context);
         let id = task.statistics.releases.get(usize::from(model));
         let has_probabilities = id.is_some_and(|id| calibration::applies(inputs, id));
+        let scores = id.map(|id| calibration::scores(inputs, id)).unwrap_or_default();
+        let hidden = |measured: &Measured| calibration::not_applicable(cell(measured, task));
         let shown = |measured: &Measured| match measured.metric {
-            Metric::Ece if !has_probabilities => calibration::not_applicable(cell(measured, task)),
+            Metric::Ece if !has_probabilities => hidden(measured),
+            Metric::Brier | Metric::LogLoss if scores != ClassScores::Unstated => hidden(measured),
+            Metric::Auroc if scores == ClassScores::Unusable => hidden(measured),
+            Metric::Auroc => with_binning_error(cell(measured, task), &release, model, measured.slice),
             _ => cell(measured, task),
         };
-        found.iter().map(shown).collect()
+        let mut cells = ranked::metrics(&release, model, &task.statistics);
+        let columns: Vec<String> = cells.iter().map(MetricCell::column).collect();
+        cells.extend(
+            found
+                .iter()
+                .map(shown)
+                .filter(|cell| !columns.contains(&cell.column())),
+        );
+        cells
     };
     (0..schema.params().models).map(cells).collect()
+}
+
+/// The AUROC of a `score-histogram`, with intervals that are wider by its binning error.
+fn with_binning_error(cell: MetricCell, release: &Release, model: u16, slice: Option<u16>) -> MetricCell {
+    let histogram = cell.value.and(metrics::score_histogram(release, model, slice));
+    let binning_error = histogram
+        .and_then(|(counts, _)| counts.auroc_binning_error())
+        .map(Fixed::from_f64);
+    let error = binning_error.map_or(0, |error| error.0);
+    let moved = |end: Option<Fixed>, by: i64| end.map(|end| Fixed((end.0 + by).clamp(0, Fixed::ONE)));
+    MetricCell {
+        lo: moved(cell.lo, -error),
+        hi: moved(cell.hi, error),
+        noise_lo: moved(cell.noise_lo, -error),
+        noise_hi: moved(cell.noise_hi, error),
+        binning_error,
+        ..cell
+    }
 }
 
 /// What the metrics of a board need to know besides its sum.
@@ -88,6 +119,10 @@ fn cell(measured: &Measured, task: &Task) -> MetricCell {
         label: words.label.to_owned(),
         slice: named(&statistics.slices, measured.slice),
         class: named(&statistics.extra.classes, measured.class),
+        positive: measured.class.is_some() && measured.class == statistics.extra.positive,
+        macro_average: measured.class.is_none()
+            && matches!(measured.metric, Metric::Precision | Metric::Recall | Metric::F1),
+        binning_error: None,
         value: fixed(measured.value.value()),
         lo: fixed(full.map(|i| i.low)),
         hi: fixed(full.map(|i| i.high)),

@@ -27,7 +27,7 @@ const FORMULAS: [(&str, &str); 7] = [
     (
         "rank-set",
         "simultaneous intervals of all differences of field scores, Bonferroni at 95%; variance from the \
-         squared differences",
+         squared differences, or else the worst case",
     ),
     (
         "calibration-gap",
@@ -129,7 +129,9 @@ fn entries(schema: &Schema) -> Vec<EntryOf> {
 /// Whether a metric of a model may be made from an entry.
 fn uses(kind: EntryKind, model: u16) -> bool {
     match kind {
-        EntryKind::Correct { model: of, .. } | EntryKind::Confidence { model: of } => of == model,
+        EntryKind::Correct { model: of, .. }
+        | EntryKind::Confidence { model: of }
+        | EntryKind::Ranked { model: of, .. } => of == model,
         // Tables that models share have 0 in the place of the model.
         EntryKind::Cell { model: of, .. } => of == model || of == 0,
         EntryKind::Wins { winner, loser } => winner == model || loser == model,
@@ -152,14 +154,9 @@ impl Maker<'_> {
         let mut cells = vec![self.cell(None, "records".to_owned(), "record-count", |_| false)];
         for (model, release) in (0u16..).zip(&statistics.models()) {
             let own = |kind: EntryKind| matches!(kind, EntryKind::Correct { model: of, .. } if of == model);
-            let field = |kind| own(kind) || kind == EntryKind::Square { model };
-            cells.push(self.cell(Some(release), "field".to_owned(), "field-mean", field));
-            for (slice, name) in (0u16..).zip(&statistics.slices) {
-                let of =
-                    |kind| kind == EntryKind::Correct { model, slice } || kind == EntryKind::Views { slice };
-                cells.push(self.cell(Some(release), format!("slice:{name}"), "slice-rate", of));
-            }
+            cells.extend(self.scores(model, release));
             let compared = |kind: EntryKind| match kind {
+                _ if statistics.extra.ranking.is_some() => matches!(kind, EntryKind::Ranked { .. }),
                 EntryKind::Correct { .. } | EntryKind::Square { .. } => true,
                 EntryKind::Difference { first, second } => first == model || second == model,
                 _ => false,
@@ -182,6 +179,33 @@ impl Maker<'_> {
             for metric in metrics.get(usize::from(model)).into_iter().flatten() {
                 cells.push(self.cell(Some(release), metric.column(), "metric", |kind| uses(kind, model)));
             }
+        }
+        cells
+    }
+
+    /// A model's field score and slice scores.
+    fn scores(&self, model: u16, release: &RecordId) -> Vec<CellOf> {
+        let statistics = &self.inputs.task.task.statistics;
+        let is_ranked = statistics.extra.ranking.is_some();
+        let slice_of = |kind| match (kind, is_ranked) {
+            (EntryKind::Correct { model: of, slice }, false)
+            | (EntryKind::Ranked { model: of, slice, .. }, true)
+                if of == model =>
+            {
+                Some(slice)
+            }
+            _ => None,
+        };
+        let [mean, rate] = if is_ranked {
+            ["metric"; 2]
+        } else {
+            ["field-mean", "slice-rate"]
+        };
+        let field = |kind| slice_of(kind).is_some() || kind == EntryKind::Square { model };
+        let mut cells = vec![self.cell(Some(release), "field".to_owned(), mean, field)];
+        for (slice, name) in (0u16..).zip(&statistics.slices) {
+            let of = |kind| slice_of(kind) == Some(slice) || kind == EntryKind::Views { slice };
+            cells.push(self.cell(Some(release), format!("slice:{name}"), rate, of));
         }
         cells
     }

@@ -180,6 +180,7 @@ pub fn trend(
     }
     Ok(Trend {
         challenge: *challenge,
+        ranking: newest.and_then(|task| crate::challenges::ranking::describe(&task.statistics.extra)),
         windows: windows.collect::<Result<_, _>>()?,
         models,
     })

@@ -114,12 +114,17 @@ pub enum ComposeError {
 /// # Errors
 /// [`ComposeError`] naming what does not fit.
 pub fn compose(wishes: Wishes) -> Result<Campaign, ComposeError> {
+    compose_for(wishes, 1)
+}
+
+/// The same for a base release that needs this task version. The version decides how the noise is calibrated.
+pub(super) fn compose_for(wishes: Wishes, base_version: u32) -> Result<Campaign, ComposeError> {
     let Terms {
         version,
         round,
         training,
         plans,
-    } = terms(&wishes)?;
+    } = terms(&wishes, base_version)?;
     let result = RecordId::new([0xff; 32]);
     let mut compared = wishes.statistics.clone();
     compared.releases.push(result);
@@ -185,9 +190,10 @@ struct Terms {
     plans: Vec<RoundPlan>,
 }
 
-fn terms(wishes: &Wishes) -> Result<Terms, ComposeError> {
+fn terms(wishes: &Wishes, base_version: u32) -> Result<Terms, ComposeError> {
     let (length, records_max) = (wishes.length, wishes.statistics.records_max);
-    let is_inline = wishes.head.is_none() && length <= INLINE_LENGTH_MAX;
+    let least_version = wishes.statistics.extra.least_version().max(base_version);
+    let is_inline = wishes.head.is_none() && length <= INLINE_LENGTH_MAX && least_version < HEAD_VERSION;
     let steps = match wishes.head {
         Some(_) => gradient::steps_for(length),
         None => grid(length),
@@ -221,7 +227,11 @@ fn terms(wishes: &Wishes) -> Result<Terms, ComposeError> {
     let first = plans.first().copied().ok_or(PrivacyError::NoNoise)?;
     training.sigma_squared = first.sigma_squared;
     Ok(Terms {
-        version: if is_inline { TRAINING_VERSION } else { HEAD_VERSION },
+        version: if is_inline {
+            TRAINING_VERSION
+        } else {
+            HEAD_VERSION.max(least_version)
+        },
         round: Round {
             number: 0,
             rounds: wishes.rounds,

@@ -2,12 +2,14 @@
 
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::privacy::{self, Delta, Rho};
+use fieldmark_fl::rehearsal::Expected;
 use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
 use fieldmark_protocol::task::HEAD_VERSION;
 
+use crate::challenges::ranking;
 use crate::params::{self, ParamsError};
 
 /// What taking part costs one record, if no step is repeated.
@@ -107,6 +109,8 @@ pub fn held_out_needed(campaign: &Campaign) -> Option<u32> {
             params::noises(&task),
         );
         release.is_ok_and(|release| release.shows_any())
+            && ranking::expected(&task, f64::from(*records))
+                .is_none_or(|expected| !Expected::is_hidden(expected.field))
     };
     std::iter::successors(Some(1_u32), |records| records.checked_add(records / 20 + 1)).find(shows)
 }

@@ -4,6 +4,7 @@ use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_api::challenges::Mistake;
 use fieldmark_fl::gradient::{self, INLINE_LENGTH_MAX};
 use fieldmark_fl::head::{self, HeadError};
+use fieldmark_fl::registry::Definition;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_protocol::campaign::{Campaign, Loss};
 use fieldmark_protocol::challenge::SCENARIO_BYTES_MAX;
@@ -15,10 +16,11 @@ use fieldmark_protocol::task::{
 };
 use fieldmark_protocol::{PublicKey, RecordId, text};
 
-use super::compose::holds;
+use super::compose::{compose_for, holds};
 use super::{ComposeError, HeadWishes, Wishes, compose, under_way};
+use crate::challenges::ranking::{self, Keys};
 use crate::challenges::{SpecError, aggregator, eligibility, identity_of, target_range, text_limit};
-use crate::spec_file::{Checks, Refused, Spec, told};
+use crate::spec_file::{Checks, ContractSections, Refused, Spec, told};
 
 /// Training records among five: the others are kept for comparisons.
 const TRAINING: (u32, u32) = (4, 5);
@@ -88,8 +90,77 @@ impl Spec for CampaignSpec {
             "an open campaign has no `eligible` or `endorsed_by`; remove one of the keys".to_owned()
         });
         check_head_keys(self, &mut checks);
+        let classes = ranking::placeholder_classes(self.positive.as_deref());
+        checks
+            .0
+            .extend(comparison_metric(self, &classes, Extra::default()).err());
+        contract_sections(self).check(&mut checks);
         checks.0
     }
+}
+
+fn contract_sections(spec: &CampaignSpec) -> ContractSections<'_> {
+    ContractSections {
+        label: spec.label.as_ref(),
+        classes: &spec.class,
+        columns: &spec.column,
+    }
+}
+
+/// Adds the metric, the positive class and the threshold of the comparison to `extra`, for a model with these classes.
+///
+/// # Errors
+/// The key that does not fit the model or the other keys.
+pub fn comparison_metric(
+    spec: &CampaignSpec,
+    classes: &[String],
+    mut extra: Extra,
+) -> Result<Extra, Mistake> {
+    let keys = Keys {
+        metric: spec.metric.as_deref(),
+        threshold: spec.threshold,
+        bins: spec.bins,
+        multi_label: false,
+        has_public_rows: spec.public_rows.is_some(),
+    };
+    let mistake = |error: SpecError| Mistake::new(error.key(), error.to_string());
+    extra.target_range = target_range(spec.target_range).unwrap_or_default();
+    extra.score = extra
+        .target_range
+        .map_or(ScoreKind::Correct, |_| ScoreKind::Closeness);
+    let usual = extra.score.name();
+    if let Some(found) = keys
+        .metric
+        .filter(|name| keys.definition().is_none() && !name.eq_ignore_ascii_case(usual))
+    {
+        return Err(Mistake::new(
+            "metric",
+            format!("expected one of {usual}, {}; found '{found}'", ranking::names()),
+        ));
+    }
+    if spec.bins.is_some() && !keys.definition().is_some_and(Definition::is_binned) {
+        return Err(Mistake::new(
+            "bins",
+            "only a binned metric, such as auroc, has bins",
+        ));
+    }
+    if (keys.needs_classes() || spec.positive.is_some())
+        && extra.target_range.is_none()
+        && extra.classes.is_empty()
+    {
+        extra.classes = classes.to_vec();
+    }
+    if let Some(name) = &spec.positive {
+        let found = (0..=u16::MAX)
+            .zip(&extra.classes)
+            .find(|(_, class)| *class == name);
+        extra.positive = Some(found.ok_or_else(|| mistake(SpecError::Positive(name.clone())))?.0);
+    }
+    keys.apply(&mut extra, 1).map_err(mistake)?;
+    extra
+        .check()
+        .map_err(|error| Mistake::new("metric", error.to_string()))?;
+    Ok(extra)
 }
 
 /// Checks the keys that only a head campaign has.
@@ -173,6 +244,7 @@ pub fn draft(
             return Err(Refused::Mistakes(checks.0));
         }
     };
+    contract_sections(spec).check_classes(&view.release.labels, &mut checks);
     if spec.train.is_empty() || trained.length > INLINE_LENGTH_MAX {
         check_participants(spec, &mut checks);
     }
@@ -186,8 +258,18 @@ pub fn draft(
         extra.text_bytes_max = spec.text_bytes_max.or(text_limit(release)).unwrap_or(0);
         extra.pixels_max = spec.pixels_max.unwrap_or(0);
     }
+    if let Some(contract) = contract_sections(spec).contract(&release.labels) {
+        wishes.statistics.extra = wishes.statistics.extra.with_contract(Some(contract));
+        wishes.statistics.extra.check().map_err(SpecError::Measures)?;
+        wishes.statistics.paired = false;
+    }
+    let statistics = &mut wishes.statistics;
+    statistics.extra = comparison_metric(spec, &release.labels, statistics.extra.clone())
+        .map_err(|mistake| Refused::Mistakes(vec![mistake]))?;
+    statistics.paired &= statistics.extra.ranking.is_none();
     let outputs = wishes.head.as_ref().map(|_| release.labels.len().max(1));
-    let mut campaign = compose(wishes).map_err(|error| refused(&error, outputs))?;
+    let mut campaign =
+        compose_for(wishes, release.task_version()).map_err(|error| refused(&error, outputs))?;
     campaign.round.version = campaign.round.version.max(release.task_version());
     Ok(campaign)
 }

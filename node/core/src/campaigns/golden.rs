@@ -113,6 +113,25 @@ fn a_head_campaign_gets_its_defaults() {
 }
 
 #[test]
+fn a_campaign_signs_its_contract_with_the_classes_of_its_model() {
+    let node = node();
+    for (sound, classes) in [(HEAD, 77), (SOUND, testing::release("1.0.0").labels.len())] {
+        let text = format!("{sound}[[column]]\nname = 'x'\ntype = 'text'\n");
+        assert_eq!(told(&node, &text), Vec::<String>::new());
+        let spec = SpecFile::<CampaignSpec>::read(text.as_bytes()).unwrap().spec;
+        let campaign = draft(&spec, &node.store, &node.operator, NOW_MS, trained).unwrap();
+        let round = Campaign::decode(&campaign.encode()).unwrap().round;
+        assert_eq!(
+            (
+                round.version,
+                round.statistics.extra.contract.unwrap().classes.len()
+            ),
+            (9, classes)
+        );
+    }
+}
+
+#[test]
 fn a_preview_checks_everything_but_the_model() {
     let node = node();
     let previewed = |text: &str| {

@@ -84,9 +84,11 @@ pub fn summary(
         .round()
         .map_or(0.0, |first| mean(campaign, first.norm_max.into()));
     Ok(CampaignSummary {
+        ranking: crate::challenges::ranking::describe(&view.campaign.round.statistics.extra),
         id: view.id,
         name: campaign.name().to_owned(),
         about: campaign.about.clone(),
+        contract: fieldmark_api::contract::DataContract::of(round),
         author: view.author,
         author_name: view.author_name.clone(),
         stage: course.stage.name().to_owned(),

@@ -104,7 +104,13 @@ fn without_campaign(
 }
 
 fn least_favourable(verdicts: Vec<Verdict>) -> Option<Verdict> {
-    let order = |verdict: &Verdict| (verdict.outcome, verdict.difference.value, verdict.task);
+    let order = |verdict: &Verdict| {
+        (
+            verdict.outcome,
+            verdict.difference.value.merit(verdict.ranking.as_ref()),
+            verdict.task,
+        )
+    };
     verdicts.into_iter().min_by_key(order)
 }
 
@@ -135,8 +141,10 @@ fn of_comparison(
     let Some(difference) = difference(&step.task, &batch) else {
         return Ok(None);
     };
+    let ranking = crate::challenges::ranking::describe(&step.task.statistics.extra);
     Ok(Some(Verdict {
-        outcome: Outcome::of(&difference),
+        outcome: Outcome::of(&difference, ranking.as_ref()),
+        ranking,
         difference,
         release: *release,
         parent: named(store, *parent)?,

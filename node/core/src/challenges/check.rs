@@ -10,8 +10,8 @@ use fieldmark_protocol::challenge::{Challenge, DESCRIPTION_BYTES_MAX, SCENARIO_B
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::submission::Admission;
 use fieldmark_protocol::task::{
-    Aggregator, BATCH_MIN, ELIGIBLE_MAX, Eligibility, ExternalModel, RECORDS_MAX, RELEASES_MAX,
-    REPLICATE_GROUPS_MAX, REPORTS_MAX, SKEW_MS, SLICES_MAX, Task, TaskError, WINDOW_MS_MAX,
+    Aggregator, BATCH_MIN, CLASSES_MAX, ELIGIBLE_MAX, Eligibility, ExternalModel, FIELD_SLICE, RECORDS_MAX,
+    RELEASES_MAX, REPLICATE_GROUPS_MAX, REPORTS_MAX, SKEW_MS, SLICES_MAX, Task, TaskError, WINDOW_MS_MAX,
 };
 use fieldmark_protocol::text;
 use fieldmark_protocol::{PublicKey, RecordId, SecretKey};
@@ -24,12 +24,31 @@ use crate::{author, lifecycle, served};
 impl Spec for ChallengeSpec {
     const WHAT: &'static str = "challenge";
 
+    fn with_defaults(mut self) -> Self {
+        if self.slice.is_empty() {
+            self.slice.push(SliceSpec {
+                name: if self.feedback.is_some() {
+                    FIELD_SLICE
+                } else {
+                    "clean"
+                }
+                .to_owned(),
+                description: "all records".to_owned(),
+            });
+        }
+        if self.classes.is_empty() && self.class.len() <= usize::from(CLASSES_MAX) {
+            self.classes = self.class.iter().map(|class| class.name.clone()).collect();
+        }
+        self
+    }
+
     fn alone(&self) -> Vec<Mistake> {
         let mut checks = Checks::default();
         checks.name("name", None, "the name", &self.name);
         let scenario = text::free("the scenario", &self.scenario, SCENARIO_BYTES_MAX);
         checks.text("scenario", None, scenario);
         check_slices(&self.slice, &mut checks);
+        Draft(self).contract_sections().check(&mut checks);
         checks.list("models", &self.models, (1, RELEASES_MAX), "models");
         checks.committee(&self.committee);
         for (key, people, what) in [
@@ -65,6 +84,9 @@ impl Spec for ChallengeSpec {
     fn mistakes(&self) -> Vec<Mistake> {
         let (mut checks, draft) = (Checks(self.alone()), Draft(self));
         draft.check_clean_slice(&mut checks);
+        draft
+            .contract_sections()
+            .check_classes(&self.classes, &mut checks);
         draft.check_reports(&mut checks);
         draft.check_scoring(&mut checks);
         for error in draft.unmeasurable() {

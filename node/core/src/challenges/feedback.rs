@@ -38,7 +38,10 @@ pub(super) fn ratings(spec: &ChallengeSpec) -> Option<SuppliedScore> {
 pub(super) fn is_single(spec: &ChallengeSpec) -> bool {
     let is_plain = |series: &FeedbackSpec| series.label_delay.is_none() && !series.follow_releases;
     let is_field = matches!(spec.slice.as_slice(), [slice] if slice.name == FIELD_SLICE);
-    spec.feedback.as_ref().is_some_and(is_plain) && is_field && spec.models.len() == 1
+    spec.feedback.as_ref().is_some_and(is_plain)
+        && is_field
+        && spec.models.len() == 1
+        && !Draft(spec).is_ranked()
 }
 
 /// Checks that a specification with `[feedback]` measures what production traffic can tell.

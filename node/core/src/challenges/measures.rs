@@ -2,22 +2,33 @@
 
 use std::collections::BTreeSet;
 
+use fieldmark_fl::registry::Definition;
 use fieldmark_protocol::task::{Extra, ScoreKind, Statistic, TARGET_MICRO_MAX, TargetRange};
 
 use super::{Draft, SpecError};
+use crate::spec_file::ContractSections;
 
 /// Bins where the specification does not say.
 const BINS_DEFAULT: u32 = 10;
 
 impl Draft<'_> {
-    /// Whether records may lack views: stated, or because what is served in real use may stay unlabelled.
+    /// Whether records may lack views: stated, or because served requests and records outside a contract may be unlabelled.
     fn may_lack_views(&self) -> bool {
-        self.missing_views || self.feedback.is_some()
+        self.missing_views || self.feedback.is_some() || self.contract_sections().is_stated()
+    }
+
+    pub(super) fn contract_sections(&self) -> ContractSections<'_> {
+        ContractSections {
+            label: self.label.as_ref(),
+            classes: &self.class,
+            columns: &self.column,
+        }
     }
 
     /// Whether squared sums are collected.
     pub(super) fn is_paired(&self) -> bool {
-        self.paired.unwrap_or(!self.may_lack_views())
+        self.paired
+            .unwrap_or(!self.may_lack_views() && self.keys().definition().is_none())
     }
 
     /// Whether confidence sums are collected.
@@ -26,7 +37,7 @@ impl Draft<'_> {
             .iter()
             .any(|kind| self.metric.as_deref() == Some(kind.name()));
         let has_classes = self.target_range.is_none() && !is_scored_only && self.task.is_none();
-        let fits = !self.may_lack_views() && has_classes;
+        let fits = !self.may_lack_views() && has_classes && self.keys().definition().is_none();
         self.calibration.unwrap_or(fits)
     }
 
@@ -44,18 +55,23 @@ impl Draft<'_> {
                 0
             }),
             collected,
-            classes: self.classes.clone(),
+            classes: self.class_names(),
+            ranking: None,
+            threshold_micro: 0,
             positive: self.positive_class()?,
             groups: self.groups.clone(),
             target_range: target_range(self.target_range)?,
             by_slice: self.by_slice,
             missing_views: self.may_lack_views(),
+            contract: None,
             external: self.external(),
             prompt: self.prompt()?.map(|(prompt, _)| prompt),
             supplied: self.supplied()?,
             text_bytes_max: self.text_bytes_max.unwrap_or(0),
             pixels_max: self.pixels_max.unwrap_or(0),
         };
+        extra = extra.with_contract(self.contract_sections().contract(&self.classes));
+        self.keys().apply(&mut extra, self.models.len())?;
         // Released nodes refuse such a task anyway, so the failure rate excludes nobody.
         if extra.least_version() > 1 && extra.score != ScoreKind::Preference {
             extra.collected.insert(Statistic::Failures);
@@ -92,21 +108,29 @@ impl Draft<'_> {
         if super::feedback::ratings(self).is_some() {
             return Ok(ScoreKind::Supplied);
         }
-        let Some(name) = &self.metric else {
+        let Some(name) = self
+            .metric
+            .as_ref()
+            .filter(|_| self.keys().definition().is_none())
+        else {
             return Ok(if self.target_range.is_some() {
                 ScoreKind::Closeness
             } else {
                 ScoreKind::Correct
             });
         };
-        ScoreKind::parse(name).ok_or_else(|| SpecError::Unknown {
-            field: "metric",
-            found: name.clone(),
-            known: ScoreKind::ALL
-                .map(ScoreKind::name)
-                .join(", ")
-                .replace("graded, ", ""),
-        })
+        ScoreKind::parse(Definition::named(name).map_or(name.as_str(), |metric| metric.name)).ok_or_else(
+            || SpecError::Unknown {
+                field: "metric",
+                found: name.clone(),
+                known: ScoreKind::ALL
+                    .map(ScoreKind::name)
+                    .join(", ")
+                    .replace("graded, ", "")
+                    + ", "
+                    + &super::ranking::names(),
+            },
+        )
     }
 
     pub(super) fn collected(&self) -> Result<BTreeSet<Statistic>, SpecError> {
@@ -123,14 +147,14 @@ impl Draft<'_> {
     fn has_bins(&self, collected: &BTreeSet<Statistic>) -> bool {
         collected.contains(&Statistic::CalibrationBins)
             || collected.contains(&Statistic::ScoreHistogram)
-            || (collected.contains(&Statistic::Drift) && self.classes.is_empty())
+            || (collected.contains(&Statistic::Drift) && self.class_names().is_empty())
     }
 
     pub(super) fn positive_class(&self) -> Result<Option<u16>, SpecError> {
         let Some(name) = &self.positive else {
             return Ok(None);
         };
-        let at = self.classes.iter().position(|class| class == name);
+        let at = self.class_names().iter().position(|class| class == name);
         let at = at.and_then(|at| u16::try_from(at).ok());
         at.map(Some).ok_or_else(|| SpecError::Positive(name.clone()))
     }

@@ -13,7 +13,7 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{ExternalModel, Extra, RELEASES_MAX, Statistics, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::submissions;
+use super::{edges, submissions};
 use crate::params::{self, promise, schema_params};
 
 /// Why there is no next window.
@@ -143,6 +143,7 @@ fn compose(
         return Err(NextError::Empty);
     }
     adapt(store, before, &mut task)?;
+    edges::refine(store, windows, &mut task.statistics)?;
     let challenge = Challenge {
         name,
         previous: Some(last.challenge.id),
@@ -191,8 +192,9 @@ fn enter(
     Ok((entered, waiting))
 }
 
-/// Sets the text limit, version and noise that the task's models need.
+/// Sets the bin edges, text limit, version and noise that the task's models need.
 fn adapt(store: &dyn Read, before: &Task, task: &mut Task) -> Result<(), NextError> {
+    edges::inherit(store, &before.statistics, &mut task.statistics)?;
     let mut added = task.statistics.clone();
     added
         .releases
@@ -204,7 +206,11 @@ fn adapt(store: &dyn Read, before: &Task, task: &mut Task) -> Result<(), NextErr
             extra.text_bytes_max = limit;
         }
     }
-    task.version = (task.version.max(extra.least_version())).max(super::version(store, &added)?);
+    task.version = (task.version.max(extra.least_version())).max(super::version(
+        store,
+        &added,
+        task.recurrence.is_none(),
+    )?);
     calibrate(task)
 }
 

@@ -12,7 +12,7 @@ use fieldmark_protocol::task::{EPSILON_MICRO, REPLICATE_GROUPS_MAX, REPORTS_MAX}
 
 use super::{
     Draft, EpsilonRow, GroupsCost, Neighbours, Plan, PlanRow, PlannedSites, SiteSpec, SpecError,
-    StatisticRow, Verdict,
+    StatisticRow, Verdict, ranking,
 };
 
 /// Chance with which models next in rank must be told apart.
@@ -77,12 +77,14 @@ impl Draft<'_> {
         spec.epsilon = told.map_or(self.epsilon, |row| row.epsilon);
         let told = Draft(&spec);
         let rehearsed = told.rehearsed(&sites, options)?;
+        let (score, gap) = score_and_gap(&rehearsed);
         Ok(Plan {
             sigma_squared: privacy.sigma_squared,
             l2_squared: privacy.l2_squared,
             entries: schema.len(),
-            score: options.assumed.score,
-            gap: options.assumed.gap,
+            score,
+            gap,
+            assumptions: self.assumptions(&rehearsed),
             view_correlation: options.assumed.view_correlation,
             expected,
             statistics: statistics(&schema),
@@ -128,11 +130,39 @@ impl Draft<'_> {
             },
             schema,
             sites: sites.iter().map(site).collect(),
-            assumed: options.assumed,
+            assumed: Assumed {
+                has_quantile_edges: self.public_rows.is_some(),
+                ..options.assumed
+            },
             answers: options.answers.clone(),
             least_reports: usize::try_from(self.least()).unwrap_or(usize::MAX),
             reports_expected: usize::try_from(self.reports_expected).unwrap_or(0),
         })
+    }
+
+    /// What is assumed for a ranking metric.
+    fn assumptions(&self, rehearsed: &Rehearsed) -> Option<String> {
+        let extra = self.extra().ok().filter(|extra| extra.ranking.is_some())?;
+        let mut words = ranking::assumptions(&extra, &rehearsed.assumed);
+        words.extend(
+            self.lacks_classes()
+                .then_some(" (list `classes` if there are more)"),
+        );
+        let errors = rehearsed
+            .metric_values()
+            .into_iter()
+            .filter_map(|(_, error)| error);
+        let fix = if self.public_rows.is_some() {
+            "more `bins`"
+        } else {
+            "`public_rows`"
+        };
+        words.extend(
+            errors
+                .reduce(f64::max)
+                .map(|error| format!("; they include a binning error of {error:.4}, which {fix} reduce")),
+        );
+        Some(words)
     }
 
     /// Companies that each count as many records as a report may.
@@ -251,7 +281,7 @@ impl Draft<'_> {
             epsilon_needed: self.epsilon_needed(sites, options)?,
             words: String::new(),
         };
-        verdict.words = self.words(&verdict, &expected, rehearsed, options.assumed.gap);
+        verdict.words = self.words(&verdict, &expected, rehearsed);
         Ok(verdict)
     }
 
@@ -270,7 +300,7 @@ impl Draft<'_> {
         Ok(least(most, enough)?.map(|hundredths| f64::from(hundredths) / 100.0))
     }
 
-    fn words(&self, verdict: &Verdict, expected: &Expected, rehearsed: &Rehearsed, gap: f64) -> String {
+    fn words(&self, verdict: &Verdict, expected: &Expected, rehearsed: &Rehearsed) -> String {
         if let Some(problem) = self.never_released(expected, rehearsed) {
             return problem;
         }
@@ -279,9 +309,12 @@ impl Draft<'_> {
         }
         let percent = (expected.neighbours() * 100.0).floor();
         let (records, epsilon) = (records(rehearsed), self.epsilon);
+        let gap = match (self.keys().definition(), score_and_gap(rehearsed).1) {
+            (Some(metric), gap) => format!("{gap:.4} in {}", metric.title),
+            (None, gap) => format!("{:.1} points", gap * 100.0),
+        };
         let apart = format!(
-            "with {records} records and ε = {epsilon}, a gap of {:.1} points between adjacently ranked models is detected with",
-            gap * 100.0
+            "with {records} records and ε = {epsilon}, a gap of {gap} between adjacently ranked models is detected with"
         );
         let dishonest = rehearsed.sites.iter().filter(|site| site.dishonest).count();
         let harm = match dishonest {
@@ -331,6 +364,25 @@ impl Draft<'_> {
                 expected.released * 100.0
             )
         })
+    }
+}
+
+/// The typical field score, and the difference between adjacent ranks, in the unit of the metric.
+fn score_and_gap(rehearsed: &Rehearsed) -> (f64, f64) {
+    let values = rehearsed
+        .schema
+        .params()
+        .statistics
+        .extra
+        .ranked
+        .map(|_| rehearsed.metric_values());
+    match values.unwrap_or_default().as_slice() {
+        [] => (rehearsed.assumed.score, rehearsed.assumed.gap),
+        [(only, _)] => (*only, 0.0),
+        [(best, _), between @ .., (worst, _)] => (
+            best.midpoint(*worst),
+            (best - worst).abs() / (between.len() + 1) as f64,
+        ),
     }
 }
 
@@ -467,6 +519,7 @@ pub fn statistics(schema: &Schema) -> Vec<StatisticRow> {
         group("paired", &[Family::Squares, Family::Differences]),
         group("calibration", &[Family::Confidence]),
         group("views", &[Family::Views]),
+        group("metric", &[Family::Ranked]),
     ];
     let further = guide::costs(schema);
     let further = further

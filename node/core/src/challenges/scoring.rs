@@ -5,8 +5,8 @@ use fieldmark_protocol::Runtime;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::{
-    ENGINES, ExternalModel, PIXELS_RANGE, PROMPT_BYTES_MAX, PromptTask, SCORER_VERSION, ScoreKind, Statistic,
-    SuppliedScore, TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE,
+    ENGINES, ExternalModel, METRIC_VERSION, PIXELS_RANGE, PROMPT_BYTES_MAX, PromptTask, SCORER_VERSION,
+    ScoreKind, Statistic, SuppliedScore, TEXT_BYTES_DEFAULT, TEXT_BYTES_RANGE,
 };
 
 use super::measures::target_range;
@@ -20,7 +20,7 @@ const GGUF_TEXT_BYTES: u32 = 2048;
 /// The shortest digest that pins weights.
 const DIGEST_MIN: usize = 12;
 
-fn invalid<T>(key: &'static str, message: impl Into<String>) -> Result<T, SpecError> {
+pub(super) fn invalid<T>(key: &'static str, message: impl Into<String>) -> Result<T, SpecError> {
     Err(SpecError::Invalid {
         key,
         message: message.into(),
@@ -77,6 +77,23 @@ impl Draft<'_> {
         };
         let (toml, scorer) = (toml.clone(), scorer.to_owned());
         Ok(Some((PromptTask { toml, scorer }, kind)))
+    }
+
+    /// The task version that a new challenge needs for its prompt. Before [`METRIC_VERSION`], the parser of labels and choices
+    /// ignored a response's conclusion.
+    pub(super) fn prompt_version(&self) -> u32 {
+        let table: toml::Table = self
+            .task
+            .as_ref()
+            .and_then(|task| task.parse().ok())
+            .unwrap_or_default();
+        let is = |key: &str, value: &str| table.get(key).and_then(toml::Value::as_str) == Some(value);
+        let has_choices = table.contains_key("choices") && !table.contains_key("lm_eval");
+        if (is("metric", "accuracy") || has_choices) && !is("read", "likeliest") {
+            METRIC_VERSION
+        } else {
+            1
+        }
     }
 
     /// The score that contributors compute.
@@ -159,6 +176,16 @@ impl Draft<'_> {
     /// [`StoreError`] when the store fails or is damaged.
     pub fn completed(&self, store: &dyn Read) -> Result<ChallengeSpec, StoreError> {
         let mut spec = self.0.clone();
+        for id in self
+            .releases()
+            .filter_map(|name| catalogue::resolve(store, name).ok())
+        {
+            if Draft(&spec).lacks_classes()
+                && let Some(view) = catalogue::release(store, &id)?
+            {
+                spec.classes = view.release.labels;
+            }
+        }
         let is_run_isolated = [None, Some(ScoreKind::Preference), Some(ScoreKind::Supplied)]
             .iter()
             .all(|kind| *kind != self.score().ok());
@@ -243,6 +270,18 @@ mod tests {
         assert!(extra.collected.contains(&Statistic::Failures) && extra.least_version() == SCORER_VERSION);
         let plain = Draft(&spec("models = ['tickets']", "")).extra().unwrap();
         assert!(plain.collected.is_empty() && plain.least_version() == 1);
+    }
+
+    #[test]
+    fn only_prompts_whose_labels_are_parsed_need_the_newer_parser() {
+        for (task, version) in [
+            ("metric = 'accuracy'", METRIC_VERSION),
+            ("metric = 'accuracy'\nread = 'likeliest'", 1),
+            ("metric = 'rouge_l'", 1),
+        ] {
+            let spec = spec(&format!("models = ['tickets']\ntask = {task:?}"), "");
+            assert_eq!(Draft(&spec).prompt_version(), version, "{task}");
+        }
     }
 
     #[test]

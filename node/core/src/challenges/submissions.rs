@@ -208,6 +208,8 @@ impl<'w> Entrants<'w> {
             .any(|other| other.release.labels == release.labels)
         {
             "its labels match those of no entered model"
+        } else if !super::ranking::suits(&self.latest.task.task.statistics.extra, release) {
+            "it lacks the scores or probabilities that the metric needs"
         } else if self.left.contains(&view.model()) {
             "another version of it was withdrawn from an earlier window"
         } else {

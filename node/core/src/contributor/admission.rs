@@ -6,7 +6,7 @@ use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Eligibility, Extra, Privacy, SKEW_MS, ScoreKind, Task};
+use fieldmark_protocol::task::{ColumnKind, Eligibility, Extra, Privacy, SKEW_MS, ScoreKind, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 
 use super::{available_ms, contributions, free_at};
@@ -109,7 +109,10 @@ pub(crate) fn suited(
         false if view.task.training.is_some() => supports(&view.task, Mode::Isolated),
         false => supports(&view.task, mode),
     });
-    if let Err(error) = fits.and_then(|()| fitting(&view.task, &data, mode)) {
+    if let Err(error) = fits
+        .and_then(|()| fitting(&view.task, &data, mode))
+        .and_then(|()| has_columns(&view.task, &data))
+    {
         return Ok(Err(error));
     }
     Ok(admitted(ctx, view, mode)?.map(|()| data))
@@ -389,6 +392,7 @@ fn campaign(task: &Task) -> Option<RecordId> {
 fn difference(before: &Task, now: &Task) -> Option<String> {
     let promise = |privacy: &Privacy| (privacy.epsilon_micro, privacy.delta_pico);
     let mut now = now.clone();
+    crate::challenges::edges::disregard(&mut now.statistics.extra, &before.statistics.extra);
     // New releases change the noise too. `feedback::agreed` checks them.
     let follows = before
         .recurrence
@@ -439,8 +443,47 @@ fn difference(before: &Task, now: &Task) -> Option<String> {
     (before.window == now.window).then(|| "the same window was created twice".to_owned())
 }
 
+/// Whether the data has the columns of the task's contract. Only their names count, never their values.
+fn has_columns(task: &Task, data: &Dataset) -> Verdict<()> {
+    let contract = task
+        .statistics
+        .extra
+        .contract
+        .iter()
+        .filter(|_| task.recurrence.is_none());
+    let missing: Vec<&str> = contract
+        .flat_map(|contract| &contract.columns)
+        .filter(|column| !has_column(data, &column.name, column.kind))
+        .map(|column| column.name.as_str())
+        .collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let message = format!(
+        "dataset '{}' lacks the data contract's columns {missing:?}; if they have other names, add it again with --column THEIRS=OURS",
+        data.name
+    );
+    no("refused", message)
+}
+
+/// Whether a dataset has a column, ignoring case, spaces, `-` and `_`. True if its column names were not recorded.
+#[must_use]
+pub fn has_column(data: &Dataset, name: &str, kind: ColumnKind) -> bool {
+    let plain = |name: &str| name.replace([' ', '-', '_'], "").to_lowercase();
+    let (wanted, mut names) = (
+        plain(name),
+        data.columns.iter().chain(data.attributes.iter().flatten()),
+    );
+    let is_unrecorded =
+        data.attributes.is_none() || data.kind == "table" && data.columns.len() as u64 != data.features;
+    is_unrecorded || data.kind == "texts" && kind == ColumnKind::Text || names.any(|own| plain(own) == wanted)
+}
+
 /// Whether the data has what the task measures, and no more records than it counts.
-fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Verdict<()> {
+///
+/// # Errors
+/// `refused` with what does not fit.
+pub fn fitting(task: &Task, data: &Dataset, mode: Mode) -> Result<(), CommandError> {
     let most = task.statistics.records_max;
     if task.counted(u32::try_from(data.records).unwrap_or(u32::MAX)) > most {
         return no(
@@ -517,7 +560,7 @@ fn answering(extra: &Extra, data: &Dataset) -> Verdict<()> {
             format!(
                 "the task's metric '{}' requires labels of type {needed}, but dataset '{}' has labels of type {}; add the \
                  data again with `fieldmark data add --target {needed}`",
-                extra.score.name(),
+                extra.metric(),
                 data.name,
                 data.target
             ),

@@ -107,6 +107,17 @@ pub fn overlapping_source(store: &dyn Read, sketch: &DatasetSketch) -> Result<Op
         .map(|common| common.source))
 }
 
+/// A source that shares any row with the sketched data, as far as the sketches show.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn source_with_any_row(store: &dyn Read, sketch: &DatasetSketch) -> Result<Option<String>, StoreError> {
+    let mut all = compared(store, sketch, None)?.into_iter();
+    Ok(all
+        .find(|common| common.rows > 0.0 || common.is_same())
+        .map(|common| common.source))
+}
+
 fn shared(asked: &str, is_known: bool, with: &[&Common]) -> CommandError {
     let list: Vec<String> = with.iter().map(|other| other.words()).collect();
     let own = if is_known {

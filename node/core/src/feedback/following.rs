@@ -7,9 +7,10 @@ use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{RELEASES_MAX, Task};
+use fieldmark_protocol::task::{METRIC_VERSION, RELEASES_MAX, Task};
 
 use super::enrolment;
+use crate::challenges::{edges, ranking};
 use crate::io::CommandError;
 use crate::params;
 
@@ -49,6 +50,11 @@ pub(super) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, St
             .take_while(|view| view.id != newest.id)
             .filter(is_original);
         let newer = newer.filter(|view| view.withdrawn.is_none() && succeeds(view, newest));
+        // A release without the scores that the metric needs would make every contributor refuse the window.
+        let newer = newer.filter(|view| ranking::suits(&task.statistics.extra, &view.release));
+        // A series keeps its version, and nodes of an earlier one would ignore the release's threshold.
+        let newer =
+            newer.filter(|view| task.version >= METRIC_VERSION || !view.release.decision.changes_results());
         let newer: Vec<RecordId> = newer.take(NEW_MAX).map(|view| view.id).collect();
         if !newer.is_empty() {
             let is_older =
@@ -62,6 +68,7 @@ pub(super) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, St
     }
     let mut next = task.clone();
     next.statistics.releases = releases;
+    edges::inherit(store, &task.statistics, &mut next.statistics)?;
     let privacy = Schema::new(&params::schema_params(&next))
         .ok()
         .and_then(|schema| {

@@ -4,9 +4,11 @@ use fieldmark_api::feedback::Forecast;
 use fieldmark_fl::board::ModelScores;
 use fieldmark_fl::interval::Release;
 use fieldmark_fl::privacy::{self, Delta};
+use fieldmark_fl::rehearsal::{self, Expected};
 use fieldmark_fl::schema::{Details, RecordOutcome, Schema, SchemaParams, ViewOutcome};
 use fieldmark_protocol::task::{Eligibility, FIELD_SLICE, Task};
 
+use crate::challenges::ranking;
 use crate::params;
 
 /// Requests assumed for each slice, of which all but one are predicted correctly.
@@ -15,7 +17,7 @@ const GROUP: usize = 5;
 /// The forecast for reports with this many labelled requests, spread evenly over the slices. `None` for an invalid task.
 #[must_use]
 pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
-    let recurrence = task.recurrence?;
+    let (recurrence, extra) = (task.recurrence?, &task.statistics.extra);
     let listed = match &task.eligibility {
         Eligibility::List(list) => u32::try_from(list.len()).ok(),
         _ => None,
@@ -51,6 +53,10 @@ pub fn forecast(task: &Task, records: u32, now_ms: u64) -> Option<Forecast> {
         records,
         half_width: assumed.half_width(u64::from(reports) * u64::from(records)),
         records_needed: high,
+        assumptions: extra
+            .ranking
+            .is_some()
+            .then(|| ranking::assumptions(extra, &rehearsal::Assumed::default())),
         delta: task.privacy.delta(),
         has_ratings: task.reports_ratings(),
         epsilon: match task.covers_exchange() {
@@ -105,6 +111,11 @@ impl<'a> Assumed<'a> {
 
     /// The half-width of the widest slice interval with this many labelled requests; `None` if a slice shows no score.
     fn half_width(&self, records: u64) -> Option<f64> {
+        if let Some(expected) =
+            ranking::expected(self.task, records as f64 * GROUP as f64 / self.records as f64)
+        {
+            return Some(expected.slice).filter(|width| !Expected::is_hidden(*width));
+        }
         let scaled = |entry: &i128| entry * i128::from(records) / self.records as i128;
         let vector: Vec<i128> = self.vector.iter().map(scaled).collect();
         let release = Release::new(

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::feedback::Forecast;
+use fieldmark_fl::registry::Definition;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -39,6 +40,11 @@ pub struct SeriesRequest {
     pub has_ratings: bool,
     /// Whether new releases enter by themselves. A series of ratings never follows releases.
     pub follows_releases: bool,
+    /// The keys of the same names.
+    pub metric: Option<String>,
+    pub positive: Option<String>,
+    pub threshold: Option<f64>,
+    pub public_rows: Option<String>,
 }
 
 impl SeriesRequest {
@@ -75,7 +81,10 @@ impl SeriesRequest {
         let measure = if self.has_ratings {
             "User ratings"
         } else {
-            "Accuracy"
+            self.metric
+                .as_deref()
+                .and_then(Definition::named)
+                .map_or("Accuracy", |metric| metric.title)
         };
         let opens_in = self
             .period_seconds
@@ -97,6 +106,17 @@ impl SeriesRequest {
         ];
         lines.extend((!self.eligible.is_empty()).then(|| format!("eligible = {}", json!(self.eligible))));
         lines.extend(self.has_ratings.then(|| "metric = \"rating\"".to_owned()));
+        for (key, value) in [
+            ("metric", &self.metric),
+            ("positive", &self.positive),
+            ("public_rows", &self.public_rows),
+        ] {
+            lines.extend(value.as_ref().map(|value| format!("{key} = {}", json!(value))));
+        }
+        lines.extend(
+            self.threshold
+                .map(|threshold| format!("threshold = {threshold:?}")),
+        );
         lines.push(format!(
             "\n[feedback]\nperiod_seconds = {}\nwindows = {}\nrate = 1.0",
             self.period_seconds, self.windows

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use fieldmark_api::boards::{Board, Cell, ModelRow, score_label};
+use fieldmark_api::boards::{Board, Cell, ModelRow};
 use fieldmark_api::marketplace::{
     ConditionScore, FieldEvidence, FieldResult, HistoryPoint, LeaderboardEntry, LeaderboardSummary,
     PublisherStanding, TaskLeaderboard, UntrustedLeaderboards, WorstSlice,
@@ -31,6 +31,7 @@ const LEADERBOARDS_MAX: usize = 16;
 #[derive(Debug, PartialEq)]
 struct Scores {
     metric: String,
+    metric_label: String,
     contributors: u64,
     in_production: bool,
     /// Best first.
@@ -102,10 +103,12 @@ impl Scores {
     fn of(board: Board) -> Self {
         let without_metrics = |row| ModelRow {
             metrics: Vec::new(),
+            curves: Vec::new(),
             without_groups: None,
             ..row
         };
         Self {
+            metric_label: board.metric_label().to_owned(),
             metric: board.metric,
             contributors: board.contributors,
             in_production: board.in_use.is_some(),
@@ -145,7 +148,7 @@ impl Scores {
         let better = self
             .rows
             .iter()
-            .filter(|other| other.field.score > row.field.score);
+            .take_while(|other| other.field.score != row.field.score);
         better.count() + 1
     }
 }
@@ -157,7 +160,7 @@ impl Leaderboard {
             name: self.name.clone(),
             operator: directory.publisher(&self.operator)?,
             metric: self.scores.metric.clone(),
-            metric_label: score_label(&self.scores.metric).to_owned(),
+            metric_label: self.scores.metric_label.clone(),
             models: self.scores.rows.len(),
             contributors: self.scores.contributors,
             open_to_anyone: self.open_to_anyone,

@@ -2,6 +2,7 @@
 //!
 //! A loss is an item of its own. A gain has the kind of results, because the news of its result tells it.
 
+use fieldmark_fl::board::is_lower_better;
 use fieldmark_fl::interval::{Interval, Micro, Release as Aggregate};
 use fieldmark_fl::rank;
 use fieldmark_fl::regression::{self, Difference};
@@ -11,6 +12,7 @@ use fieldmark_protocol::RecordId;
 use super::results::Measured;
 use super::{News, NewsKind, news_id, published};
 use crate::board::{between, contributor_change};
+use crate::challenges::ranking;
 
 /// Two releases on a board, or on two.
 struct Comparison<'a> {
@@ -67,7 +69,10 @@ fn on_one_board(release: &ReleaseView, before: &ReleaseView, board: &Measured) -
     let (newer, older) = board.place(&release.id).zip(board.place(&before.id))?;
     let mean = mean(&board.aggregate, newer, older).map(|(difference, interval)| {
         let line = line("the mean of all slices", difference, interval.low, interval.high);
-        (interval.high < Micro(0), line)
+        (
+            (interval.high < Micro(0)) != is_lower_better(&board.aggregate),
+            line,
+        )
     });
     let slices = regression::on_one_board(&board.aggregate, newer, older);
     let found = mean
@@ -92,6 +97,10 @@ fn across_boards(
     theirs: &Measured,
 ) -> Option<Found> {
     let (newer, older) = ours.place(&release.id).zip(theirs.place(&before.id))?;
+    let [one, other] = [ours, theirs].map(|board| ranking::label(&board.inputs.task.task.statistics.extra));
+    if one != other {
+        return None;
+    }
     let names = &theirs.inputs.task.task.statistics.slices;
     let equal = ours.inputs.task.task.statistics.slices.iter().zip(0u16..);
     let slices: Vec<(u16, u16)> = equal
@@ -160,12 +169,18 @@ impl Comparison<'_> {
         };
         let at_ms = self.boards.iter().map(|board| board.at_ms).max()?;
         let (label, other) = (release.label(), before.label());
+        let metric = ranking::describe(&first.inputs.task.task.statistics.extra);
+        let metric = metric.map_or_else(String::new, |metric| format!("{}: ", metric.label));
         Some(News {
             id: news_id(kind, self.model, &about),
             kind,
             at_ms: at_ms.max(release.created_at_ms),
             title: format!("{label} is significantly {way} than {other} in {place}"),
-            detail: format!("{} ({}; 95% confidence overall)", lines.join("; "), self.how),
+            detail: format!(
+                "{metric}{} ({}; 95% confidence overall)",
+                lines.join("; "),
+                self.how
+            ),
             path: format!("/challenges/{}", first.inputs.challenge.id),
             records: self.boards.iter().flat_map(|board| board.shares()).collect(),
             ..published(self.model, release)

@@ -79,8 +79,8 @@ impl Measured {
         let shown = |score: Micro| crate::board::Fixed(score.0);
         let extra = &self.inputs.task.task.statistics.extra;
         let kind = match extra.score {
-            ScoreKind::Correct => String::new(),
-            _ => format!("{} ", extra.metric()),
+            ScoreKind::Correct if extra.ranking.is_none() => String::new(),
+            _ => format!("{} ", crate::challenges::ranking::label(extra)),
         };
         let field = format!("{kind}{}", shown(scores.field.value()?));
         let worst = scores.worst_slice().filter(|_| scores.slices.len() > 1);

@@ -334,6 +334,7 @@ fn inputs_that_moved_away_from_the_author_s_data_are_drift() {
         described: false,
         trained: None,
         measured_from: 0,
+        decision: Default::default(),
         origin: None,
         restriction: None,
         languages: Vec::new(),

@@ -21,8 +21,25 @@ const NAMES_SHOWN_MAX: usize = 20;
 /// The leading bytes of the ids of a request's predictions: a keyed hash of its id.
 pub type Prefix = [u8; PREFIX_BYTES];
 
-/// Finds the class that a label means. The shell passes the pipeline's rule.
-pub type Matcher = fn(&str, &[String]) -> Option<String>;
+/// The class that a label means.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Matched {
+    pub class: String,
+    /// Whether the label was read as a class index.
+    pub by_position: bool,
+}
+
+impl From<&str> for Matched {
+    fn from(class: &str) -> Self {
+        Self {
+            class: class.to_owned(),
+            by_position: false,
+        }
+    }
+}
+
+/// Finds the class that an item's label means. The shell passes the pipeline's rule.
+pub type Matcher = fn(&Feedback, &[String]) -> Option<Matched>;
 
 /// Feedback on several requests.
 #[derive(Debug, Clone)]
@@ -104,12 +121,12 @@ impl Classes {
         &mut self,
         store: &dyn Read,
         kept: &Prediction,
-        label: &str,
-    ) -> Result<Option<String>, StoreError> {
+        item: &Feedback,
+    ) -> Result<Option<Matched>, StoreError> {
         let matcher = self.matcher;
         Ok(match self.model(store, kept.release)? {
-            Some(model) if !model.labels.is_empty() => matcher(label.trim(), &model.labels),
-            _ => Some(label.to_owned()),
+            Some(model) if !model.labels.is_empty() => matcher(item, &model.labels),
+            _ => item.label.as_deref().map(Matched::from),
         })
     }
 }
@@ -212,7 +229,7 @@ fn beyond(store: &dyn Read, prefix: &Prefix, row: u16) -> Result<Option<String>,
 }
 
 /// A prediction, and a label in the spelling of its model if that has it.
-type Addressed = (Prediction, Option<String>);
+type Addressed = (Prediction, Option<Matched>);
 
 /// The predictions that feedback is for, or why it cannot be used.
 fn addressed(
@@ -254,11 +271,8 @@ fn addressed(
                 origin.rows
             )));
         }
-        let label = item
-            .label
-            .as_ref()
-            .map(|label| classes.spelled(store, &kept, label));
-        found.push((kept, label.transpose()?.flatten()));
+        let label = classes.spelled(store, &kept, item)?;
+        found.push((kept, label));
     }
     if let Some(name) = item.model.as_ref().filter(|_| is_stored && found.is_empty()) {
         return Ok(classes.misnamed(store, name)?.map_or(Ok(found), Err));
@@ -293,12 +307,20 @@ fn apply(
     }
     for (mut kept, spelled) in found {
         let mut is_changed = false;
-        let label = spelled.or_else(|| Some(item.label.as_ref()?.trim().to_owned()));
+        let given = item.label.as_deref().map(str::trim);
+        if let Some((given, matched)) = given.zip(spelled.as_ref()) {
+            outcome.add_mapped_label(given, matched.class.trim());
+        }
+        let label = spelled.or_else(|| given.map(Matched::from));
         let is_newer = kept
             .truth
             .as_ref()
             .is_none_or(|old| old.at_ms <= at_ms || old.local);
-        if let Some(label) = label.filter(|_| is_newer) {
+        if let Some(Matched {
+            class: label,
+            by_position,
+        }) = label.filter(|_| is_newer)
+        {
             let old = kept.truth.take();
             is_changed |= old.as_ref().is_none_or(|old| old.label != label);
             is_corrected |= is_changed && old.is_some();
@@ -310,6 +332,7 @@ fn apply(
                 label,
                 at_ms,
                 local: false,
+                by_position,
             });
         }
         if let Some(satisfaction) = item
@@ -331,7 +354,11 @@ fn apply(
 }
 
 /// Stores the label that a person gives for one prediction. Unlike [`give`], it refuses what looks like a mistake.
-pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, label: String, local: bool) -> CommandResult {
+pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, matched: Matched, local: bool) -> CommandResult {
+    let Matched {
+        class: label,
+        by_position,
+    } = matched;
     let Some(mut kept) = prediction(&ctx.view, &id)? else {
         let message = format!("served prediction {id} not found on this node; it may have been pruned");
         return refuse("not-found", message);
@@ -369,6 +396,7 @@ pub(crate) fn label(ctx: &mut Context<'_>, id: ServedId, label: String, local: b
         label,
         at_ms: ctx.now,
         local,
+        by_position,
     });
     let mut writes = Batch::new();
     put(&mut writes, &kept);

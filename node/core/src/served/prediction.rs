@@ -57,6 +57,9 @@ pub struct Truth {
     pub at_ms: u64,
     /// Given in the least-certain-first order, so that it never enters a report.
     pub local: bool,
+    /// Whether it was given as a class index. It then counts as unlabelled under a data contract.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub by_position: bool,
 }
 
 /// A user's rating of a served response.

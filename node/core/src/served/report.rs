@@ -122,6 +122,7 @@ impl Counts {
             rated: self.ratings.count(),
             coverage: self.correct.count() as f64 / self.requests.max(1) as f64,
             accuracy: self.correct.estimate(),
+            metrics: BTreeMap::new(),
             satisfaction: self.ratings.estimate(),
         }
     }
@@ -340,6 +341,9 @@ impl Report {
             release,
             name,
             overall: overall.scores(),
+            scoring: None,
+            curves: None,
+            notes: Vec::new(),
             is_free_text: self.is_free_text,
             unknown_labels: self.unknown_labels,
             accuracy_drop,

@@ -42,6 +42,7 @@ pub fn measurable(extra: &Extra) -> Result<(), Unmeasurable> {
     };
     let beyond = match (extra.score, extra.collected.iter().find(is_beyond)) {
         (ScoreKind::BrierScore | ScoreKind::Closeness, _) => format!("the metric '{}'", extra.score.name()),
+        _ if extra.ranking.is_some() => format!("the metric '{}'", extra.metric()),
         (_, Some(statistic)) => format!("the statistic '{}'", statistic.name()),
         _ if !extra.classes.is_empty() => "'classes'".to_owned(),
         _ if extra.target_range.is_some() => "'target_range'".to_owned(),

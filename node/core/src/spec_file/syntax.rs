@@ -162,7 +162,7 @@ fn other_format<S: Spec>(text: &str) -> Option<String> {
         lines.find(|(line, _)| !line.is_empty() && !line.starts_with('#') && *line != "---")?;
     let example = S::KEYS.iter().find_map(Key::lines).unwrap_or_default();
     let mut toml = format!("a {} file must be TOML: `{example}`", S::WHAT);
-    if let Some(section) = S::KEYS.iter().rfind(|key| key.is_section()) {
+    if let Some(section) = S::KEYS.iter().find(|key| key.name == "slice") {
         toml += &format!(
             ", with a {} line above the keys of each {}",
             section.header(),

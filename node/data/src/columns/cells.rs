@@ -9,9 +9,10 @@ use crate::date;
 use crate::error::{DataError, Location, shortened};
 use crate::layout::Kind;
 use crate::roles::is_total;
-use crate::row::{CLEAN, Row};
+use crate::row::{Buffers, CLEAN, Row};
 use crate::source::{Preference, Target, TargetKind, View};
 use crate::table::{Cell, Cells};
+use crate::used::spelling;
 use crate::value::{Decimal, is_gap, is_no_number, number, trimmed, without_zeros};
 
 /// Most bytes of a text.
@@ -26,10 +27,11 @@ impl Columns {
         location: Location,
         cells: &(impl Cells + ?Sized),
         missing: &mut [u64],
+        buffers: Buffers,
     ) -> Result<Row, DataError> {
         let view = match self.roles.text {
             Some(at) => View::Text(self.text(location, cells.cell(at))?),
-            None => View::Numbers(self.numbers(location, cells, missing)?),
+            None => View::Numbers(self.numbers(location, cells, missing, buffers.numbers)?),
         };
         let optional = |at: usize| {
             let word = Some(self.word(cells.cell(at)));
@@ -49,7 +51,7 @@ impl Columns {
             attributes: self.attributes.iter().map(&mut attribute).collect(),
             record_id: match self.roles.are_by_row() {
                 true => location.record_id(),
-                false => self.id(location, cells.cell(self.roles.id))?,
+                false => self.id(location, cells.cell(self.roles.id), buffers.id)?,
             },
             slice: self
                 .roles
@@ -57,15 +59,47 @@ impl Columns {
                 .map(|at| self.word(cells.cell(at)))
                 .filter(|slice| !slice.is_empty() || !self.is_free_form())
                 .map_or(Cow::Borrowed(CLEAN), Cow::Owned),
-            target: self.target(location, cells.cell(self.roles.label))?,
+            target: self.target(location, cells.cell(self.roles.label), buffers.label)?,
             group: self.roles.group.and_then(optional),
             view,
+            spellings: Vec::new(),
         };
+        if !self.spelled.is_empty() {
+            row.spellings = self.spellings(&row, cells);
+        }
         if self.is_free_form() && !self.is_text() && self.features.is_empty() {
             row.view = View::Text(row.remainder());
         }
         row.check(&self.path, self.options.target)?;
         Ok(row)
+    }
+
+    /// The original text of the cells that models read as strings, where parsing has changed it.
+    fn spellings(&self, row: &Row, cells: &(impl Cells + ?Sized)) -> Vec<(String, String)> {
+        let mut spellings = Vec::new();
+        for ((at, name), number) in self.features.iter().zip(row.view.numbers().unwrap_or_default()) {
+            // A number from --fill stays.
+            if self.spelled.contains(at) && (number.is_nan() || !cells.cell(*at).is_missing()) {
+                spellings.extend(spelling(name, &number.to_string(), self.word(cells.cell(*at))));
+            }
+        }
+        for ((at, name, _), value) in self.attributes.iter().zip(&row.attributes) {
+            if self.spelled.contains(at) {
+                spellings.extend(spelling(
+                    name,
+                    value.as_deref().unwrap_or_default(),
+                    self.word(cells.cell(*at)),
+                ));
+            }
+        }
+        spellings
+    }
+
+    /// The error for a table in which no row has a label, from its first row.
+    pub(crate) fn unlabelled_error(&self, location: Location, found: &str) -> DataError {
+        let column = self.names.get(self.roles.label).map_or("label", String::as_str);
+        let fix = "all records are unlabelled; select another column with --label or, if this value is a class, list all classes with --labels";
+        self.value(location, column, found, "a label", fix)
     }
 
     /// Whether an attribute has no value. Among words, one that may stand for a missing value is kept: to a model that knows
@@ -79,7 +113,16 @@ impl Columns {
 
     /// A cell as a word: letters with accents are one letter, however the file has them.
     fn word(&self, cell: Cell<'_>) -> String {
-        let text = cell.text();
+        self.word_in(cell, String::new())
+    }
+
+    /// As [`Self::word`], reusing the memory of `text`.
+    fn word_in(&self, cell: Cell<'_>, mut text: String) -> String {
+        text.clear();
+        match cell {
+            Cell::Text(own) => text.push_str(trimmed(own)),
+            other => text = other.text(),
+        }
         if self.released || text.is_ascii() {
             return text;
         }
@@ -89,11 +132,11 @@ impl Columns {
     }
 
     /// The id, in one form however its digits are written.
-    fn id(&self, location: Location, cell: Cell<'_>) -> Result<String, DataError> {
+    fn id(&self, location: Location, cell: Cell<'_>, buffer: String) -> Result<String, DataError> {
         let mut text = match cell {
             // The same instant is the same record in any time zone.
             Cell::Moment(moment, _) => moment.at_offset(0).text(),
-            cell => self.word(cell),
+            cell => self.word_in(cell, buffer),
         };
         let is_whole = || !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         if self.released || matches!(cell, Cell::Text(_)) && is_whole() {
@@ -183,8 +226,10 @@ impl Columns {
         location: Location,
         cells: &(impl Cells + ?Sized),
         missing: &mut [u64],
+        mut numbers: Vec<f64>,
     ) -> Result<Vec<f64>, DataError> {
-        let mut numbers = Vec::with_capacity(self.features.len());
+        numbers.clear();
+        numbers.reserve_exact(self.features.len());
         let mut wrong = None;
         if self.options.range.is_none() {
             cells.plain_numbers(&self.features, self.decimal, &mut numbers);
@@ -223,6 +268,7 @@ impl Columns {
             };
             match number {
                 Ok(number) => numbers.push(number),
+                Err(_) if self.unchecked.contains(at) => numbers.push(f64::NAN),
                 // The other columns are still looked at, for what they miss.
                 Err(error) => wrong = wrong.or(Some(error)),
             }
@@ -234,7 +280,7 @@ impl Columns {
         let (expected, fix) = match (missing, self.decimal) {
             (true, _) => (
                 "a number",
-                "fill in the missing value, remove the record or the column, or set a fill value with --fill",
+                "use --fill nan for models that handle missing values or --fill NUMBER to replace them, or remove the record",
             ),
             (false, Decimal::Point) => (
                 "a number",
@@ -273,17 +319,23 @@ impl Columns {
         }
     }
 
-    fn target(&self, location: Location, cell: Cell<'_>) -> Result<Target, DataError> {
+    fn target(&self, location: Location, cell: Cell<'_>, buffer: String) -> Result<Target, DataError> {
         if !self.roles.has_label() && !self.is_free_form() {
             return Ok(match self.options.target {
                 TargetKind::Value => Target::Value(0.0),
                 _ => Target::Class("0".to_owned()),
             });
         }
-        let mut text = self.word(cell);
+        let mapped = self.options.mapping.cell(cell, &self.classes);
+        let cell = mapped.map_or(cell, Cell::Text);
+        let mut text = self.word_in(cell, buffer);
         let column = self.names.get(self.roles.label).map_or("label", String::as_str);
         let known = &self.options.labels;
-        if !self.released && !self.is_free_form() && self.roles.is_unlabelled(cell) {
+        if mapped.is_none_or(str::is_empty)
+            && !self.released
+            && !self.is_free_form()
+            && self.roles.is_unlabelled(cell)
+        {
             let fix =
                 "label the record or remove it; if this value is a class, list all classes with --labels";
             return Err(self.value(location, column, &text, "a label", fix));
@@ -298,12 +350,12 @@ impl Columns {
                 {
                     text.truncate(whole);
                 }
-                if !self.classes.is_empty() {
+                if mapped.is_none() && !self.classes.is_empty() {
                     let class = text
                         .parse::<usize>()
                         .ok()
                         .and_then(|number| self.classes.get(number));
-                    let fix = "label the record or remove it; in this format, -1 means unlabelled";
+                    let fix = "correct the label, or use -1 for an unlabelled record";
                     text.clone_from(
                         class.ok_or_else(|| wrong(&text, "a class index defined in the file", fix))?,
                     );

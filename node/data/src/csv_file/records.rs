@@ -8,11 +8,14 @@
     reason = "`at` is at most `held`, which is at most the buffer's length"
 )]
 
+mod ahead;
+
 use std::io;
 
 use memchr::memchr3;
 
 use super::source::Source;
+use crate::content::Content;
 use crate::value::trimmed;
 
 /// Most bytes of a row in memory; a quote that is never closed would otherwise read the whole file as one value.
@@ -65,6 +68,8 @@ pub(super) struct Records {
     text: String,
     /// Where they end in `text`.
     ends: Vec<usize>,
+    /// Once another thread has taken over the source.
+    ahead: Option<ahead::Ahead>,
 }
 
 impl Records {
@@ -81,6 +86,23 @@ impl Records {
             line: 0,
             text: String::new(),
             ends: Vec::new(),
+            ahead: None,
+        }
+    }
+
+    /// Moves reading, decompressing, hashing and splitting to another thread.
+    pub(super) fn read_ahead(&mut self) {
+        let empty = Source::new(Content::new(io::empty()), self.source.encoding, 0);
+        let idle = Self::new(empty, self.separator, self.spaced);
+        let active = std::mem::replace(self, idle);
+        self.ahead = Some(ahead::Ahead::start(active));
+    }
+
+    /// BLAKE3 of the whole content in hex.
+    pub(super) fn version(&mut self) -> io::Result<String> {
+        match &mut self.ahead {
+            Some(ahead) => ahead.version(),
+            None => self.source.version(),
         }
     }
 
@@ -113,6 +135,9 @@ impl Records {
 
     /// Reads the next row that is no empty line; false at the end.
     pub(super) fn advance(&mut self) -> Result<bool, Broken> {
+        if let Some(ahead) = &mut self.ahead {
+            return ahead.advance(&mut self.line, &mut self.text, &mut self.ends);
+        }
         let mut text = std::mem::take(&mut self.text).into_bytes();
         text.clear();
         self.ends.clear();

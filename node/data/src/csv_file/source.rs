@@ -1,15 +1,14 @@
-//! The bytes of a text file as UTF-8, hashed as they lie in the file.
+//! The bytes of a text file as UTF-8.
 //!
 //! UTF-16 is told by its byte order mark, or by the zeros between its letters. Other encodings have no mark: they are
 //! read only where they are stated.
 
-use std::fs::File;
 use std::io::{self, Read as _};
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
+use crate::content::Content;
 use crate::error::{DataError, io_error, shortened};
 
 /// Bytes read at a time.
@@ -17,8 +16,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// A file that is hashed while it is read.
 pub(super) struct Source {
-    file: File,
-    hasher: blake3::Hasher,
+    content: Content,
     pub(super) encoding: &'static Encoding,
     /// `None`: the file is UTF-8 already.
     decoder: Option<Decoder>,
@@ -67,16 +65,16 @@ fn encoding(
 
 impl Source {
     pub(super) fn open(path: &Path, stated: Option<&str>) -> Result<Self, DataError> {
-        let file = File::open(path).map_err(|e| io_error(path, "open", e))?;
-        let mut start = [0; 4096];
-        let length = file
-            .read_at(&mut start, 0)
-            .map_err(|e| io_error(path, "read", e))?;
-        let (encoding, mark) = encoding(path, start.get(..length).unwrap_or_default(), stated)?;
+        let open = || Content::open(path).map_err(|e| io_error(path, "open", e));
+        let start = open()?.start(4096).map_err(|e| io_error(path, "read", e))?;
+        let (encoding, mark) = encoding(path, &start, stated)?;
+        Ok(Self::new(open()?, encoding, mark))
+    }
+
+    pub(super) fn new(content: Content, encoding: &'static Encoding, mark: usize) -> Self {
         let decoder = (encoding != UTF_8).then(|| encoding.new_decoder_without_bom_handling());
-        Ok(Self {
-            file,
-            hasher: blake3::Hasher::new(),
+        Self {
+            content,
             encoding,
             raw: vec![0; if decoder.is_some() { BUFFER_BYTES } else { 0 }],
             decoder,
@@ -85,13 +83,12 @@ impl Source {
             ended: false,
             finished: false,
             mark,
-        })
+        }
     }
 
     /// Reads bytes as they are and hashes them.
     fn bytes(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let mut count = self.file.read(into)?;
-        self.hasher.update(into.get(..count).unwrap_or_default());
+        let mut count = self.content.read(into)?;
         let skipped = self.mark.min(count);
         if skipped > 0 {
             into.copy_within(skipped..count, 0);
@@ -143,15 +140,13 @@ impl Source {
 
     /// BLAKE3 of the whole file in hex; reads what is left of it.
     pub(super) fn version(&mut self) -> io::Result<String> {
-        let mut rest = vec![0; BUFFER_BYTES];
-        while self.bytes(&mut rest)? > 0 {}
-        Ok(self.hasher.finalize().to_hex().to_string())
+        self.content.version()
     }
 }
 
 /// Whether a file is UTF-8 beyond ASCII, so that another encoding stated for it would garble it.
 pub(super) fn is_utf8(path: &Path) -> io::Result<bool> {
-    let mut file = File::open(path)?;
+    let mut file = Content::open(path)?;
     let mut buffer = vec![0; BUFFER_BYTES];
     let (mut held, mut beyond) = (0, false);
     loop {

@@ -441,5 +441,6 @@ fn a_file_that_changes_between_passes_is_noticed() {
     assert!(records.any(|record| matches!(record, Err(DataError::Changed { .. }))));
 }
 
+mod exported;
 mod one_pass;
 mod saved;

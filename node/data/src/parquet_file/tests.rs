@@ -459,6 +459,14 @@ fn what_writers_note_about_columns_counts() {
         ("90.5", "7")
     );
     let (_dir, path) = noted(columns, writes([-1, 0]), &notes);
+    assert!(
+        crate::open(&path)
+            .unwrap()
+            .unlabelled()
+            .unwrap()
+            .contains("1 of 2 rows")
+    );
+    let (_dir, path) = noted(columns, writes([-1, -1]), &notes);
     let error = crate::open(&path).unwrap_err().to_string();
     assert!(
         error.contains("found '-1'") && error.contains("unlabelled"),

@@ -115,8 +115,8 @@ impl Names {
     }
 
     /// Counts by number as counts by name, sorted.
-    pub(super) fn counted(&self, counts: &BTreeMap<u16, u64>) -> BTreeMap<String, u64> {
-        let count = |number: &u16| counts.get(number).copied().unwrap_or(0);
+    pub(super) fn counted(&self, counts: &[u64]) -> BTreeMap<String, u64> {
+        let count = |number: &u16| counts.get(usize::from(*number)).copied().unwrap_or(0);
         self.numbers
             .iter()
             .map(|(name, number)| (name.clone(), count(number)))

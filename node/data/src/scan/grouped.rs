@@ -1,11 +1,11 @@
 //! What the entries of all rows tell, record by record: records, their slices, contradictions and copies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 
-use super::ERRORS_MAX;
 use super::entry::{CONTENT, ENTRY, Entry};
-use crate::limits::LABELS_MAX;
+use super::{ERRORS_MAX, SLICES_MAX};
+use crate::limits::{GROUPS_MAX, LABELS_MAX};
 use crate::sort::Sorted;
 
 /// Two rows of a record that do not go together.
@@ -23,9 +23,9 @@ pub(super) struct Problem {
 #[derive(Debug, Default)]
 pub(super) struct Grouped {
     pub(super) records: u64,
-    pub(super) slices: BTreeMap<u16, u64>,
-    pub(super) labels: BTreeMap<u16, u64>,
-    pub(super) groups: BTreeMap<u16, u64>,
+    pub(super) slices: Vec<u64>,
+    pub(super) labels: Vec<u64>,
+    pub(super) groups: Vec<u64>,
     pub(super) rules: Vec<u64>,
     pub(super) problems: Vec<Problem>,
     pub(super) problem_count: u64,
@@ -39,6 +39,9 @@ impl Grouped {
     pub(super) fn new() -> Self {
         Self {
             rules: vec![0; 64],
+            slices: vec![0; SLICES_MAX],
+            labels: vec![0; LABELS_MAX],
+            groups: vec![0; GROUPS_MAX],
             ..Self::default()
         }
     }
@@ -90,14 +93,16 @@ impl Grouped {
             return;
         };
         self.records += 1;
-        *self.labels.entry(first.label).or_default() += 1;
-        *self.groups.entry(first.group).or_default() += 1;
+        let count =
+            |counts: &mut [u64], at: usize| counts.get_mut(at).into_iter().for_each(|count| *count += 1);
+        count(&mut self.labels, first.label.into());
+        count(&mut self.groups, first.group.into());
         for entry in self.record.drain(..) {
-            *self.slices.entry(entry.slice).or_default() += 1;
+            count(&mut self.slices, entry.slice.into());
         }
-        let held = self.held;
-        for (at, count) in self.rules.iter_mut().enumerate().filter(|_| held != 0) {
-            *count += held >> at & 1;
+        while self.held != 0 {
+            count(&mut self.rules, self.held.trailing_zeros() as usize);
+            self.held &= self.held - 1;
         }
     }
 }

@@ -241,9 +241,13 @@ fn errors_and_uncalculated_formulas_are_never_values() {
         let (found, notes) = raw(&bytes, None).unwrap();
         assert_eq!(found, TICKETS.replace("post", ""));
         assert_eq!(notes, format!("cells read as missing values: C3 ({words})"));
+        let (_dir, path) = saved(&bytes);
+        let file = crate::open(&path).unwrap();
+        assert!(file.profile().notes.contains(&notes) && file.unlabelled().unwrap().contains("1 of 2 rows"));
+        let bytes = one(&format!("id|label|dose\n1|a|1\n2|b|{cell}"), &[]);
         let error = records(&bytes, &ReadOptions::default()).unwrap_err();
         assert!(
-            error.contains(&format!("row 3, column 'label': found '{words}'")),
+            error.contains(&format!("row 3, column 'dose': found '{words}'")),
             "{error}"
         );
     }
@@ -252,11 +256,11 @@ fn errors_and_uncalculated_formulas_are_never_values() {
         error.contains("column B ('label') has formulas without saved values"),
         "{error}"
     );
-    let error = records(
-        &one(&TICKETS.replace("post", "N/A"), &[]),
-        &ReadOptions::default(),
+    let count = |text: &str| records(&one(text, &[]), &ReadOptions::default()).unwrap().len();
+    assert_eq!(
+        count(&TICKETS.replace("post", "N/A")),
+        count(TICKETS) - TICKETS.matches("post").count()
     );
-    assert!(error.unwrap_err().contains("found 'N/A', expected a label"));
 }
 
 #[test]

@@ -51,7 +51,7 @@ impl Answer {
             Prediction::Class(_, scores) if decoder.has_probabilities() => {
                 scores.probabilities().unwrap_or_else(|| vec![f32::NAN])
             }
-            Prediction::Labels(_, scores) => scores.iter().map(|score| *score as f32).collect(),
+            Prediction::Labels(_, scores, _) => scores.iter().map(|score| *score as f32).collect(),
             _ => Vec::new(),
         };
         Self::Class { label, probabilities }

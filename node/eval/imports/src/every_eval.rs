@@ -213,6 +213,7 @@ impl Sample<'_> {
                 seconds: took,
                 tokens_in: self.token_usage.as_ref().and_then(|usage| usage.input_tokens),
                 tokens_out: self.token_usage.as_ref().and_then(|usage| usage.output_tokens),
+                probabilities: None,
             },
         }
     }

@@ -15,7 +15,7 @@ pub(crate) use reader::{is_header, read, read_resaved};
 pub use writer::PredictionsWriter;
 
 /// The columns, in the order in which they are written.
-const COLUMNS: [&str; 14] = [
+const COLUMNS: [&str; 17] = [
     "id",
     "model",
     "prediction",
@@ -30,6 +30,9 @@ const COLUMNS: [&str; 14] = [
     "status",
     "input_tokens",
     "output_tokens",
+    "positive_probability",
+    "probabilities",
+    "label_probabilities",
 ];
 
 /// How many of the first [`COLUMNS`] mark a file as a predictions file.

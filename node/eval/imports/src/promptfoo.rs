@@ -446,6 +446,7 @@ impl Tested<'_> {
                     .map(|milliseconds| milliseconds / 1000.0),
                 tokens_in: usage.and_then(|usage| usage.prompt),
                 tokens_out: usage.and_then(|usage| usage.completion),
+                probabilities: None,
             },
         }
     }

@@ -15,9 +15,6 @@ use crate::metric::Wanted;
 use crate::run::Run;
 use crate::{Options, flattened, formats, join, read_results, table};
 
-/// Names of the field with a record's id, in order of preference.
-const IDS: [&str; 5] = ["record_id", "id", "sample_id", "doc_id", "question_id"];
-
 /// How a prediction is scored against the ground truth in its row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Comparison {
@@ -203,7 +200,7 @@ pub(crate) fn id_in(fields: &Map<String, Value>, stated: Option<&str>) -> Option
     let field = |wanted: &str| fields.iter().find(|(name, _)| alike(name, wanted));
     let (_, id) = match stated {
         Some(stated) => field(stated)?,
-        None => IDS.into_iter().find_map(field)?,
+        None => fieldmark_node_data::ID_NAMES.into_iter().find_map(field)?,
     };
     match id {
         Value::String(id) => Some(id.trim().into()),

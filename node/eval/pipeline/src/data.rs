@@ -6,7 +6,9 @@ use std::path::Path;
 use fieldmark_node_data::{
     DataError, DatasetFile, ReadOptions, TargetKind, alike, columns_of_labels, open_with,
 };
-use fieldmark_prediction::{Classifier, Independent, Regressor, Signature, meant};
+use fieldmark_prediction::{
+    Classifier, Independent, LabelRules, Regressor, Signature, class_of_column, meant,
+};
 use fieldmark_protocol::manifest::TEXT_PAIR;
 use fieldmark_results::CommandError;
 
@@ -36,7 +38,7 @@ pub fn open(
     }
     Ok((
         dataset.open(|options| open_with(&dataset.path, options))?,
-        Vec::new(),
+        dataset.options.mapping.describe(),
     ))
 }
 
@@ -85,7 +87,7 @@ pub(crate) fn check_preprocessing(served: &Signature, model: &Signature) -> Resu
 
 /// Refuses labels that would be read as indices of a model's classes while another column gives each of them another class's name.
 fn check_indices(file: &DatasetFile, model: &Signature) -> Result<(), CommandError> {
-    let meant = meant(&file.summary().labels, &model.labels, file.classes());
+    let meant = LabelRules::of(file.reading()).spellings(&file.summary().labels, &model.labels);
     let is_by_index = !meant.is_empty() && meant.keys().all(|label| label.parse::<usize>().is_ok());
     let Some(again) = (is_by_index && !file.profile().attributes.is_empty())
         .then(|| file.again())
@@ -163,6 +165,7 @@ fn file(
         classes: models.iter().flat_map(|model| model.labels.clone()).collect(),
         features,
         ignores_copies: true,
+        used: Signature::used_columns(models),
         ..stated
     };
     let names_no_class = |model: &&Signature| model.labels.is_empty() && Classifier::new(model, &[]).is_err();
@@ -237,8 +240,17 @@ fn truths(
         .filter_map(|model| Classifier::new(model, &[]).ok())
         .collect();
     let classes: Vec<&[String]> = known.iter().map(|known| known.classes.as_slice()).collect();
-    let most = classes.iter().map(|classes| classes.len()).sum();
-    let columns = columns_of_labels(path, options, most, taken)?;
+    let most = classes.iter().map(|classes| classes.len()).sum::<usize>() + options.mapping.labels.len();
+    let mut columns = columns_of_labels(path, options, most, taken)?;
+    for (_, values) in &mut columns {
+        let mapped = values
+            .iter()
+            .map(|value| options.mapping.label(value).unwrap_or(value));
+        *values = mapped
+            .filter(|value| !value.is_empty())
+            .map(str::to_owned)
+            .collect();
+    }
     let of = |is_truth: &dyn Fn(&[String]) -> bool| -> Vec<String> {
         let found = columns.iter().filter(|(_, values)| is_truth(values));
         found.map(|(name, _)| name.clone()).collect()
@@ -249,6 +261,15 @@ fn truths(
     let named = of(&|values| is_counted || values.iter().all(is_class));
     if !named.is_empty() {
         return Ok(named);
+    }
+    let is_flag = |name: &String| {
+        classes
+            .iter()
+            .any(|classes| class_of_column(name, classes).is_some())
+    };
+    let flags: Vec<String> = of(&|_| true).into_iter().filter(is_flag).collect();
+    if !flags.is_empty() {
+        return Ok(flags);
     }
     Ok(of(&|values| {
         classes.iter().all(|classes| {
@@ -269,6 +290,7 @@ mod tests {
 
     fn text_model(columns: &[&str]) -> Signature {
         Signature {
+            strings: Default::default(),
             title: "triage@1.0.0".into(),
             inputs: vec![Input {
                 name: "text".into(),
@@ -281,7 +303,56 @@ mod tests {
             outputs: Vec::new(),
             labels: vec!["bug".into(), "refund".into()],
             is_language: false,
+            rules: Default::default(),
         }
+    }
+
+    #[test]
+    fn zero_is_never_the_positive_class_by_position_alone() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, mut model) = (folder.path().join("tickets.csv"), text_model(&[]));
+        model.outputs.push(fieldmark_protocol::manifest::Output {
+            name: "scores".into(),
+            datatype: "FP32".into(),
+            shape: vec![-1, 2],
+            role: None,
+        });
+        for (column, positive, expected) in [
+            ("label", "bug", "ambiguous labels"),
+            ("label", "refund", "1 → refund (by position"),
+            ("is_bug", "bug", "1 → bug"),
+        ] {
+            std::fs::write(&path, format!("{column},text\n1,It crashes\n0,Money back\n")).unwrap();
+            let (file, _) = found(path.to_str().unwrap(), ReadOptions::default(), &[&model]).unwrap();
+            let fit = crate::Fit::with_positive(&model, ("tickets", &file), Some(positive));
+            let text = fit.map_or_else(|error| error.message, |fit| fit.notes.concat());
+            assert!(text.contains(expected), "{text}");
+        }
+        // The file now has the column `is_bug`, which names class 1 of a model that only numbers its classes.
+        let (file, _) = found(path.to_str().unwrap(), ReadOptions::default(), &[&model]).unwrap();
+        let numbered = Signature {
+            labels: vec!["0".into(), "1".into()],
+            ..model.clone()
+        };
+        let positive = |models: &[&Signature], name: &str| {
+            let options = fieldmark_results::MetricOptions {
+                positive: Some(name.into()),
+                ..Default::default()
+            };
+            let fitted = crate::observer::Observer::fit(models, ("tickets", &file), &options);
+            fitted.map(|(_, observer)| observer.unwrap().plan.setting.positive)
+        };
+        assert_eq!(positive(&[&numbered], "bug").unwrap(), Some(1));
+        std::fs::write(&path, "label,text\nrefund,Money back\n").unwrap();
+        let (negatives, _) = found(path.to_str().unwrap(), ReadOptions::default(), &[&numbered]).unwrap();
+        let fit = crate::Fit::with_positive(&numbered, ("tickets", &negatives), Some("bug")).unwrap();
+        assert_eq!([fit.label("0"), fit.label("1")], ["refund", "bug"]);
+        assert!(
+            positive(&[&numbered, &model], "refund")
+                .unwrap_err()
+                .message
+                .contains("--label-map")
+        );
     }
 
     #[test]

@@ -2,19 +2,22 @@
 
 use std::path::PathBuf;
 
-use fieldmark_eval::{Samples, Scored, compared};
-use fieldmark_imports::PredictionsWriter;
+use fieldmark_eval::{Samples, Scored, ranking_metric};
+use fieldmark_fl::registry::{Definition, Kind, Needs};
+use fieldmark_imports::{PredictionsWriter, ScoresError, TableProblem};
 use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind};
 use fieldmark_prediction::Signature;
 use fieldmark_providers::Kept;
-use fieldmark_results::{CommandError, Evaluated};
+use fieldmark_results::{CommandError, Evaluated, MetricOptions};
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY};
 
+use crate::Fact;
 use crate::host::{Context, Host, invalid};
 use crate::language::{self, Data};
 use crate::models::Models;
 use crate::packaged::{Run, Sink, compare};
 use crate::reading::Selection;
+use crate::samples::{SampleObserver, compared, targets};
 
 /// The directories of cached responses and of checkpoints, in the host's cache.
 pub(crate) const RESPONSES: &str = "answers";
@@ -33,6 +36,8 @@ pub struct Request {
     pub preprocessed_for: Option<Signature>,
     /// Whether the dataset's texts are complete prompts and its labels free text, as in the traffic of a model without labels.
     pub is_free_text: bool,
+    /// The ranking metric, the positive class and the threshold.
+    pub metrics: MetricOptions,
     /// Most records to evaluate.
     pub limit: Option<u32>,
     /// Whether responses and checkpoints of earlier runs are ignored.
@@ -99,14 +104,21 @@ pub fn is_packaged(host: &dyn Host, request: &Request) -> anyhow::Result<bool> {
 /// # Errors
 /// Models or data are not found or do not fit, or no model could be evaluated.
 pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
-    let outcome = if let Some((files, options)) = &request.scores {
-        imported(&**host, files, options, request.limit)?
+    let mut outcome = if let Some((files, options)) = &request.scores {
+        imported(&**host, files, options, request)?
     } else {
         let (prompted, packaged) = language::partition(&**host, request)?;
         if prompted.is_empty() {
             return only_packaged(host, request);
         }
         let data = Data::read(&**host, request)?;
+        if request.metrics != MetricOptions::default() {
+            let unanswered = Samples {
+                models: prompted.clone(),
+                ..data.samples()
+            };
+            SampleObserver::new(&unanswered, &request.metrics)?;
+        }
         let models = language::Models::find(host, request, &prompted, data.judge(request)?)?;
         // Classifiers go first: they are fast, and may not fit the data.
         let classified = (!packaged.is_empty())
@@ -114,6 +126,10 @@ pub fn evaluate(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
             .transpose()?;
         language::compared(&**host, request, &data, models, classified)?
     };
+    // Accuracy that was asked for ranks imbalanced classes even if no other metric can be computed.
+    if request.metrics.metric.is_some() && outcome.found.baseline.is_some() {
+        outcome.found.scoring.get_or_insert_default();
+    }
     if let Some(path) = &request.predictions {
         let mut writer = PredictionsWriter::create(path, &outcome.samples.metric, &outcome.samples.models)?;
         for record in &outcome.samples.records {
@@ -128,12 +144,13 @@ fn imported(
     host: &dyn Host,
     files: &[PathBuf],
     options: &fieldmark_imports::Options,
-    limit: Option<u32>,
+    request: &Request,
 ) -> anyhow::Result<Outcome> {
     let spinner = host.spinner("reading scores");
-    let mut samples = fieldmark_imports::read(files, options)?;
+    let mut metrics = request.metrics.clone();
+    let mut samples = read_scores(files, options, &mut metrics)?;
     spinner.finish_and_clear();
-    let selection = Selection::limited(limit, samples.records.len());
+    let selection = Selection::limited(request.limit, samples.records.len());
     let mut places = 0..;
     samples
         .records
@@ -144,10 +161,72 @@ fn imported(
         several => format!("{} files", several.len()),
     };
     Ok(Outcome {
-        found: compared(&name, &samples),
+        found: compared(&name, &mut samples, &metrics)?,
         samples,
         failed: None,
     })
+}
+
+/// Reads result files. `--metric` selects a per-record score of theirs, and is then removed from `metrics`. If they have no such
+/// score, it names a metric of the registry, which is computed from their predictions.
+fn read_scores(
+    files: &[PathBuf],
+    options: &fieldmark_imports::Options,
+    metrics: &mut MetricOptions,
+) -> anyhow::Result<Samples> {
+    let stated = fieldmark_imports::read(files, options);
+    let Some(metric) = metrics.metric.as_deref().and_then(Definition::named) else {
+        metrics.metric = None;
+        return Ok(stated?);
+    };
+    let has_targets = |samples: &Samples| samples.records.iter().any(|record| record.truth.is_some());
+    let is_regression = metric.kinds == [Kind::Value];
+    // Beside a ground truth, probabilities and predicted numbers must not be averaged as if they were scores.
+    let needs_outputs = is_regression || metric.needs > Needs::Prediction;
+    let error: anyhow::Error = match stated {
+        Ok(samples) if targets(&samples).is_some() => return Ok(samples),
+        Ok(samples) if needs_outputs && has_targets(&samples) => CommandError::usage(format!(
+            "--metric {} needs the models' outputs, but these files were read as per-record scores; pass files that --predictions wrote",
+            metric.name
+        )).into(),
+        Ok(samples) => {
+            if has_targets(&samples) && samples.metric != ACCURACY.name {
+                check_unambiguous(files, options)?;
+            }
+            metrics.metric = None;
+            return Ok(samples);
+        }
+        Err(error) => error.into(),
+    };
+    let options = fieldmark_imports::Options {
+        metric: is_regression.then(|| ABSOLUTE_ERROR.name.to_owned()),
+        ..options.clone()
+    };
+    let predictions = fieldmark_imports::read(files, &options).ok();
+    predictions
+        .filter(|samples| targets(samples).is_some())
+        .ok_or(error)
+}
+
+/// Refuses a table whose columns may be predictions. A name such as `recall` does not show that they are scores.
+fn check_unambiguous(files: &[PathBuf], options: &fieldmark_imports::Options) -> anyhow::Result<()> {
+    let unstated = fieldmark_imports::Options {
+        metric: None,
+        ..options.clone()
+    };
+    let Err(error) = fieldmark_imports::read(files, &unstated) else {
+        return Ok(());
+    };
+    let ScoresError::Content { problem, .. } = &error else {
+        return Ok(());
+    };
+    match &**problem {
+        TableProblem::PredictionsOrScores { metric, .. } if options.metric.as_ref() != Some(metric) => {
+            Err(error.into())
+        }
+        TableProblem::EncodedOrScores { .. } => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 /// Finds packaged models, and opens the data for them.
@@ -166,6 +245,7 @@ fn open(
     }
     spinner.set_message(format!("reading {}", request.data()));
     let (file, notes) = crate::data::open(&**host, (request.data(), reading), &models.signatures())?;
+    host.observe(&Fact::of_data(file.summary().kind));
     spinner.finish_and_clear();
     Ok((models, file, notes))
 }
@@ -181,6 +261,7 @@ fn run(
     bar.set_length(selection.count(usize::try_from(file.summary().records)?) as u64);
     let run = Run {
         secret: host.secret(),
+        metrics: request.metrics.clone(),
         selection,
         checkpoints: host
             .cache()
@@ -196,6 +277,7 @@ fn run(
 
 /// Per-record results are streamed, because there may be more than memory holds.
 fn only_packaged(host: &Context, request: &Request) -> anyhow::Result<Outcome> {
+    ranking_metric(&request.metrics)?;
     let (models, file, notes) = open(host, request, (&request.models, &request.reading))?;
     let scorer = if file.summary().target == TargetKind::Value {
         &ABSOLUTE_ERROR

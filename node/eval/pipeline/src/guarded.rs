@@ -184,7 +184,7 @@ fn is_same(one: &Prediction, other: &Prediction) -> bool {
             let relative = |logit: &f32| f64::from(logit.max(floor) - floor);
             scores.logits.iter().map(relative).collect()
         }
-        Prediction::Labels(_, numbers) | Prediction::Vector(numbers) => numbers.clone(),
+        Prediction::Labels(_, numbers, _) | Prediction::Vector(numbers) => numbers.clone(),
         Prediction::Value(value) => vec![*value],
         Prediction::Text(_) => Vec::new(),
     };

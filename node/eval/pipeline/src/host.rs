@@ -27,6 +27,8 @@ pub type Context = Rc<dyn Host>;
 pub trait Host: std::fmt::Debug {
     /// Shows a message next to the result.
     fn note(&self, text: &str);
+    /// Reports whether these facts hold for one of the run's models or datasets.
+    fn observe(&self, facts: &[(crate::Fact, bool)]);
     /// Shows that work of unknown length is under way.
     fn spinner(&self, what: &str) -> ProgressBar;
     /// A progress bar over records, whose length is set later.

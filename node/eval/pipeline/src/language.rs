@@ -95,7 +95,7 @@ pub(crate) fn compared(
             ..Samples::default()
         },
     );
-    let mut found = fieldmark_eval::compared(&data.name, &samples);
+    let mut found = crate::samples::compared(&data.name, &mut samples, &request.metrics)?;
     found.task = Some(data.task.title());
     found.label = data.task.answer_column().map(str::to_owned);
     (found.asked, found.sent_to) = (models.titles(), models.elsewhere());

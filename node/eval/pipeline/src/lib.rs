@@ -7,29 +7,39 @@
 //! | [`models`], [`data`], [`unlabelled`] | finds the models and the data that the user names |
 //! | `reading` | reads a dataset in chunks while models work |
 //! | `runner`, `checkpoints`, `packaged` | models in sandboxed runners: predicting, resuming, scoring |
+//! | `observer`, `samples` | what the metrics of the registry read of running models, and of stored results |
+//! | `categories` | the categories that a model knows, and those in the data that it does not |
 //! | `guarded` | the same models for private reports in trusted mode |
 //! | `language` | language models behind servers: tasks, prompts, judges |
 //! | [`explain`] | puts either kind of predictor behind `fieldmark_explain` |
 //!
 //! Isolated private tasks have their own loop in the node, with a fork for each record, but use the same [`Fit`] and scorers.
 
+mod categories;
 mod checkpoints;
 pub mod data;
 mod evaluate;
 pub mod explain;
+mod facts;
 mod guarded;
 mod host;
 mod language;
 pub mod models;
+mod observer;
 mod packaged;
 mod reading;
 mod runner;
+mod samples;
 pub mod unlabelled;
 
+pub use categories::{inferred_roles, input_warnings, signature, string_inputs, unknown_categories};
 pub use evaluate::{Outcome, Prompting, Request, clear_caches, evaluate, is_packaged};
+pub use facts::Fact;
 pub use guarded::SCORE_AGAIN;
 pub use host::{Context, Host, Registered, absolute, block_on, is_image, is_path};
 pub use language::{Grade, Graded, SignedPrompt, cost_text, pinned, tasks};
+pub use observer::Observer;
 pub use packaged::{Entrant, Run, Sink, compare};
 pub use reading::{Predicted, Reading, Selection};
 pub use runner::{Bins, Candidate, Fit, Inputs, Output};
+pub use samples::SampleObserver;

@@ -18,6 +18,7 @@ use fieldmark_supervisor::Device;
 use indicatif::ProgressBar;
 use tempfile::TempDir;
 
+use crate::Fact;
 use crate::host::{Context, absolute, block_on, is_path};
 use crate::packaged::Entrant;
 
@@ -62,14 +63,15 @@ impl Models {
             } else if is_path(named) || is_model_file(named) {
                 let path = absolute(Path::new(named))?;
                 let into = made.path().join(at.to_string());
-                (None, spinner.suspend(|| packaged(&path, &into, &builder, host))?)
+                (None, packaged(&path, &into, &builder, host, spinner)?)
             } else {
                 let (id, folder) = spinner.suspend(|| held(host, named))?;
                 (Some(id), folder)
             };
             let package = Package::read(&folder)?;
             let release = host.hashed(&package)?;
-            let mut signature = Signature::new(&release, Some(package.manifest()));
+            host.observe(&Fact::of_model(package.manifest()));
+            let mut signature = crate::signature(&release, &package);
             if id.is_none() {
                 signature.title = shown(&release.name, named, &found);
             }
@@ -208,7 +210,7 @@ fn shown(name: &str, named: &str, others: &[Found]) -> String {
 }
 
 /// Endings of models' files: those that are taken, and others that `import` tells how to convert.
-const MODEL_ENDINGS: [&str; 18] = [
+const MODEL_ENDINGS: [&str; 19] = [
     "onnx",
     "pt",
     "pth",
@@ -216,6 +218,7 @@ const MODEL_ENDINGS: [&str; 18] = [
     "pkl",
     "pickle",
     "joblib",
+    "skops",
     "json",
     "ubj",
     "model",
@@ -256,7 +259,13 @@ fn held(host: &Context, named: &str) -> anyhow::Result<(RecordId, PathBuf)> {
 }
 
 /// The package folder at `path`, or one in `into` that is made of the model there.
-fn packaged(path: &Path, into: &Path, builder: &RunnerBuilder, host: &Context) -> anyhow::Result<PathBuf> {
+fn packaged(
+    path: &Path,
+    into: &Path,
+    builder: &RunnerBuilder,
+    host: &Context,
+    spinner: &ProgressBar,
+) -> anyhow::Result<PathBuf> {
     if path.join(MANIFEST_FILE).is_file() {
         return Ok(path.to_owned());
     }
@@ -265,13 +274,14 @@ fn packaged(path: &Path, into: &Path, builder: &RunnerBuilder, host: &Context) -
         from: path.to_owned(),
         into: Some(into.join(name)),
         python: Some(builder.python.clone()),
+        converter: Some(builder.clone()),
         ..Start::default()
     };
     let mut config = builder.config.clone();
     builder.asked.apply(&mut config.limits);
     let started = block_on(Box::pin(starter::start(&start, Some(&config))))??;
     for note in &started.notes {
-        host.note(note);
+        spinner.suspend(|| host.note(&format!("{}: {note}", name.to_string_lossy())));
     }
     Ok(started.folder)
 }

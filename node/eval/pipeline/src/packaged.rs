@@ -4,18 +4,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use fieldmark_eval::{Answer, Row, Scope, Scored, Verdict};
+use fieldmark_eval::{Answer, Metrics, Row, Scope, Scored, Verdict};
 use fieldmark_fl::drift::Reference;
 use fieldmark_fl::interval::{Agreement, view_correlation};
+use fieldmark_fl::registry::Observation;
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Summary, TargetKind};
 use fieldmark_prediction::{Prediction, Signature};
 use fieldmark_protocol::RecordId;
-use fieldmark_results::{CommandError, Evaluated};
+use fieldmark_results::{CommandError, Evaluated, MetricOptions};
 use fieldmark_scorers::Target;
 use fieldmark_serving::Model;
 
 use crate::checkpoints::Checkpoints;
 use crate::host::invalid;
+use crate::observer::Observer;
 use crate::reading::{Predicted, Reading, Selection};
 use crate::runner::{Candidate, Fit, Output};
 
@@ -42,6 +44,8 @@ pub type Sink<'s> = &'s mut (dyn FnMut(Scored) -> Result<(), CommandError> + Sen
 pub struct Run {
     /// The key of corrupted views.
     pub secret: [u8; 32],
+    /// The ranking metric, the positive class and the threshold.
+    pub metrics: MetricOptions,
     /// The records.
     pub selection: Selection,
     /// The directory of checkpoints, and whether those of earlier runs are used.
@@ -62,21 +66,17 @@ pub async fn compare(
     let (summary, label) = (file.summary().clone(), file.label().map(str::to_owned));
     // A run on fewer records must not remove the checkpoints of one on all.
     let records = format!("{} {}", summary.version, run.selection.count(0));
-    let candidate = |entrant: &Entrant| {
-        let mut candidate = Candidate::new(
-            Fit::local(&entrant.signature, (name, &file), true)?,
-            entrant.model.clone(),
-        );
+    let signatures = Vec::from_iter(entrants.iter().map(|entrant| &*entrant.signature));
+    let (fits, observer) = Observer::fit(&signatures, (name, &file), &run.metrics)?;
+    let candidate = |(entrant, fit): (&Entrant, Fit)| {
+        let mut candidate = Candidate::new(fit, entrant.model.clone());
         let checkpoints = run.checkpoints.as_ref().zip(entrant.digest.as_ref());
         candidate.checkpoints = checkpoints
             .map(|((root, may_resume), model)| Checkpoints::new(root, model, &records, *may_resume));
-        Ok(candidate)
+        candidate
     };
-    let candidates: Vec<Candidate> = entrants
-        .iter()
-        .map(candidate)
-        .collect::<Result<_, CommandError>>()?;
-    let mut scoring = Scoring::new(&candidates, &summary)?;
+    let candidates: Vec<Candidate> = entrants.iter().zip(fits).map(candidate).collect();
+    let mut scoring = Scoring::new(&candidates, &summary, observer)?;
     // Records without ids are numbered as they are for language models, so that separate runs can be joined.
     let is_numbered = file.reading().by_row
         && file
@@ -84,7 +84,12 @@ pub async fn compare(
             .layout
             .as_ref()
             .is_some_and(|layout| layout.id().is_none());
-    let is_numbered = is_numbered && summary.kind != DataKind::Pictures;
+    let is_numbered = is_numbered && summary.kind != DataKind::Pictures && file.unlabelled().is_none();
+    // For a file that is not registered, the caller has all notes of the reader.
+    let unlabelled = file
+        .unlabelled()
+        .filter(|_| !file.reading().by_row)
+        .map(str::to_owned);
     let mut numbers = (0..)
         .filter(|at| run.selection.contains(*at))
         .map(|at| is_numbered.then_some(at + 1));
@@ -111,7 +116,7 @@ pub async fn compare(
         label,
         ..scoring.finish(name)
     };
-    found.notes.splice(0..0, notes);
+    found.notes.splice(0..0, unlabelled.into_iter().chain(notes));
     for (model, entrant) in found.models.iter_mut().zip(entrants) {
         model.release = entrant.release;
     }
@@ -138,6 +143,9 @@ struct Scoring<'s> {
     candidates: &'s [Candidate],
     summary: &'s Summary,
     verdict: Verdict,
+    metrics: Option<(Observer, Metrics)>,
+    /// A buffer for one row.
+    observations: Vec<Observation>,
     /// By slice, whether it is derived from another.
     generated: Vec<bool>,
     agreements: Vec<Agreement>,
@@ -147,7 +155,11 @@ struct Scoring<'s> {
 }
 
 impl<'s> Scoring<'s> {
-    fn new(candidates: &'s [Candidate], summary: &'s Summary) -> Result<Self, CommandError> {
+    fn new(
+        candidates: &'s [Candidate],
+        summary: &'s Summary,
+        observer: Option<Observer>,
+    ) -> Result<Self, CommandError> {
         let mut metrics = candidates
             .iter()
             .map(|candidate| candidate.fit.decoder.scorer().name);
@@ -157,7 +169,13 @@ impl<'s> Scoring<'s> {
                 "some of these models are scored by {metric} and others by {other}; evaluate them separately"
             )));
         }
+        let is_whole = |slice: &String| summary.file_slices == std::slice::from_ref(slice);
         Ok(Self {
+            metrics: observer.map(|observer| {
+                let metrics = Metrics::new(observer.plan.clone(), summary.slices.iter().map(is_whole));
+                (observer, metrics)
+            }),
+            observations: Vec::new(),
             verdict: Verdict::new(Scope {
                 metric: metric.to_owned(),
                 models: candidates
@@ -189,9 +207,14 @@ impl<'s> Scoring<'s> {
         let slices = self.summary.slices.len().max(1);
         let label = source.target.class().map(Target::Text);
         self.verdict.begin_record();
-        for (slice, (name, is_generated)) in self.summary.slices.iter().zip(&self.generated).enumerate() {
+        if let Some((_, metrics)) = &mut self.metrics {
+            metrics.begin_record();
+        }
+        let (candidates, summary) = (self.candidates, self.summary);
+        for (slice, name) in summary.slices.iter().enumerate() {
+            let is_generated = self.generated.get(slice) == Some(&true);
             let row = || {
-                self.candidates
+                candidates
                     .iter()
                     .zip(outputs.iter().skip(slice).step_by(slices).flatten())
             };
@@ -202,10 +225,11 @@ impl<'s> Scoring<'s> {
             if self.scores.is_empty() {
                 continue;
             }
+            self.observe(source, row(), (slice, is_generated));
             self.verdict.add(&Row {
                 target: label.or(source.target.value().map(Target::Value)),
                 slices: &[slice],
-                is_generated: *is_generated,
+                is_generated,
                 scores: &self.scores,
             });
             for (correct, score) in self
@@ -217,7 +241,7 @@ impl<'s> Scoring<'s> {
             {
                 *correct = *score == 1.0;
             }
-            if *is_generated {
+            if is_generated {
                 continue;
             }
             for (model, (candidate, output)) in row().enumerate() {
@@ -226,9 +250,6 @@ impl<'s> Scoring<'s> {
                     .predicted(model, class.as_deref().map(|class| candidate.fit.label(class)));
             }
             if let Some(sink) = sink {
-                let answers = row()
-                    .zip(&self.scores)
-                    .map(|((candidate, output), score)| vec![answer(&candidate.fit, output, *score)]);
                 sink(Scored {
                     id: number.map_or_else(|| source.record_id.clone(), |number| number.to_string()),
                     text: source
@@ -238,7 +259,7 @@ impl<'s> Scoring<'s> {
                     truth: Some(source.target.to_string().into()),
                     view: (self.summary.file_slices.len() > 1).then(|| name.as_str().into()),
                     slices: Vec::new(),
-                    answers: answers.collect(),
+                    answers: self.answers(row()),
                 })?;
             }
         }
@@ -246,6 +267,38 @@ impl<'s> Scoring<'s> {
             agreement.add(correct);
         }
         Ok(())
+    }
+
+    /// Adds a row to the metrics of the registry.
+    fn observe<'r>(
+        &mut self,
+        source: &Source,
+        row: impl Iterator<Item = (&'r Candidate, &'r Output)>,
+        (slice, is_generated): (usize, bool),
+    ) {
+        let Some((observer, metrics)) = &mut self.metrics else {
+            return;
+        };
+        self.observations.clear();
+        for (model, (candidate, output)) in row.enumerate() {
+            self.observations
+                .push(observer.observe((model, &candidate.fit), source, &output.prediction));
+        }
+        metrics.add(&self.observations, [slice], is_generated);
+    }
+
+    /// The per-record results of the last row.
+    fn answers<'r>(&self, row: impl Iterator<Item = (&'r Candidate, &'r Output)>) -> Vec<Vec<Answer>> {
+        let observer = self.metrics.as_ref().map(|(observer, _)| observer);
+        let scored = row.zip(&self.scores).enumerate();
+        Vec::from_iter(scored.map(|(model, ((Candidate { fit, .. }, output), score))| {
+            let probabilities =
+                observer.and_then(|observer| observer.probabilities((model, fit), &output.prediction));
+            vec![Answer {
+                probabilities,
+                ..answer(fit, output, *score)
+            }]
+        }))
     }
 
     fn finish(self, dataset: &str) -> Evaluated {
@@ -257,6 +310,9 @@ impl<'s> Scoring<'s> {
         } = self.summary;
         let is_complete = slice_records.iter().all(|present| present == records);
         let mut found = self.verdict.finish(dataset);
+        if let Some((_, metrics)) = self.metrics {
+            metrics.finish().apply(&mut found, &self.summary.slices);
+        }
         found.view_correlation =
             view_correlation(&self.agreements).filter(|_| is_complete && *target != TargetKind::Value);
         // As on a leaderboard, every slice has the same weight.

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::host::invalid;
-use crate::runner::{Candidate, Output};
+use crate::runner::{Candidate, Fit, Output};
 
 /// Most source records evaluated at a time.
 const CHUNK: usize = 4096;
@@ -137,6 +137,10 @@ pub struct Reading {
     reader: JoinHandle<Result<(), CommandError>>,
     /// Tells the reader to go on, if it does not read ahead.
     wishes: Option<SyncSender<()>>,
+    /// The reader starts when it knows which columns keep their spellings, or when this is dropped.
+    spelled: Option<SyncSender<Vec<String>>>,
+    /// Returns chunks to the reader, which reuses their memory.
+    recycle: SyncSender<Vec<Source>>,
 }
 
 impl Reading {
@@ -164,16 +168,35 @@ impl Reading {
     ) -> Self {
         let (send, chunks) = mpsc::channel(1);
         let (given, secret) = (DatasetSchema::of(&file), *secret);
+        let (spelled, columns) = sync_channel::<Vec<String>>(1);
+        let (recycle, recycled) = sync_channel(AT_ONCE);
         Self {
             given,
             chunks,
-            reader: tokio::task::spawn_blocking(move || read(file, &secret, &selection, (&send, wishes))),
+            reader: tokio::task::spawn_blocking(move || {
+                let file = file.with_spellings(&columns.recv().unwrap_or_default());
+                read(file, &secret, &selection, (&send, wishes), &recycled)
+            }),
+            spelled: Some(spelled),
+            recycle,
             wishes: None,
+        }
+    }
+
+    /// Keeps the spellings that these models need. Call it before [`Self::next`]; [`Self::predict`] does so itself.
+    pub fn keep_spellings<'f>(&mut self, fits: impl Iterator<Item = &'f Fit>) {
+        if let Some(spelled) = self.spelled.take() {
+            // The reader is waiting for it.
+            let _ = spelled.send(
+                fits.flat_map(|fit| fit.inputs.preparation.spelled_columns())
+                    .collect(),
+            );
         }
     }
 
     /// The next chunk.
     pub async fn next(&mut self) -> Option<Vec<Source>> {
+        self.spelled = None;
         if let Some(wishes) = &self.wishes {
             // A reader that has ended takes none.
             let _ = wishes.try_send(());
@@ -192,6 +215,7 @@ impl Reading {
         advance: &(dyn Fn(usize) + Sync),
         mut take: impl FnMut(&Predicted) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
+        self.keep_spellings(candidates.iter().map(|candidate| &candidate.fit));
         let (mut working, mut is_read) = (FuturesOrdered::new(), false);
         loop {
             let predicted = tokio::select! {
@@ -204,6 +228,11 @@ impl Reading {
                 else => break,
             };
             take(&predicted)?;
+            // Shorter chunks have large records, which are better freed at once.
+            if let Some(sources) = Arc::into_inner(predicted.sources).filter(|sources| sources.len() == CHUNK)
+            {
+                let _ = self.recycle.try_send(sources);
+            }
         }
         drop(working);
         self.finish().await
@@ -214,7 +243,7 @@ impl Reading {
     /// # Errors
     /// The dataset could not be read to its end.
     pub async fn finish(self) -> Result<(), CommandError> {
-        drop((self.chunks, self.wishes));
+        drop((self.chunks, self.wishes, self.spelled));
         let interrupted = |_| {
             Err(CommandError::new(
                 "storage",
@@ -230,16 +259,28 @@ fn read(
     secret: &[u8; 32],
     selection: &Selection,
     (send, wishes): (&mpsc::Sender<Vec<Source>>, Option<Receiver<()>>),
+    recycled: &Receiver<Vec<Source>>,
 ) -> Result<(), CommandError> {
     let (mut chunk, mut bytes) = (Vec::new(), 0);
-    let records = file.records_with(secret).map_err(invalid)?.enumerate();
-    let mut records = records.filter(|(at, source)| source.is_err() || selection.contains(*at));
-    loop {
-        if chunk.is_empty() && wishes.as_ref().is_some_and(|wishes| wishes.recv().is_err()) {
-            return Ok(());
+    let mut records = file.records_with(secret).map_err(invalid)?;
+    let mut used = Vec::new().into_iter();
+    for at in 0.. {
+        if chunk.capacity() == 0 {
+            if wishes.as_ref().is_some_and(|wishes| wishes.recv().is_err()) {
+                return Ok(());
+            }
+            chunk.reserve_exact(CHUNK);
+            used = recycled.try_recv().unwrap_or_default().into_iter();
         }
-        let Some((_, source)) = records.next() else { break };
-        let source = source.map_err(invalid)?;
+        if let Some(source) = used.next() {
+            records.recycle(source);
+        }
+        let Some(source) = records.next().transpose().map_err(invalid)? else {
+            break;
+        };
+        if !selection.contains(at) {
+            continue;
+        }
         bytes += source.views.values().map(View::bytes).sum::<usize>();
         chunk.push(source);
         let is_full = chunk.len() == CHUNK || bytes >= CHUNK_BYTES;

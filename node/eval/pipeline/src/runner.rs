@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use fieldmark_node_data::{DatasetFile, Source, TargetKind};
+use fieldmark_node_data::{DatasetFile, Source, TargetKind, boolean};
 use fieldmark_prediction::{
-    DatasetSchema, Decoder, Prediction, Preparation, Record, RecordError, Regressor, Request, Signature,
-    Unfit, meant,
+    DatasetSchema, Decoder, LabelRules, Prediction, Preparation, Record, RecordError, Regressor, Request,
+    Signature, Unfit, binary_names,
 };
 use fieldmark_results::CommandError;
 use fieldmark_scorers::Target;
@@ -15,14 +15,13 @@ use fieldmark_serving::{Failure, Model};
 use fieldmark_tensors::Tensor;
 use tokio::sync::mpsc;
 
+use crate::categories::Unknown;
 use crate::checkpoints::Checkpoints;
 use crate::guarded::Guard;
 use crate::host::invalid;
 
 /// Most columns whose order is told; more are pixels and the like.
 const COLUMNS_TOLD_MAX: usize = 16;
-/// Most labels whose classes are told.
-const LABELS_TOLD_MAX: usize = 8;
 
 /// A model's prediction for one view.
 #[derive(Debug, Clone)]
@@ -41,20 +40,14 @@ pub trait Bins: std::fmt::Debug + Send + Sync {
     fn of(&self, inputs: &[Tensor], records: usize) -> Vec<Option<u16>>;
 }
 
-/// Words that stand for numbers, and that a model does not know: it is given a gap for them.
-#[derive(Debug, Default)]
-struct Unknown {
-    records: usize,
-    /// By column: how many, and one of them.
-    columns: BTreeMap<String, (usize, String)>,
-}
-
 /// Makes the inputs of a model; shared with blocking threads.
 #[derive(Debug)]
 pub struct Inputs {
     /// How views become tensors.
     pub preparation: Preparation,
     unknown: Mutex<Unknown>,
+    /// Whether the manifest lists the categories, so that an unknown one is passed as a missing value.
+    lists_categories: bool,
     bins: Option<Box<dyn Bins>>,
 }
 
@@ -84,29 +77,35 @@ impl Fit {
         (dataset, file): (&str, &DatasetFile),
         has_labels: bool,
     ) -> Result<Self, CommandError> {
-        let decoded = if has_labels {
-            for_targets(signature, file)
-        } else {
-            Ok((Decoder::of(signature), BTreeMap::new()))
-        };
-        let (decoder, spellings) = match decoded {
+        if has_labels {
+            return Self::with_positive(signature, (dataset, file), None);
+        }
+        Self::new(
+            signature,
+            Ok(Decoder::of(signature)),
+            None,
+            (dataset, &DatasetSchema::of(file)),
+        )
+    }
+
+    /// As [`Self::local`] with labels. For a model with the classes 0 and 1, the `positive` one of two named labels is class 1.
+    ///
+    /// # Errors
+    /// `invalid`, naming what does not fit.
+    pub fn with_positive(
+        signature: &Signature,
+        (dataset, file): (&str, &DatasetFile),
+        positive: Option<&str>,
+    ) -> Result<Self, CommandError> {
+        let (decoder, spellings) = match for_targets(signature, file, positive) {
             Ok((decoder, spellings)) => (Ok(decoder), spellings),
             Err(error) => (Err(error), BTreeMap::new()),
         };
         let mut fit = Self::new(signature, decoder, None, (dataset, &DatasetSchema::of(file)))?;
-        if !spellings.is_empty() && !matches!(fit.decoder, Decoder::Labels(_)) {
-            let pairs = spellings.iter().take(LABELS_TOLD_MAX);
-            let pairs: Vec<String> = pairs.map(|(label, class)| format!("{label} → {class}")).collect();
-            let more = if spellings.len() > LABELS_TOLD_MAX {
-                ", …"
-            } else {
-                ""
-            };
-            fit.notes.push(format!(
-                "labels mapped to the classes of {}: {}{more}",
-                fit.name,
-                pairs.join(", ")
-            ));
+        if !matches!(fit.decoder, Decoder::Labels(_)) {
+            let rules = LabelRules::of(file.reading());
+            fit.notes
+                .extend(rules.describe(&fit.name, fit.decoder.classes(), &spellings));
         }
         Ok(Self { spellings, ..fit })
     }
@@ -115,11 +114,14 @@ impl Fit {
     #[must_use]
     pub fn target<'s>(&'s self, source: &'s Source) -> Option<Target<'s>> {
         match source.target.class() {
-            Some(label) => Some(Target::Text(
-                self.spellings.get(label).map_or(label, String::as_str),
-            )),
+            Some(label) => Some(Target::Text(self.class(label))),
             None => source.target.value().map(Target::Value),
         }
+    }
+
+    /// The model's spelling of a label of the data.
+    pub(crate) fn class<'s>(&'s self, label: &'s str) -> &'s str {
+        self.spellings.get(label).map_or(label, String::as_str)
     }
 
     /// The data's spelling of a class of the model.
@@ -187,6 +189,7 @@ impl Fit {
             inputs: Arc::new(Inputs {
                 preparation,
                 unknown: Mutex::default(),
+                lists_categories: signature.inputs.iter().any(|input| !input.categories.is_empty()),
                 bins,
             }),
             decoder,
@@ -197,21 +200,15 @@ impl Fit {
     /// Notes on what was found while the records were prepared.
     ///
     /// # Errors
-    /// `invalid` for a column in which the model knows no value.
+    /// `invalid` for a column that has none of the categories in the manifest.
     pub fn finish(&self) -> Result<Vec<String>, CommandError> {
         let unknown = self.inputs.unknown.lock().unwrap_or_else(PoisonError::into_inner);
-        let note = |(column, (count, example)): (&String, &(usize, String))| {
-            let told = format!(
-                "{} does not recognise the value of column '{column}' in {count} of {} records, such as '{example}'",
-                self.name, unknown.records
-            );
-            if *count < unknown.records {
-                return Ok(format!("{told}: these are treated as missing values"));
-            }
-            let fix = "use the values listed under categories in the manifest";
-            Err(CommandError::new("invalid", format!("{told}; {fix}")))
+        let note = |(knows_none, text): (bool, String)| match (self.inputs.lists_categories, knows_none) {
+            (false, _) => Ok(text),
+            (true, false) => Ok(format!("{text}, because others are treated as missing values")),
+            (true, true) => Err(invalid(format!("{text}; its manifest lists them"))),
         };
-        unknown.columns.iter().map(note).collect()
+        unknown.describe(&self.name).into_iter().map(note).collect()
     }
 }
 
@@ -219,6 +216,7 @@ impl Fit {
 fn for_targets(
     signature: &Signature,
     file: &DatasetFile,
+    positive: Option<&str>,
 ) -> Result<(Decoder, BTreeMap<String, String>), Unfit> {
     signature.check_scored()?;
     let (decoder, labels) = (Decoder::of(signature), &file.summary().labels);
@@ -240,7 +238,32 @@ fn for_targets(
             Ok((decoder, sets))
         }
         (TargetKind::Class, _) => {
-            let spellings = meant(labels, decoder.classes(), file.classes());
+            let classes = decoder.classes();
+            if let Some(positive) = positive {
+                check_positive(file, classes, positive)?;
+            }
+            let names = positive.and_then(|positive| match labels.as_slice() {
+                // A rare class may be absent.
+                [only] if !fieldmark_node_data::alike(only, positive) => {
+                    binary_names(classes, &[only.clone(), positive.to_owned()], positive)
+                }
+                labels => binary_names(classes, labels, positive),
+            });
+            let spellings = match names {
+                Some(names) => names.into_iter().zip(classes.iter().cloned()).collect(),
+                None => LabelRules::of(file.reading()).spellings(labels, classes),
+            };
+            if spellings.is_empty()
+                && !signature.labels.is_empty()
+                && labels
+                    .first()
+                    .is_some_and(|label| binary_names(classes, labels, label).is_some())
+            {
+                return Err(Unfit::Answer(format!(
+                    "the data has the labels {labels:?}, but the model's classes are {classes:?}; select the label that it predicts \
+                     as 1 with --positive, or use --label-map VALUE=CLASS"
+                )));
+            }
             let spelled = labels
                 .iter()
                 .map(|label| spellings.get(label).unwrap_or(label).clone());
@@ -249,6 +272,23 @@ fn for_targets(
                 spellings,
             ))
         }
+    }
+}
+
+/// Refuses binary labels whose 0 would be the positive class by position alone: by convention, 1 marks that class.
+fn check_positive(file: &DatasetFile, classes: &[String], positive: &str) -> Result<(), Unfit> {
+    let rules = LabelRules::of(file.reading());
+    let is_index = |label: &String| boolean(label).is_some() && rules.is_by_position(label, classes);
+    match classes {
+        [first, second]
+            if fieldmark_node_data::alike(first, positive) && file.summary().labels.iter().any(is_index) =>
+        {
+            Err(Unfit::Answer(format!(
+                "ambiguous labels: by position, 0 would be the positive class '{first}'; state their meaning with --label-map \
+             '1={first},0={second}' or --label-map '0={first},1={second}'"
+            )))
+        }
+        _ => Ok(()),
     }
 }
 
@@ -291,7 +331,11 @@ impl Candidate {
             let (outputs, took) = self
                 .infer(std::mem::take(&mut request.inputs), request.records)
                 .await
-                .map_err(|failure| CommandError::new("runner", failure.message))?;
+                .map_err(|failure| {
+                    // An encoder may fail on a category that it does not know.
+                    let causes = [vec![failure.message], self.fit.finish().unwrap_or_default()];
+                    CommandError::new("runner", causes.concat().join("\n"))
+                })?;
             let decoded = self.fit.decoder.decode(&outputs, request.rows);
             let decoded = decoded.and_then(|decoded| request.answers(decoded));
             let decoded = decoded.map_err(|error| CommandError::new("runner", format!("{name}: {error}")))?;
@@ -375,19 +419,10 @@ impl Inputs {
         requests.map(|request| Some(self.binned(request.ok()?))).collect()
     }
 
-    fn count_unknown(&self, records: &[Record<'_>]) {
+    /// Counts the unknown categories of records, for [`Fit::finish`].
+    pub fn count_unknown(&self, records: &[Record<'_>]) {
         let mut unknown = self.unknown.lock().unwrap_or_else(PoisonError::into_inner);
-        unknown.records += records.len();
-        for record in records {
-            for (column, word) in self.preparation.unknown_words(record) {
-                match unknown.columns.get_mut(column) {
-                    Some((count, _)) => *count += 1,
-                    None => {
-                        unknown.columns.insert(column.to_owned(), (1, word));
-                    }
-                }
-            }
-        }
+        unknown.count(&self.preparation, records);
     }
 
     /// The record that cannot be given to the model.

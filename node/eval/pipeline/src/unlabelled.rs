@@ -11,6 +11,7 @@ use tempfile::TempDir;
 
 use fieldmark_results::CommandError;
 
+use crate::Fact;
 use crate::data;
 use crate::host::{Host, is_image};
 
@@ -58,6 +59,7 @@ pub fn open(host: &dyn Host, (name, how): (&str, &ReadOptions), model: &Signatur
         }
         opened => opened?,
     };
+    host.observe(&Fact::of_data(file.summary().kind));
     Ok(Opened {
         has_labels: !file.reading().may_lack_label,
         file,

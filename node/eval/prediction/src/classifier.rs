@@ -1,16 +1,19 @@
 //! Outputs as classes.
 
+use fieldmark_fl::registry::{Needs, Observation};
 use fieldmark_protocol::manifest::{Output, Role};
+use fieldmark_protocol::release::Threshold;
 use fieldmark_tensors::{Datatype, Tensor};
 
+use crate::observation::index;
 use crate::outputs::{Share, broken, found, listed, width};
-use crate::{Classification, Independent, Named, RecordError, Signature, Unfit};
+use crate::{Classification, Independent, Named, OutputRules, RecordError, Signature, Unfit};
 
 /// How far from 1 the sum of scores may be that are probabilities.
 const SUM_TOLERANCE: f64 = 1e-3;
 
 /// How outputs are read as classes.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Classifier {
     /// The classes, in the order of an answer's logits.
     pub classes: Vec<String>,
@@ -19,6 +22,8 @@ pub struct Classifier {
     pub(crate) scores: Option<Scores>,
     /// The output that names the class.
     pub(crate) name: Option<Name>,
+    /// The index of a class, and the probability from which it is predicted.
+    pub threshold: Option<(u16, Threshold)>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -34,6 +39,8 @@ pub(crate) struct Name {
     pub(crate) output: String,
     /// Whether numbers are labels themselves, not places among them.
     pub(crate) by_label: bool,
+    /// The classes as this output spells them, which a task may rename.
+    classes: Vec<String>,
 }
 
 impl Classifier {
@@ -45,12 +52,7 @@ impl Classifier {
         signature.check_scored()?;
         // A multi-label model has no classes that exclude each other; [`Independent`] reads its outputs.
         if Independent::new(signature).is_some() {
-            return Ok(Self {
-                classes: Vec::new(),
-                assumed: false,
-                scores: None,
-                name: None,
-            });
+            return Ok(Self::default());
         }
         let outputs = &signature.outputs;
         let count = match signature.labels.len() {
@@ -100,15 +102,91 @@ impl Classifier {
                     classes.len()
                 )
             } else {
-                format!("the data has the label '{unknown}', but the model's labels are {classes:?}")
+                format!(
+                    "the data has the label '{unknown}', but the model's labels are {classes:?}; map it with --label-map VALUE=CLASS"
+                )
             }));
         }
-        Ok(Self {
+        Self {
             classes,
             assumed,
             scores,
             name,
-        })
+            threshold: None,
+        }
+        .with_rules(&signature.rules)
+    }
+
+    fn with_rules(mut self, OutputRules { decision, inferred }: &OutputRules) -> Result<Self, Unfit> {
+        if let Some(scores) = &mut self.scores {
+            match inferred.get(&scores.output) {
+                Some(Role::Unscored) if self.name.is_some() => self.scores = None,
+                Some(role @ (Role::Probabilities | Role::Logits | Role::DecisionValues)) => {
+                    scores.role = Some(*role)
+                }
+                _ => {}
+            }
+        }
+        if let Some(threshold) = decision.threshold {
+            self.set_threshold(decision.positive.as_deref(), threshold)?;
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn set_threshold(
+        &mut self,
+        positive: Option<&str>,
+        threshold: Threshold,
+    ) -> Result<(), Unfit> {
+        if let Some(reason) = self.limitation() {
+            return Err(Unfit::Answer(format!(
+                "a threshold needs probabilities, but {reason}"
+            )));
+        }
+        let class = positive.and_then(|positive| index(&self.classes, positive));
+        let unknown = || Unfit::Answer("a threshold needs a positive class that the model knows".to_owned());
+        self.threshold = Some((class.ok_or_else(unknown)?, threshold));
+        Ok(())
+    }
+
+    pub(crate) fn provides(&self) -> Needs {
+        match self.scores.as_ref().and_then(|scores| scores.role) {
+            Some(Role::DecisionValues) => Needs::Scores,
+            Some(_) => Needs::Probabilities,
+            None => Needs::Prediction,
+        }
+    }
+
+    /// Why it provides no probabilities.
+    pub(crate) fn limitation(&self) -> Option<String> {
+        let Some(Scores { output, .. }) = &self.scores else {
+            return Some(
+                "the model outputs only a class, or scores that cannot be matched with its classes"
+                    .to_owned(),
+            );
+        };
+        match self.provides() {
+            Needs::Probabilities => None,
+            Needs::Scores => Some(format!("output '{output}' holds decision values")),
+            Needs::Prediction => Some(format!(
+                "the model does not declare what output '{output}' holds; set role = \"probabilities\", \"logits\" or \
+                 \"decision-values\" in [[output]] of its fieldmark.toml"
+            )),
+        }
+    }
+
+    /// Applies the threshold, if there is one. Below it, the likeliest other class is predicted.
+    pub fn decide(&self, answer: &mut Classification) {
+        let is_valid = |_: &_| !answer.logits.iter().any(|logit| logit.is_nan());
+        let Some((positive, threshold)) = self.threshold.filter(is_valid) else {
+            return;
+        };
+        let odds = f64::from(Observation::log_odds(&answer.logits, positive));
+        let is_positive = 1.0 / (1.0 + (-odds).exp()) >= threshold.cutoff();
+        let classes = answer.logits.iter().enumerate();
+        let classes = classes.filter(|(class, _)| (*class == usize::from(positive)) == is_positive);
+        let best = classes.reduce(|best, next| if next.1 > best.1 { next } else { best });
+        answer.named = best.map(|(class, _)| Named::Class(class));
     }
 
     /// Whether the model gives more than the class alone.
@@ -126,11 +204,13 @@ impl Classifier {
         let scored = scored
             .map(|scores| scores.read(found(outputs, &scores.output)?))
             .transpose()?;
-        let Some(name) = &self.name else {
-            return Ok(scored.unwrap_or_default());
+        let Some(name) = self.name.as_ref().filter(|_| self.threshold.is_none()) else {
+            let mut answers = scored.unwrap_or_default();
+            answers.iter_mut().for_each(|answer| self.decide(answer));
+            return Ok(answers);
         };
         let output = found(outputs, &name.output)?;
-        let classes = self.classes_of(output, name.by_label)?;
+        let classes = self.classes_of(output, name)?;
         let certain = |class: &Option<usize>| self.certain(*class);
         let mut answers = scored.unwrap_or_else(|| classes.iter().map(certain).collect());
         if answers.len() != classes.len() {
@@ -155,16 +235,23 @@ impl Classifier {
     }
 
     /// The classes that an output names: by their label, or by their place.
-    fn classes_of(&self, output: &Tensor, by_label: bool) -> Result<Vec<Option<usize>>, RecordError> {
+    fn classes_of(&self, output: &Tensor, name: &Name) -> Result<Vec<Option<usize>>, RecordError> {
         Share::Each(1).rows(output)?;
-        let place = |label: &str| self.classes.iter().position(|class| class == label);
+        let place = |label: &str| name.classes.iter().position(|class| class == label);
         if output.datatype == Datatype::Bytes {
             let texts = output.text_elements().iter();
             return Ok(texts.map(|text| place(&String::from_utf8_lossy(text))).collect());
         }
+        let exact = |class: &String| {
+            class
+                .parse::<f64>()
+                .ok()
+                .filter(|number| number.to_string() == *class)
+        };
+        let numbers: Vec<Option<f64>> = name.classes.iter().map(exact).collect();
         let class = |number: f64| {
-            if by_label {
-                return place(&number.to_string());
+            if name.by_label {
+                return numbers.iter().position(|class| *class == Some(number));
             }
             (0..self.classes.len()).find(|class| *class as f64 == number)
         };
@@ -193,6 +280,7 @@ impl Scores {
         let narrow = |value: f64| value as f32;
         let are_probabilities = match self.role {
             Some(role) => role == Role::Probabilities,
+            // This guess gives the confidence that is displayed. No metric of the registry reads it.
             None => {
                 row.iter().all(|score| *score >= 0.0) && (row.iter().sum::<f64>() - 1.0).abs() < SUM_TOLERANCE
             }
@@ -230,7 +318,11 @@ fn holds_scores(output: &Output) -> bool {
         datatype,
         Some(Datatype::Fp16 | Datatype::Bf16 | Datatype::Fp32 | Datatype::Fp64)
     );
-    is_real && matches!(output.role, None | Some(Role::Probabilities | Role::Logits))
+    is_real
+        && matches!(
+            output.role,
+            None | Some(Role::Probabilities | Role::Logits | Role::DecisionValues)
+        )
 }
 
 /// The output with a score for each of so many classes, one that is said to be that first.
@@ -243,7 +335,9 @@ fn scores(outputs: &[Output], classes: usize) -> Option<Scores> {
             share,
         })
     };
-    let stated = outputs.iter().filter(|output| output.role.is_some());
+    let stated = outputs
+        .iter()
+        .filter(|output| output.role.is_some_and(|role| role != Role::DecisionValues));
     let found = stated
         .chain(outputs)
         .find_map(|output| of(output, classes).filter(|_| classes > 1));
@@ -291,5 +385,6 @@ fn name(output: &Output, classes: &[String], has_scores: bool) -> Result<Option<
     Ok(Some(Name {
         output: output.name.clone(),
         by_label,
+        classes: classes.to_vec(),
     }))
 }

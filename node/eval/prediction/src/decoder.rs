@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fieldmark_fl::registry::Needs;
 use fieldmark_protocol::manifest::Role;
 use fieldmark_scorers::{ABSOLUTE_ERROR, ACCURACY, COSINE, EXACT_MATCH, Scorer};
 use fieldmark_tensors::Tensor;
@@ -80,11 +81,11 @@ impl Decoder {
         }
     }
 
-    /// Whether predictions come with probabilities.
+    /// Whether predictions are displayed with probabilities. Metrics follow the stricter [`Self::provides`].
     #[must_use]
     pub fn has_probabilities(&self) -> bool {
         match self {
-            Self::Class(classifier) => classifier.has_scores(),
+            Self::Class(classifier) => classifier.has_scores() && classifier.provides() != Needs::Scores,
             other => matches!(other, Self::Labels(_)),
         }
     }
@@ -112,7 +113,9 @@ impl Decoder {
                 classifier.read(outputs)?.into_iter().map(class).collect()
             }
             Self::Labels(independent) => {
-                let labels = |probabilities| Prediction::Labels(Arc::clone(&classes), probabilities);
+                let labels = |probabilities| {
+                    Prediction::Labels(Arc::clone(&classes), probabilities, independent.cutoff)
+                };
                 independent.read(outputs)?.into_iter().map(labels).collect()
             }
             Self::Value(regressor) => regressor

@@ -15,8 +15,10 @@ pub struct Independent {
     /// The model's labels, in the order of an answer's probabilities.
     pub labels: Vec<String>,
     pub(crate) output: String,
-    share: Share,
+    pub(crate) share: Share,
     pub(crate) are_logits: bool,
+    /// The probability from which a label is predicted.
+    pub(crate) cutoff: f64,
 }
 
 impl Independent {
@@ -30,6 +32,7 @@ impl Independent {
             output: output.name.clone(),
             share: Share::new(output, signature.labels.len()).filter(|_| !signature.labels.is_empty())?,
             are_logits: output.role == Some(Role::IndependentLogits),
+            cutoff: 0.5,
         })
     }
 
@@ -50,12 +53,6 @@ impl Independent {
         let values = output.numbers();
         let rows = values.chunks_exact(self.labels.len().max(1));
         Ok(rows.map(|row| row.iter().map(probability).collect()).collect())
-    }
-
-    /// The labels that hold, by their places.
-    #[must_use]
-    pub fn held(probabilities: &[f64]) -> BTreeSet<usize> {
-        Prediction::applying(probabilities).collect()
     }
 
     /// The set of labels that a dataset names for a record, written as [`Prediction::text`] writes it.

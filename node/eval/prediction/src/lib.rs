@@ -9,17 +9,20 @@
 //!   and to 0 to 1 (whole numbers: 0 to 255).
 //! - Every record is read by itself: nothing of it depends on those beside it.
 
+mod categories;
 mod classifier;
 mod decoder;
 mod error;
 mod independent;
 mod labels;
 mod numbers;
+mod observation;
 mod outputs;
 mod picture;
 mod prediction;
 mod preparation;
 pub mod recipe;
+mod recorded;
 mod regressor;
 mod schema;
 mod signature;
@@ -27,14 +30,16 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+pub use categories::{InputColumn, StringInputs};
 pub use classifier::Classifier;
 pub use decoder::Decoder;
 pub use error::{RecordError, Unfit};
 pub use fieldmark_scorers::{Classification, Named, Prediction};
 pub use independent::Independent;
-pub use labels::{class_of, meant};
+pub use labels::{LabelRules, binary_names, class_of, class_of_column, meant};
 pub use prediction::{output_tensors, predictions, written};
 pub use preparation::{Preparation, Request};
+pub use recorded::Recorded;
 pub use regressor::Regressor;
 pub use schema::{DatasetSchema, PixelRange, Record};
-pub use signature::Signature;
+pub use signature::{OutputRules, Signature};

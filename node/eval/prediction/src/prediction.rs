@@ -63,7 +63,7 @@ fn described(prediction: crate::Prediction, has_probabilities: bool) -> Predicti
             described.label = class.and_then(|class| classes.get(class).cloned());
             described.probability = class.and_then(|class| probabilities?.get(class).copied());
         }
-        crate::Prediction::Labels(labels, probabilities) => {
+        crate::Prediction::Labels(labels, probabilities, _) => {
             let both = labels.iter().cloned().zip(probabilities);
             described.labels = both
                 .map(|(label, probability)| LabelProbability { label, probability })

@@ -1,9 +1,9 @@
 //! A model's inputs out of records.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use fieldmark_node_data::{DataKind, Picture, View};
+use fieldmark_node_data::{DataKind, Picture, View, is_spelling};
 use fieldmark_protocol::manifest::Input;
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 
@@ -87,7 +87,7 @@ impl Preparation {
     pub fn new(signature: &Signature, given: &DatasetSchema) -> Result<Self, Unfit> {
         let (mut inputs, mut counts) = (Vec::new(), Vec::new());
         for input in &signature.inputs {
-            let (datatype, feed, rows) = feed(input, given, &signature.inputs)?;
+            let (datatype, feed, rows) = feed(input, given, signature)?;
             inputs.push((input.name.clone(), datatype, feed));
             counts.push(rows);
         }
@@ -127,13 +127,37 @@ impl Preparation {
     /// The data's names of the columns that the model reads, each once.
     #[must_use]
     pub fn columns(&self) -> Vec<String> {
-        let columns = self.inputs.iter().filter_map(|(_, _, feed)| match feed {
+        let mut seen = BTreeSet::new();
+        let names = self.tables().flat_map(Columns::names);
+        names.filter(|name| seen.insert(*name)).cloned().collect()
+    }
+
+    /// The columns whose cells the model gets as written; pass them to `DatasetFile::with_spellings`.
+    #[must_use]
+    pub fn spelled_columns(&self) -> Vec<String> {
+        self.tables().flat_map(Columns::spelled).cloned().collect()
+    }
+
+    /// Whether a record may have an unknown category, or a string where the model needs a number.
+    #[must_use]
+    pub fn may_mismatch(&self) -> bool {
+        self.tables().any(Columns::may_mismatch)
+    }
+
+    /// A record's words, with the [`Self::spelled_columns`] as the model sees them.
+    #[must_use]
+    pub fn seen_words(&self, record: &Record<'_>) -> BTreeMap<String, String> {
+        let mut words = record.words.clone();
+        words.extend(self.tables().flat_map(|columns| columns.strings(record)));
+        words.retain(|key, word| !is_spelling(key) && !word.is_empty());
+        words
+    }
+
+    fn tables(&self) -> impl Iterator<Item = &Columns> {
+        self.inputs.iter().filter_map(|(_, _, feed)| match feed {
             Feed::Columns(columns) => Some(columns),
             Feed::Pixels(_) => None,
-        });
-        let mut seen = BTreeSet::new();
-        let names = columns.flat_map(Columns::names);
-        names.filter(|name| seen.insert(*name)).cloned().collect()
+        })
     }
 
     /// A picture as the model sees it, resized and cropped; nothing unless one input alone takes it.
@@ -156,12 +180,17 @@ impl Preparation {
         pixels.max().unwrap_or(0)
     }
 
-    /// The same preparation for pictures that come from [`Self::seen`].
+    /// The same preparation for records that come from [`Self::seen`] and [`Self::seen_words`].
     #[must_use]
     pub fn of_seen(&self) -> Self {
         let mut of_seen = self.clone();
         if let [(_, _, Feed::Pixels(pixels))] = of_seen.inputs.as_mut_slice() {
             pixels.keep_size();
+        }
+        for (_, _, feed) in &mut of_seen.inputs {
+            if let Feed::Columns(columns) = feed {
+                columns.read_strings_from_words();
+            }
         }
         of_seen
     }
@@ -171,11 +200,7 @@ impl Preparation {
         &'p self,
         record: &'p Record<'_>,
     ) -> impl Iterator<Item = (&'p str, String)> + 'p {
-        let columns = self.inputs.iter().filter_map(|(_, _, feed)| match feed {
-            Feed::Columns(columns) => Some(columns),
-            Feed::Pixels(_) => None,
-        });
-        columns.flat_map(|columns| columns.unknown_words(record))
+        self.tables().flat_map(|columns| columns.unknown_words(record))
     }
 
     /// How many of the first records make one request: as many as the model takes, of one size, and not too large.
@@ -298,7 +323,11 @@ fn pictures(pixels: &Pixels, records: &[Record<'_>]) -> Result<(Vec<i64>, Elemen
     Ok((sizes, Elements::Dense(out.into())))
 }
 
-fn feed(input: &Input, given: &DatasetSchema, inputs: &[Input]) -> Result<(Datatype, Feed, Rows), Unfit> {
+fn feed(
+    input: &Input,
+    given: &DatasetSchema,
+    signature: &Signature,
+) -> Result<(Datatype, Feed, Rows), Unfit> {
     let unfit = |what| Unfit::Kind {
         input: input.name.clone(),
         datatype: input.datatype.clone(),
@@ -322,10 +351,10 @@ fn feed(input: &Input, given: &DatasetSchema, inputs: &[Input]) -> Result<(Datat
         let (pixels, rows) = pixels.ok_or_else(|| unfit("images"))?;
         return Ok((datatype, Feed::Pixels(pixels), rows));
     }
-    if given.kind == DataKind::Texts && inputs.len() == 1 && datatype != Datatype::Bytes {
+    if given.kind == DataKind::Texts && signature.inputs.len() == 1 && datatype != Datatype::Bytes {
         return Err(unfit("texts"));
     }
-    let (columns, rows) = Columns::new(input, datatype, given, inputs)?;
+    let (columns, rows) = Columns::new(input, datatype, given, signature)?;
     Ok((datatype, Feed::Columns(columns), rows))
 }
 

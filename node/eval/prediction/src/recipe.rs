@@ -60,7 +60,10 @@ pub fn answer(signature: &Signature) -> Value {
         let name = found
             .name
             .map(|name| json!({ "output": name.output, "by_label": name.by_label }));
-        return json!({ "kind": "classes", "labels": found.classes, "scores": scores, "name": name });
+        let threshold = found
+            .threshold
+            .map(|(class, at)| json!({ "class": class, "cutoff": at.cutoff() }));
+        return json!({ "kind": "classes", "labels": found.classes, "scores": scores, "name": name, "threshold": threshold });
     }
     match Regressor::new(signature) {
         Ok(found) => json!({ "kind": "number", "output": found.output }),

@@ -1,10 +1,13 @@
 //! What a model takes and returns, as its release and manifest say.
 
+use std::collections::BTreeMap;
+
 use fieldmark_protocol::Runtime;
 use fieldmark_protocol::manifest::{Input, Manifest, Output, Role};
-use fieldmark_protocol::release::{Release, TensorSpec};
+use fieldmark_protocol::release::{Decision, Release, TensorSpec};
+use fieldmark_protocol::task::Extra;
 
-use crate::Unfit;
+use crate::{StringInputs, Unfit};
 
 /// What a model takes and returns.
 #[derive(Debug, Clone, PartialEq)]
@@ -13,12 +16,26 @@ pub struct Signature {
     pub title: String,
     /// What it takes.
     pub inputs: Vec<Input>,
+    /// How it gets strings. Setting this requires its files; see `fieldmark_pipeline::signature`.
+    pub strings: StringInputs,
     /// What it returns.
     pub outputs: Vec<Output>,
     /// Its classes, in the order of its scores; empty where none are stated.
     pub labels: Vec<String>,
     /// Whether it is a language model, which answers each text with a text or a vector.
     pub is_language: bool,
+    /// How its scores are read.
+    pub rules: OutputRules,
+}
+
+/// How the scores of a classifier are read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OutputRules {
+    /// The positive class and threshold of its release.
+    pub decision: Decision,
+    /// What its graph shows outputs without a declared role to be. Setting this requires its files; see
+    /// `fieldmark_pipeline::signature`.
+    pub inferred: BTreeMap<String, Role>,
 }
 
 impl Signature {
@@ -52,9 +69,14 @@ impl Signature {
         Self {
             title: format!("{}@{}", release.name, release.version),
             inputs: release.inputs.iter().map(input).collect(),
+            strings: StringInputs::default(),
             outputs: release.outputs.iter().map(output).collect(),
             labels: release.labels.clone(),
             is_language: release.runtime == Runtime::Gguf && !release.has_head(),
+            rules: OutputRules {
+                decision: release.decision.clone(),
+                inferred: BTreeMap::new(),
+            },
         }
     }
 
@@ -103,6 +125,23 @@ impl Signature {
         inputs.flat_map(|input| input.columns.clone()).collect()
     }
 
+    /// This signature in a task. If it takes one vector of unnamed numbers, these are the contract's columns in their order, so
+    /// that the order of a contributor's file does not matter.
+    #[must_use]
+    pub fn under(&self, extra: &Extra) -> Self {
+        let mut signature = self.clone();
+        if let (Some(contract), [input]) = (&extra.contract, signature.inputs.as_mut_slice())
+            && input.columns.is_empty()
+            && input.picture.is_none()
+            && input.datatype != "BYTES"
+            && input.shape.len() <= 2
+        {
+            let numeric = contract.columns.iter().filter(|column| column.kind.is_numeric());
+            input.columns = numeric.map(|column| column.name.clone()).collect();
+        }
+        signature
+    }
+
     /// Of a manifest alone.
     #[must_use]
     pub fn of(manifest: &Manifest) -> Self {
@@ -113,9 +152,14 @@ impl Signature {
         Self {
             title: format!("{}@{}", manifest.model.name, manifest.model.version),
             inputs: manifest.inputs.clone(),
+            strings: StringInputs::default(),
             outputs: manifest.outputs.iter().map(output).collect(),
             labels: manifest.model.labels.clone(),
             is_language: manifest.model.runtime == Runtime::Gguf && manifest.head.is_none(),
+            rules: OutputRules {
+                decision: manifest.decision(),
+                inferred: BTreeMap::new(),
+            },
         }
     }
 }

@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use fieldmark_node_data::{DataKind, View};
+use fieldmark_node_data::{DataKind, View, as_written, is_gap};
 use fieldmark_protocol::manifest::{Input, TEXT_PAIR};
 use fieldmark_tensors::{Datatype, Elements};
 
+use crate::categories::Vocabulary;
 use crate::labels::plain;
 use crate::numbers::push;
 use crate::schema::Rows;
-use crate::{DatasetSchema, Record, RecordError, Unfit};
+use crate::{DatasetSchema, Record, RecordError, Signature, Unfit};
 
 /// Name of the column that holds the texts of a dataset of texts.
 const TEXT: &str = "text";
@@ -35,6 +36,10 @@ struct Column {
     categories: Vec<String>,
     /// Whether its strings are free text, which a model tokenizes, rather than categories.
     is_text: bool,
+    /// Those `categories`, or the ones that the model encodes itself.
+    known: Vocabulary,
+    /// Whether the model gets the original text of its cells.
+    is_as_written: bool,
 }
 
 /// How columns become an input.
@@ -56,8 +61,9 @@ impl Columns {
         input: &Input,
         datatype: Datatype,
         given: &DatasetSchema,
-        inputs: &[Input],
+        signature: &Signature,
     ) -> Result<(Self, Rows), Unfit> {
+        let inputs = signature.inputs.as_slice();
         let names = names(input, datatype, given, inputs)?;
         let is_named = names.is_some();
         let names = names.unwrap_or_else(|| given.columns.clone());
@@ -68,7 +74,7 @@ impl Columns {
             columns: given.describe(&names),
         })?;
         let index = Index::new(given);
-        let column = |name: &String| {
+        let column = |(at, name): (usize, &String)| {
             let own = index.spelled(name);
             let source = index.source(own).ok_or_else(|| Unfit::NoColumn {
                 input: input.name.clone(),
@@ -77,14 +83,21 @@ impl Columns {
             })?;
             let is_only = inputs.len() == 1 && names.len() == 1;
             let is_text = source == ValueSource::Text || is_only || given.is_text(own);
+            let is_string = datatype == Datatype::Bytes || input.categories.contains_key(name);
             Ok(Column {
+                known: Vocabulary::new(signature.known_categories(input, at, name)),
+                is_as_written: is_string && signature.strings.as_written && source != ValueSource::Text,
                 name: own.to_owned(),
                 is_text,
                 source,
                 categories: input.categories.get(name).cloned().unwrap_or_default(),
             })
         };
-        let columns: Vec<Column> = names.iter().map(column).collect::<Result<_, Unfit>>()?;
+        let columns: Vec<Column> = names
+            .iter()
+            .enumerate()
+            .map(column)
+            .collect::<Result<_, Unfit>>()?;
         let in_order = columns
             .iter()
             .enumerate()
@@ -103,6 +116,38 @@ impl Columns {
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         self.columns.iter().map(|column| &column.name)
+    }
+
+    /// The columns whose cells the model gets as written.
+    pub(crate) fn spelled(&self) -> impl Iterator<Item = &String> {
+        self.columns
+            .iter()
+            .filter(|column| column.is_as_written)
+            .map(|column| &column.name)
+    }
+
+    /// What the model gets for those columns of a record.
+    pub(crate) fn strings(&self, record: &Record<'_>) -> Vec<(String, String)> {
+        let spelled = self.columns.iter().filter(|column| column.is_as_written);
+        spelled
+            .filter_map(|column| Some((column.name.clone(), column.text(record).ok()?)))
+            .collect()
+    }
+
+    /// Reads those columns from a record's words, even if they look like numbers.
+    pub(crate) fn read_strings_from_words(&mut self) {
+        for column in self.columns.iter_mut().filter(|column| column.is_as_written) {
+            column.source = ValueSource::Word;
+        }
+    }
+
+    /// Whether a value may be an unknown category, or a string where a number is needed.
+    pub(crate) fn may_mismatch(&self) -> bool {
+        let is_parsed =
+            |column: &Column| column.source == ValueSource::Word && self.datatype != Datatype::Bytes;
+        self.columns
+            .iter()
+            .any(|column| !column.known.is_empty() || is_parsed(column))
     }
 
     /// UTF-8 bytes of the free text that the input takes from a record.
@@ -148,15 +193,21 @@ impl Columns {
         &'c self,
         record: &'c Record<'_>,
     ) -> impl Iterator<Item = (&'c str, String)> + 'c {
-        let known = self.columns.iter().filter(|column| !column.categories.is_empty());
+        let known = self.columns.iter().filter(|column| !column.known.is_empty());
         known.filter_map(|column| {
             let word = column.text(record).ok().filter(|word| !word.is_empty())?;
-            (!column.categories.contains(&word)).then_some((column.name.as_str(), word))
+            let is_missing = word == "NaN" && column.source != ValueSource::Word;
+            (!is_missing && !column.known.contains(&word)).then_some((column.name.as_str(), word))
         })
     }
 
     /// What most tables of numbers become, in one go.
     fn fp32(&self, out: &mut Vec<u8>, numbers: &[f64]) -> Result<(), RecordError> {
+        #[expect(clippy::cast_possible_truncation, reason = "rounding is meant")]
+        if numbers.iter().all(|number| number.abs() <= f64::from(f32::MAX)) {
+            out.extend(numbers.iter().flat_map(|number| (*number as f32).to_le_bytes()));
+            return Ok(());
+        }
         for (at, number) in numbers.iter().enumerate() {
             if !push(out, Datatype::Fp32, *number) {
                 return Err(self.unfit(
@@ -211,6 +262,23 @@ impl Column {
     }
 
     fn text(&self, record: &Record<'_>) -> Result<String, RecordError> {
+        let parsed = self.parsed(record)?;
+        if !self.is_as_written {
+            return Ok(parsed);
+        }
+        let written = as_written(record.words, &self.name, &parsed);
+        // The reader has NaN or nothing for a missing value, and also for a cell that it could not parse.
+        let is_unparsed = parsed.is_empty() || parsed == "NaN" && self.source != ValueSource::Word;
+        let value = match is_unparsed {
+            true if is_gap(written) => "",
+            true => written,
+            false => parsed.as_str(),
+        };
+        Ok(self.known.resolve(written, value).to_owned())
+    }
+
+    /// The text of the value as the reader has parsed it.
+    fn parsed(&self, record: &Record<'_>) -> Result<String, RecordError> {
         let missing = || RecordError::Missing {
             column: self.name.clone(),
         };

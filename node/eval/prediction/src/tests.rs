@@ -19,11 +19,13 @@ fn signature(labels: &[&str], tables: &str) -> Signature {
     );
     let manifest = Manifest::parse(&text).unwrap();
     Signature {
+        strings: Default::default(),
         title: "m@1".into(),
         inputs: manifest.inputs,
         outputs: manifest.outputs,
         labels: manifest.model.labels,
         is_language: false,
+        rules: Default::default(),
     }
 }
 

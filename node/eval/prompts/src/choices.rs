@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use crate::record::{structured, text};
 use crate::task::definition::AnswerIs;
-use crate::{Labels, Record, answer::Unread};
+use crate::{LabelParser, Labels, Record, answer::Unread};
 
 /// Delimiters between the choices of one cell, in order of precedence.
 const DELIMITERS: [&str; 4] = ["|", "\n", ";", ", "];
@@ -102,7 +102,7 @@ pub(crate) fn lettered(choices: &[String]) -> String {
 ///
 /// # Errors
 /// The response picks none or several.
-pub(crate) fn picked(choices: &[String], response: &str) -> Result<usize, Unread> {
+pub(crate) fn picked(choices: &[String], response: &str, parser: LabelParser) -> Result<usize, Unread> {
     // `C++` and `B-` are the texts of choices, not letters.
     let unquoted =
         response.trim_matches(|character: char| character.is_whitespace() || "*`\"'.".contains(character));
@@ -114,7 +114,7 @@ pub(crate) fn picked(choices: &[String], response: &str) -> Result<usize, Unread
         .trim_end_matches(|character: char| !character.is_alphanumeric() && !matches!(character, '+' | '#'));
     let place = match AnswerIs::Letter.place(bare) {
         Some(place) => by_text.unwrap_or(place),
-        None => Labels::with_letters(choices).named(response)?,
+        None => Labels::with_letters(choices).parse(response, parser)?,
     };
     choices
         .get(place)
@@ -126,6 +126,90 @@ pub(crate) fn picked(choices: &[String], response: &str) -> Result<usize, Unread
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// For responses without a discussion, on which all parsers agree.
+    fn picked(choices: &[String], response: &str) -> Result<usize, Unread> {
+        let place = super::picked(choices, response, LabelParser::Conclusion);
+        assert_eq!(
+            place,
+            super::picked(choices, response, LabelParser::Mentions),
+            "{response}"
+        );
+        place
+    }
+
+    fn city(response: &str, parser: LabelParser) -> Option<usize> {
+        super::picked(
+            &["Lyon", "Nice", "Paris", "Lille"].map(str::to_owned),
+            response,
+            parser,
+        )
+        .ok()
+    }
+
+    const DISCUSSIONS: [&str; 3] = [
+        "Let me go through the choices.\n\n**A. Lyon**\nA large city.",
+        "Answer:\n\nA) Lyon - no\nB) Nice - no\nC) Paris - the seat of government\nD) Lille - no",
+        "### Option A: Lyon\nA tempting answer is A.\n### Option B: Nice\nIf the answer is B, it is on the coast.",
+    ];
+
+    #[test]
+    fn the_conclusion_counts_after_a_discussion_of_the_choices() {
+        for conclusion in [
+            "Answer: C",
+            "**Answer:** c",
+            "**Final Answer**: (C) Paris",
+            "## Answer\nC",
+            "Answer: Paris",
+            "The correct answer is:\n\n**C. Paris**",
+            "So the best choice is option C because the government is there.",
+            "The answer is C, not A.",
+            "The answer is C. B is on the coast.",
+            "Answer: C\n\nWhy not the others?\n**D. Lille**\nToo small.",
+            "The answer is B. Wait, no.\nFinal answer: C",
+            "The final answer is $\\boxed{\\text{C}}$",
+            "<answer>C</answer>",
+            "{\"answer\": \"C\"}",
+            "I would choose C.",
+            "Therefore, C is the correct answer.",
+            "Thus option C is correct.",
+            "So, **C**.",
+            "**C**",
+            "Die richtige Antwort ist C.",
+            "所以答案是C。",
+        ] {
+            for discussion in DISCUSSIONS {
+                let response = format!("{discussion}\n\n{conclusion}");
+                assert_eq!(city(&response, LabelParser::Conclusion), Some(2), "{response}");
+                assert_ne!(city(&response, LabelParser::Mentions), Some(2), "{response}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_discussion_without_one_conclusion_is_unparsed() {
+        for ending in [
+            "",
+            "Answer: C or D",
+            "Answer: **C** or **D**",
+            "Answer: C, D",
+            "Answer: B, C and D",
+            "Answer: C. Lille",
+            "Answer: C\nAnswer: D",
+            "The answer is not C.",
+            "Wrong answer: C",
+            "I don't think the answer is C.",
+            "The answer is C?",
+            "The answer is a city.",
+            "Answer: E",
+            "C is not the correct answer.",
+            "C. Paris\n\nD. Lille",
+            "C\n\nD",
+        ] {
+            let response = format!("Answer:\n\nA. Lyon\n\nB. Nice\n\n{ending}");
+            assert_eq!(city(&response, LabelParser::Conclusion), None, "{response}");
+        }
+    }
 
     #[test]
     fn a_choice_is_picked_by_letter_or_text() {

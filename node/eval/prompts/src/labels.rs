@@ -3,7 +3,9 @@
 //! Case, accents' encoding and punctuation do not matter, unless labels differ by nothing else. A label that stands alone, as a line, a
 //! sentence, in bold or after a colon, is the answer; else it is the only one that is named, in a part of a sentence that denies
 //! nothing. Brief labels such as `no` or `0` also stand in other sentences ("there is no way to know"): they must end their part.
+//! A stated conclusion ("Answer: C") takes precedence over all of this.
 
+mod conclusion;
 mod letters;
 mod spelling;
 mod words;
@@ -42,6 +44,15 @@ const REFUSALS: [&str; 10] = [
     "lo siento",
     "je ne peux pas",
 ];
+
+/// A version of the rules that find the label in a response. All contributors to a leaderboard must use the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LabelParser {
+    /// The only label that stands alone, or else the only one that is mentioned.
+    Mentions,
+    /// The response's conclusion; without one, as [`Self::Mentions`].
+    Conclusion,
+}
 
 /// Labels to choose from, prepared for reading many answers.
 #[derive(Debug, Clone)]
@@ -128,6 +139,15 @@ impl Labels {
     /// # Errors
     /// The answer names none or several.
     pub fn named(&self, answer: &str) -> Result<usize, Unread> {
+        self.parse(answer, LabelParser::Conclusion)
+    }
+
+    pub(crate) fn parse(&self, answer: &str, parser: LabelParser) -> Result<usize, Unread> {
+        if parser == LabelParser::Conclusion
+            && let Some(label) = self.concluded(answer)
+        {
+            return Ok(label);
+        }
         let words = Words::new(answer, self.care);
         let is_refusal = refuses(answer);
         let (mut alone, mut mentioned) = (Named::None, Named::None);

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::{
-    DefinitionError, Judge, Labels, Message, Question, Record, Role, TaskError,
+    DefinitionError, Judge, LabelParser, Labels, Message, Question, Record, Role, TaskError,
     answer::Unread,
     checks::{Check, Checks},
     choices, conversation, json,
@@ -50,6 +50,7 @@ pub struct Task {
     /// Choices that a template makes.
     choices: Option<Template>,
     labels: Labels,
+    label_parser: LabelParser,
     /// What the metric `equal` takes out.
     ignored: Vec<Regex>,
     pattern: Option<Regex>,

@@ -5,16 +5,13 @@ use std::sync::Arc;
 
 use crate::Classification;
 
-/// The probability from which a label of a multi-label model applies.
-const THRESHOLD: f64 = 0.5;
-
 /// A model's prediction for one record.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Prediction {
     /// One of the model's classes.
     Class(Arc<[String]>, Classification),
-    /// The labels of a multi-label model, and the probability of each.
-    Labels(Arc<[String]>, Vec<f64>),
+    /// The labels of a multi-label model, the probability of each, and the probability from which a label applies.
+    Labels(Arc<[String]>, Vec<f64>, f64),
     /// A number.
     Value(f64),
     /// Generated text, or a class that a model names without declaring its classes.
@@ -43,8 +40,8 @@ impl Prediction {
     pub fn text(&self) -> Option<Cow<'_, str>> {
         match self {
             Self::Class(classes, scores) => classes.get(scores.class()?).map(|class| class.as_str().into()),
-            Self::Labels(labels, probabilities) => {
-                Some(Self::label_set(labels, Self::applying(probabilities)).into())
+            Self::Labels(labels, probabilities, cutoff) => {
+                Some(Self::label_set(labels, Self::applying(probabilities, *cutoff)).into())
             }
             Self::Text(text) => Some(text.as_str().into()),
             Self::Value(_) | Self::Vector(_) => None,
@@ -52,8 +49,8 @@ impl Prediction {
     }
 
     /// The indices of the labels that apply, ascending.
-    pub fn applying(probabilities: &[f64]) -> impl Iterator<Item = usize> {
-        let applies = |(at, probability): (usize, &f64)| (*probability >= THRESHOLD).then_some(at);
+    pub fn applying(probabilities: &[f64], cutoff: f64) -> impl Iterator<Item = usize> {
+        let applies = move |(at, probability): (usize, &f64)| (*probability >= cutoff).then_some(at);
         probabilities.iter().enumerate().filter_map(applies)
     }
 
@@ -74,7 +71,7 @@ impl Prediction {
     pub fn is_invalid(&self) -> bool {
         match self {
             Self::Class(_, scores) => scores.logits.iter().any(|logit| logit.is_nan()),
-            Self::Labels(_, probabilities) => probabilities.iter().any(|probability| probability.is_nan()),
+            Self::Labels(_, probabilities, _) => probabilities.iter().any(|probability| probability.is_nan()),
             Self::Value(value) => !value.is_finite(),
             Self::Text(_) | Self::Vector(_) => false,
         }

@@ -57,7 +57,7 @@ mod tests {
     fn a_set_of_labels_is_correct_only_as_a_whole() {
         let labels: Vec<String> = vec!["toxic".into(), "insult".into()];
         let score = |target, probabilities: [f64; 2]| {
-            let prediction = Prediction::Labels(labels.clone().into(), probabilities.into());
+            let prediction = Prediction::Labels(labels.clone().into(), probabilities.into(), 0.5);
             ACCURACY.score(Target::Text(target), &prediction)
         };
         assert_eq!(score("toxic, insult", [0.5, 0.9]), 1.0);

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use fieldmark_package::PackageError;
+use fieldmark_package::job::JobError;
 
 /// A conversion that failed.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +46,16 @@ pub enum ConvertError {
     /// A folder that holds something.
     #[error("{}: the directory is not empty; pass a new or empty directory to --out", .0.display())]
     Taken(PathBuf),
+}
+
+impl From<JobError> for ConvertError {
+    fn from(error: JobError) -> Self {
+        match error {
+            JobError::Io { path, source } => Self::Io { path, source },
+            JobError::Missing { program, fix } => Self::Missing { program, fix },
+            JobError::Tool { tool, cause } => Self::Tool { tool, cause },
+        }
+    }
 }
 
 impl ConvertError {

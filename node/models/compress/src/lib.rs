@@ -6,7 +6,6 @@
 
 mod calibration;
 mod error;
-mod job;
 mod method;
 mod script;
 pub mod search;
@@ -16,6 +15,7 @@ pub mod variant;
 use std::path::{Path, PathBuf};
 
 use fieldmark_package::inspect::gguf;
+use fieldmark_package::job::{self, Job};
 use fieldmark_package::python::Interpreter;
 use fieldmark_package::{Package, RunnerBuilder};
 use fieldmark_supervisor::LlamaServer;
@@ -24,11 +24,10 @@ use serde_json::json;
 
 pub use calibration::{OwnRecords, own_records};
 pub use error::ConvertError;
-pub use job::Scratch;
+pub use fieldmark_package::job::Scratch;
 pub use method::Method;
 pub use torch::Exported;
 
-use job::Job;
 use script::ONNX_TOOLS;
 
 /// The version of ONNX Runtime that writes the files, which is that of the runner.
@@ -78,7 +77,7 @@ impl Converter {
     /// # Errors
     /// [`ConvertError::Io`].
     pub fn scratch(&self) -> Result<Scratch, ConvertError> {
-        Scratch::new(&self.builder.home)
+        Ok(Scratch::new(&self.builder.home)?)
     }
 
     /// Builds what `method` needs, or says what is missing, so that a failure of the method later is about the model.
@@ -125,7 +124,7 @@ impl Converter {
             });
         }
         ONNX_TOOLS.run(&job, &order).await?;
-        job.take("result.onnx", file)
+        Ok(job.take("result.onnx", file)?)
     }
 
     /// Writes the ONNX file `model` as the new files `model.ort` and `required_operators.config` in `folder`, optimised for ARM.
@@ -182,5 +181,5 @@ async fn quantize(mut job: Job<'_>, model: &Path, kind: &str, file: &Path) -> Re
         );
         return Err(ConvertError::NotApplicable { reason });
     }
-    job.take("model.gguf", file)
+    Ok(job.take("model.gguf", file)?)
 }

@@ -2,6 +2,7 @@
 
 use std::path::{PathBuf, absolute};
 
+use fieldmark_package::job::{Job, option};
 use fieldmark_package::python::{Environments, Interpreter, Lock};
 use fieldmark_package::{PackageError, RunnerBuilder};
 use fieldmark_supervisor::Runtime;
@@ -9,7 +10,6 @@ use fieldmark_tensors::{Elements, Tensor};
 use serde_json::{Value, json};
 
 use crate::ConvertError;
-use crate::job::{Job, option};
 
 /// Versions of Python for which every locked package has a wheel.
 const PYTHONS: [&str; 5] = ["3.10", "3.11", "3.12", "3.13", "3.14"];
@@ -83,7 +83,7 @@ impl Script {
             option("environment", &environment),
         ];
         let ended = Box::pin(job.run(self.title, &Runtime::Python, &arguments)).await;
-        ended.map_err(classified)
+        ended.map_err(|error| classified(error.into()))
     }
 }
 

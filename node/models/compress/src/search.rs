@@ -3,6 +3,7 @@
 //! Variants are built and scored one after the other, so one that fails is a row with its cause.
 
 mod data;
+mod guards;
 mod paired;
 mod report;
 mod scorer;
@@ -17,6 +18,7 @@ use fieldmark_results::CommandError;
 use indicatif::HumanBytes;
 
 use self::data::Calibration;
+pub use self::guards::Guard;
 pub use self::paired::Difference;
 use self::paired::Scores;
 use self::report::Rule;
@@ -282,6 +284,9 @@ impl<'a> Maker<'a> {
         spinner.finish_and_clear();
         let scores = scorer.score(&models, &folder, method.name())?;
         row.difference = Some(scores.against(original)?);
+        if let Some(plan) = &scorer.plan {
+            row.guards = guards::compare(plan, &scores.observations, &original.observations);
+        }
         row.measured = Some(Measured::new(size_bytes, &scores));
         Ok(())
     }
@@ -298,6 +303,7 @@ impl<'a> Maker<'a> {
             .warnings
             .extend(calibrated_on.and_then(CalibratedOn::warning).map(str::to_owned));
         report.warnings.extend(report.doubt(method));
+        report.warnings.extend(report.losses(method));
         report.notes.extend(report.slowdown(method));
         report.written = Some(Written {
             folder,

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use fieldmark_package::job::Job;
 use fieldmark_package::{Package, Source, head};
 use fieldmark_protocol::manifest::Manifest;
 use fieldmark_supervisor::{Runner, RunnerSpec, Runtime};
 use fieldmark_tensors::{Tensor, concatenate};
 use serde_json::json;
 
-use crate::job::Job;
 use crate::script::{self, TORCH_EXPORT};
 use crate::{ConvertError, Converter};
 

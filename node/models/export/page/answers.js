@@ -26,15 +26,19 @@ export function answer(reading, outputs) {
   }
 }
 
-function classified({ labels, scores, name }, of) {
+function classified({ labels, scores, name, threshold }, of) {
   const found = scores ? probabilities(of(scores.output).slice(0, scores.width), scores.role) : [];
   const isBroken = found.some(Number.isNaN);
   let at = isBroken ? -1 : found.reduce((best, next, place) => (next > found[best] ? place : best), 0);
-  if (name) {
+  if (threshold && !isBroken) {
+    const others = found.map((probability, place) => (place === threshold.class ? -1 : probability));
+    at = found[threshold.class] >= threshold.cutoff ? threshold.class : others.indexOf(Math.max(...others));
+  } else if (name && !threshold) {
     const [named] = of(name.output);
     at = name.by_label || typeof named === 'string' ? labels.indexOf(String(named)) : named;
   }
-  return { label: labels[at] ?? null, classes: isBroken ? [] : found.map((probability, place) => [labels[place], probability]) };
+  const shown = isBroken || scores?.role === 'decision-values' ? [] : found;
+  return { label: labels[at] ?? null, classes: shown.map((probability, place) => [labels[place], probability]) };
 }
 
 /** One number alone is about the second of two classes. */

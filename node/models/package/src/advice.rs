@@ -26,7 +26,10 @@ impl Package {
             );
         }
         let counts = |output: &&&Output| {
-            matches!(output.role, None | Some(Role::Logits | Role::Probabilities)) && is_scores(output)
+            matches!(
+                output.role,
+                None | Some(Role::Logits | Role::Probabilities | Role::DecisionValues)
+            ) && is_scores(output)
         };
         let named = answers.iter().any(|output| output.datatype == "BYTES");
         if let Some(scores) = answers

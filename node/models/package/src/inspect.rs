@@ -5,6 +5,7 @@
 //! `predict.py` only the names it uses. What is not told stays open in [`Finding::inputs`] for `guess.rs` and the
 //! author to fill in.
 
+mod conversion;
 mod folder;
 pub(crate) mod foreign;
 pub mod gguf;
@@ -14,7 +15,7 @@ pub(crate) mod pickled;
 pub(crate) mod safetensors;
 pub(crate) mod torchscript;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{Cursor, Write};
 use std::path::Path;
@@ -22,6 +23,7 @@ use std::path::Path;
 use fieldmark_protocol::manifest::Role;
 use fieldmark_protocol::runtime::{Artifact, Facts, Runtime};
 
+pub use conversion::Conversion;
 pub use folder::Folder;
 pub(crate) use names::{in_order, labels_in};
 pub(crate) use onnx::hidden_layer;
@@ -124,6 +126,8 @@ pub struct Finding {
     pub labels: Vec<String>,
     /// More that is worth writing into the model card, one line each.
     pub facts: Vec<String>,
+    /// The description that Fieldmark's converter stored in it.
+    pub conversion: Option<Conversion>,
 }
 
 /// Looks into one file that a runner can take as it is.
@@ -151,7 +155,7 @@ pub fn look(path: &Path) -> Result<(Finding, Mend), PackageError> {
     let open = || File::open(path).map_err(PackageError::io(path));
     let found = match ending.as_deref() {
         Some("onnx") => onnx::inspect(open()?),
-        _ if start.starts_with(b"PK") && ending.as_deref() != Some("keras") => {
+        _ if start.starts_with(b"PK") && !matches!(ending.as_deref(), Some("keras" | "skops")) => {
             torchscript::inspect(open()?).map(|found| (found, Mend::default()))
         }
         _ => Err(foreign::file(path).map_or(InspectError::Unknown, Into::into)),
@@ -167,6 +171,24 @@ pub fn write(path: &Path, mend: &Mend, out: impl Write) -> Result<(), PackageErr
     let model = File::open(path).map_err(PackageError::io(path))?;
     let beside = path.parent().unwrap_or(Path::new(""));
     onnx::write(model, beside, mend, out).map_err(PackageError::inspect(path))
+}
+
+/// Known categories, by the name of an input and the index of its column.
+pub type Categories = BTreeMap<(String, usize), BTreeSet<String>>;
+
+/// The categories that the encoders of an ONNX file know; `None` if its graph cannot be read.
+#[must_use]
+pub fn categories(path: &Path) -> Option<Categories> {
+    onnx::categories(File::open(path).ok()?).ok()
+}
+
+/// Roles by the name of an output.
+pub type Roles = BTreeMap<String, Role>;
+
+/// What the graph of an ONNX file shows its outputs to be; `None` if it cannot be read.
+#[must_use]
+pub fn roles(path: &Path) -> Option<Roles> {
+    onnx::roles(File::open(path).ok()?).ok()
 }
 
 /// Looks into an ONNX model's bytes.

@@ -6,6 +6,7 @@
 
 mod beside;
 mod columns;
+mod converted;
 mod describe;
 mod destination;
 mod files;
@@ -20,8 +21,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fieldmark_protocol::card::{Card, UNSTATED};
-use fieldmark_protocol::manifest::{CARD_FILE, Input, Language, MANIFEST_FILE, Output, Tokenizer};
-use fieldmark_protocol::release::TensorSpec;
+use fieldmark_protocol::manifest::{CARD_FILE, Input, Language, MANIFEST_FILE, Manifest, Output, Tokenizer};
+use fieldmark_protocol::release::{TensorSpec, Threshold};
 use fieldmark_protocol::runtime::{PYTHON_ENTRY, Runtime};
 use fieldmark_supervisor::{Limits, Runner, RunnerSpec, SupervisorConfig};
 
@@ -30,9 +31,10 @@ pub use files::fit as model_name;
 use beside::Beside;
 use files::{Artifact, Placed};
 
-use crate::inspect::{self, Finding, Folder, Slot};
+use crate::inspect::{self, Conversion, Finding, Folder, Slot};
 use crate::sample::Known;
-use crate::{PackageError, guess};
+use crate::saved::SavedModel;
+use crate::{PackageError, RunnerBuilder, guess};
 
 /// Name of the sample file that is written.
 const SAMPLE_FILE: &str = "sample.json";
@@ -50,12 +52,19 @@ pub struct Start {
     pub license: Option<String>,
     /// Of a GGUF model: `LoRA` adapters that are applied to it.
     pub adapters: Vec<PathBuf>,
-    /// Of a GGUF model: the answers that it may give, which make it a classifier.
+    /// Of a GGUF model: the answers that it may give, which make it a classifier. Of a converted model: the names of its
+    /// classes 0, 1, …
     pub labels: Vec<String>,
+    /// The positive class.
+    pub positive: Option<String>,
+    /// The probability from which it is predicted.
+    pub threshold: Option<Threshold>,
     /// Of a GGUF model: what it is told before each text.
     pub instruction: Option<String>,
     /// The interpreter whose timm provides ImageNet's class names. Default: `python3`.
     pub python: Option<PathBuf>,
+    /// Converts saved scikit-learn, XGBoost and LightGBM models, which are refused without it.
+    pub converter: Option<RunnerBuilder>,
 }
 
 /// A package folder that was started.
@@ -85,6 +94,8 @@ struct Draft {
     /// Inputs whose pixels go up to 255.
     bytes: Vec<String>,
     labels: Vec<String>,
+    positive: Option<String>,
+    threshold: Option<Threshold>,
     tokenizer: Option<Tokenizer>,
     language: Option<Language>,
     /// The licence that was asked for.
@@ -102,6 +113,7 @@ struct Draft {
     known: Known,
     /// More files that go into the package, with their names there.
     files: Vec<(PathBuf, String)>,
+    conversion: Option<Conversion>,
 }
 
 /// Starts a package from an artifact. Without `config` nothing is run.
@@ -109,9 +121,16 @@ struct Draft {
 /// # Errors
 /// [`PackageError`] naming the file: a format that is not known, a pickle, a manifest that is there already.
 pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<Started, PackageError> {
-    let artifact = Artifact::find(&start.from)?;
+    let mut artifact = Artifact::find(&start.from)?;
     let gguf = language::find(&artifact)?;
-    start.check(gguf.is_some())?;
+    // An MLflow directory may already have an ONNX file.
+    let has_graph = matches!(artifact, Artifact::File { within: Some(_), .. });
+    let saved = SavedModel::find(&start.from).filter(|_| !has_graph);
+    start.check(gguf.is_some(), saved.is_some())?;
+    if let (Some(model), Some(builder)) = (&saved, &start.converter) {
+        start.into.as_deref().map_or(Ok(()), refuse_started)?;
+        artifact = Box::pin(converted::artifact(start, model, builder)).await?;
+    }
     if let Some(path) = gguf {
         return language::start(start, &path);
     }
@@ -160,16 +179,18 @@ pub async fn start(start: &Start, config: Option<&SupervisorConfig>) -> Result<S
     for (source, name) in &copies {
         files::copy(source, &folder.join(name))?;
     }
-    finish(&artifact, folder, draft)
+    finish(start, &artifact, folder, draft)
 }
 
 impl Start {
-    fn check(&self, is_gguf: bool) -> Result<(), PackageError> {
-        let is_language = !self.adapters.is_empty() || !self.labels.is_empty() || self.instruction.is_some();
+    fn check(&self, is_gguf: bool, is_saved: bool) -> Result<(), PackageError> {
+        let is_language =
+            !self.adapters.is_empty() || !self.labels.is_empty() && !is_saved || self.instruction.is_some();
         let says_nothing = |name: &str| ["", "other", UNSTATED].contains(&name.trim());
         let detail = if is_language && !is_gguf {
             format!(
-                "--lora, --labels and --instruction apply only to GGUF files; for other models, set the labels in {MANIFEST_FILE}"
+                "--lora and --instruction apply only to GGUF files, and --labels also to saved scikit-learn, XGBoost and LightGBM \
+                 models; for other models, set the labels in {MANIFEST_FILE}"
             )
         } else if self.license.as_deref().is_some_and(says_nothing) {
             "--license expects a licence name, such as apache-2.0, mit or a custom one".to_owned()
@@ -178,6 +199,34 @@ impl Start {
         };
         let path = self.from.clone();
         Err(PackageError::File { path, detail })
+    }
+}
+
+impl Draft {
+    /// Takes the positive class and the threshold that the author asks for.
+    fn take_decision(&mut self, start: &Start) -> Result<(), String> {
+        if start.positive.is_none() && start.threshold.is_none() {
+            return Ok(());
+        }
+        if self.labels.is_empty() {
+            return Err(format!(
+                "the model declares no labels; omit --positive and --threshold, and set labels, positive and threshold in {MANIFEST_FILE}"
+            ));
+        }
+        let positive = start.positive.clone().or_else(|| self.positive.clone());
+        if self.threshold.is_some() && start.threshold.is_none() && positive != self.positive {
+            return Err("the model has a threshold for another class; also pass --threshold".to_owned());
+        }
+        (self.positive, self.threshold) = (positive, start.threshold.or(self.threshold));
+        if start.threshold.is_some() {
+            self.notes.push(
+                "threshold: applies to predicted classes; the raw outputs of a served model are unchanged"
+                    .to_owned(),
+            );
+        }
+        Manifest::parse(&text::manifest(self, false))
+            .map(drop)
+            .map_err(|error| error.to_string())
     }
 }
 
@@ -209,7 +258,16 @@ fn check_card(folder: &Path, license: Option<&str>) -> Result<(), PackageError> 
 }
 
 /// Writes manifest, card and sample, as far as they are not there.
-fn finish(artifact: &Artifact, folder: PathBuf, draft: Draft) -> Result<Started, PackageError> {
+fn finish(
+    start: &Start,
+    artifact: &Artifact,
+    folder: PathBuf,
+    mut draft: Draft,
+) -> Result<Started, PackageError> {
+    draft.take_decision(start).map_err(|detail| PackageError::File {
+        path: start.from.clone(),
+        detail,
+    })?;
     let mut written = Vec::new();
     let mut open = draft.open.clone();
     let card = folder.join(CARD_FILE);
@@ -278,6 +336,12 @@ fn described(mut draft: Draft, start: &Start, beside: Beside) -> Result<Draft, P
         path: table.unwrap_or(&start.from).to_owned(),
         detail,
     })?;
+    draft
+        .name_classes(&start.labels)
+        .map_err(|detail| PackageError::File {
+            path: start.from.clone(),
+            detail,
+        })?;
     Ok(draft)
 }
 
@@ -356,6 +420,7 @@ fn drafted(
             .collect(),
         open,
         facts: found.facts,
+        conversion: found.conversion,
         ..Draft::default()
     }
 }

@@ -106,6 +106,7 @@ pub(crate) fn row(name: &str, rank: [u16; 2], scores: [f64; 5]) -> ModelRow {
             hi: fixed(0.98 - mean),
         }),
         metrics: metrics(mean),
+        curves: Vec::new(),
         without_groups: None,
         against_parent: None,
         withdrawn: false,
@@ -119,6 +120,9 @@ fn metrics(mean: f64) -> Vec<MetricCell> {
         label: label.to_owned(),
         slice: None,
         class: None,
+        positive: false,
+        macro_average: false,
+        binning_error: None,
         value: Some(fixed(value)),
         lo: Some(fixed(value - 0.03)),
         hi: Some(fixed(value + 0.03)),
@@ -183,6 +187,7 @@ fn models() -> Vec<ModelRow> {
 /// Six models, clearly apart at both ends.
 pub(crate) fn board() -> Board {
     Board {
+        contract: None,
         prompt: None,
         challenge: id("challenge"),
         name: "digits-in-the-field".into(),
@@ -212,6 +217,8 @@ pub(crate) fn board() -> Board {
         slices: SLICES.iter().map(|s| (*s).to_owned()).collect(),
         clean_slice: "clean".into(),
         metric: "accuracy".to_owned(),
+        ranking: None,
+        majority_share: None,
         weights: None,
         separable: true,
         strengths: None,

@@ -42,7 +42,8 @@ pub(super) fn verdict(difference: f64) -> Verdict {
     let [value, lo, hi] = [difference, difference - 0.03, difference + 0.03].map(fixed);
     let difference = Estimate { value, lo, hi };
     Verdict {
-        outcome: Outcome::of(&difference),
+        outcome: Outcome::of(&difference, None),
+        ranking: None,
         difference,
         release: id("digits-cnn@1.1.0"),
         parent: release("digits-cnn@1.0.0"),
@@ -54,6 +55,7 @@ pub(super) fn verdict(difference: f64) -> Verdict {
 pub(crate) fn campaign(released: u32) -> CampaignSummary {
     let is_over = released == ROUNDS;
     CampaignSummary {
+        contract: None,
         id: id("campaign"),
         name: "digits-under-bad-light".to_owned(),
         about: "Digits on tills whose cameras lose contrast and light".to_owned(),
@@ -87,6 +89,7 @@ pub(crate) fn campaign(released: u32) -> CampaignSummary {
         committee: ["northgate", "oakbridge", "pinecrest"].map(one).into(),
         steps: (1..=released).map(step).collect(),
         rehearsed: Some([0.46, 0.77]),
+        ranking: None,
         influence: 0.03,
         head: false,
         schedule: Vec::new(),

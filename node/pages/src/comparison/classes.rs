@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use fieldmark_results::{Evaluated, LocalScores};
+use fieldmark_results::{Evaluated, LocalScores, MetricInfo};
 use maud::{Markup, html};
 
-use crate::text;
+use crate::{metrics, text};
 
 /// Classes that are shown at once; the others are behind a click.
 const SHOWN: usize = 20;
@@ -15,6 +15,8 @@ const SHADES: f64 = 5.0;
 struct Row<'a> {
     name: &'a str,
     records: Option<u64>,
+    /// The metric, unless it is a percentage of which more is better.
+    unshaded: Option<&'a MetricInfo>,
     /// By model.
     scores: Vec<Option<f64>>,
 }
@@ -24,6 +26,7 @@ pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Markup {
     let rows = found.classes.iter().map(|(class, records)| Row {
         name: class,
         records: Some(*records),
+        unshaded: None,
         scores: models
             .iter()
             .map(|model| model.classes.get(class).copied())
@@ -52,12 +55,14 @@ pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Markup {
 }
 
 /// Slices, where there are several.
-pub(super) fn slices(models: &[&LocalScores]) -> Markup {
+pub(super) fn slices(models: &[&LocalScores], metric: &MetricInfo) -> Markup {
+    let unshaded = (!metric.percentage || metric.lower_is_better).then_some(metric);
     let names: BTreeSet<&String> = models.iter().flat_map(|model| model.slices.keys()).collect();
     let score = |model: &&LocalScores, name| model.slices.get(name).copied().flatten();
     let rows = names.into_iter().map(|name| Row {
         name,
         records: None,
+        unshaded,
         scores: models.iter().map(|model| score(model, name)).collect(),
     });
     let rows: Vec<Row<'_>> = rows.collect();
@@ -65,7 +70,7 @@ pub(super) fn slices(models: &[&LocalScores]) -> Markup {
         @if rows.len() > 1 {
             section aria-labelledby="slices" {
                 h2 #slices { "Slices" }
-                p.note { "Darker cells have more errors." }
+                p.note { "Metric: " (metrics::title(metric)) "." @if unshaded.is_none() { " Darker cells have more errors." } }
                 (table(&rows, models, "slices"))
             }
         }
@@ -100,9 +105,10 @@ fn line(row: &Row<'_>, records: bool) -> Markup {
             th.name scope="row" { bdi { (row.name) } }
             @if records { td.number { (row.records.map_or_else(String::new, text::count)) } }
             @for score in &row.scores {
-                @match score {
-                    Some(score) => td class={ "number " (shade(*score)) } { (text::percent(*score)) },
-                    None => td.number.unknown { "–" },
+                @match (score, row.unshaded) {
+                    (Some(score), Some(metric)) => td.number { (metrics::number(metric, *score)) },
+                    (Some(score), None) => td class={ "number " (shade(*score)) } { (text::percent(*score)) },
+                    (None, _) => td.number.unknown { "–" },
                 }
             }
         }

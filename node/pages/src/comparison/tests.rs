@@ -1,7 +1,7 @@
 //! What the page shows, and that texts of users stay text.
 
 use fieldmark_eval::{Answer, Scored};
-use fieldmark_results::{Answering, Compared, Overall};
+use fieldmark_results::{Answering, Compared, LocalScores, Overall};
 
 use super::*;
 

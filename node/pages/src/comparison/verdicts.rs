@@ -1,12 +1,30 @@
 //! Which model is better, in words.
 
-use fieldmark_results::{Compared, Evaluated, LocalScores};
+use fieldmark_fl::registry::MAE;
+use fieldmark_results::{Compared, Evaluated, LocalScores, MetricInfo};
 use maud::{Markup, html};
 
+use crate::metrics::{self, rounded};
 use crate::text;
 
 /// The best model beside each other one, best first.
-pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Markup {
+pub(super) fn section(found: &Evaluated, models: &[&LocalScores], metric: &MetricInfo) -> Markup {
+    // By default, regression models are ranked by their absolute errors.
+    let by_error = || {
+        let error = found.scoring.as_ref()?.metric(MAE.name)?.clone();
+        Some(metrics::comparisons(
+            found,
+            &MetricInfo {
+                comparisons: found.comparisons.clone(),
+                ..error
+            },
+        ))
+    };
+    if let Some([first, others @ ..]) = metrics::verdicts(found).or_else(by_error).as_deref() {
+        return html! {
+            section.result aria-label="Verdict" { p.headline { (first) } @for line in others { p { (line) } } }
+        };
+    }
     let Some(best) = models.first() else {
         return html! {};
     };
@@ -17,7 +35,7 @@ pub(super) fn section(found: &Evaluated, models: &[&LocalScores]) -> Markup {
                 @match (pairs.next(), &best.overall) {
                     (Some(pair), _) => (verdict(found, pair)),
                     (None, Some(overall)) => {
-                        strong { bdi { (best.name) } } " scores " span.score { (text::percent(overall.value)) }
+                        strong { bdi { (best.name) } } " scores " span.score { (metrics::number(metric, overall.value)) }
                     },
                     (None, None) => "There is nothing to compare.",
                 }
@@ -53,10 +71,4 @@ fn verdict(found: &Evaluated, pair: &Compared) -> Markup {
             @if let Some(needed) = pair.records_needed { "; about " (text::count(rounded(needed))) " records needed" }
         }
     }
-}
-
-/// With two digits.
-fn rounded(number: u64) -> u64 {
-    let unit = 10_u64.pow(number.max(1).ilog10().saturating_sub(1));
-    number.div_ceil(unit).saturating_mul(unit)
 }

@@ -1,5 +1,6 @@
 //! What a reader needs to judge the numbers and to recompute them.
 
+use fieldmark_fl::rehearsal::Expected;
 use fieldmark_node_core::board::{Board, Cell, Fixed};
 use maud::{Markup, html};
 
@@ -94,8 +95,8 @@ fn precision(board: &Board) -> Markup {
                         th scope="col" { "Score" } th.number scope="col" { "Expected" } th.number scope="col" { "Observed" }
                     } }
                     tbody {
-                        (width_row("Field score", board.expected.field, &fields))
-                        (width_row("Slice score", board.expected.slice, &slices))
+                        (width_row("Field score", &expected(board, board.expected.field), &fields))
+                        (width_row("Slice score", &expected(board, board.expected.slice), &slices))
                     }
                 }
             }
@@ -116,10 +117,18 @@ fn plan(board: &Board) -> Markup {
             h2 #precision { "Expected uncertainty" }
             p {
                 "With " (text::plural(board.expected.records, "record")) ", expect 95% confidence intervals of about "
-                strong { "±" (board.expected.field) } " for a field score and "
-                strong { "±" (board.expected.slice) } " for a slice score."
+                strong { (expected(board, board.expected.field)) } " for a field score and "
+                strong { (expected(board, board.expected.slice)) } " for a slice score."
+                @if board.ranking.is_some() { " That assumes typical models and, for classes, 10% positives." }
             }
         }
+    }
+}
+
+fn expected(board: &Board, half_width: Fixed) -> String {
+    match board.ranking.is_some() && Expected::is_hidden(half_width.to_f64()) {
+        true => "±∞ (too few records)".to_owned(),
+        false => format!("±{half_width}"),
     }
 }
 
@@ -127,14 +136,14 @@ fn half_width(cell: &Cell) -> Option<f64> {
     Some((text::float(cell.hi?) - text::float(cell.lo?)) / 2.0)
 }
 
-fn width_row(label: &str, expected: Fixed, obtained: &[f64]) -> Markup {
+fn width_row(label: &str, expected: &str, obtained: &[f64]) -> Markup {
     let (least, most) = obtained
         .iter()
-        .fold((1.0, 0.0), |(lo, hi), w| (w.min(lo), w.max(hi)));
+        .fold((f64::INFINITY, 0.0), |(lo, hi), w| (w.min(lo), w.max(hi)));
     html! {
         tr {
             th scope="row" { (label) }
-            td.number { "±" (expected) }
+            td.number { (expected) }
             td.number {
                 @if obtained.is_empty() { span.none { "not estimable" } }
                 @else if format!("{least:.3}") == format!("{most:.3}") { "±" (format!("{least:.3}")) }

@@ -32,6 +32,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
             p.note {
                 "The field score is a model's mean score over all slices. A rank set is the range of ranks a model could have, \
                 with simultaneous 95% confidence across all models."
+                @if let Some(metric) = &board.ranking { " The score is " (metric.label) "." }
                 @if board.has_baseline() { " The “" (board.clean_slice) "” slice is the lab baseline." }
                 @else if board.in_use.is_some() { " These scores come from production traffic, so there is no lab baseline." }
             }
@@ -146,7 +147,7 @@ fn marks(row: &ModelRow) -> Markup {
             }
         }
         @if row.field.bound {
-            " " abbr.badge title="The interval is clipped at 0 or 1, so its coverage may exceed 95%." { "clipped" }
+            " " abbr.badge title="The interval is clipped to the range of the metric, so its coverage may exceed 95%." { "clipped" }
         }
     }
 }

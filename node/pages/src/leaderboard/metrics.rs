@@ -15,16 +15,14 @@ struct Column {
     metric: String,
     label: String,
     slice: Option<String>,
-    class: Option<String>,
 }
 
 impl Column {
     fn of(cell: &MetricCell) -> Self {
         Self {
             metric: cell.metric.clone(),
-            label: cell.label.clone(),
+            label: cell.title(),
             slice: cell.slice.clone(),
-            class: cell.class.clone(),
         }
     }
 
@@ -65,6 +63,32 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     }
 }
 
+/// The curves of all models, for each slice that has any.
+pub(super) fn curves(board: &Board) -> Markup {
+    let of_slice = |slice: Option<&String>| {
+        let own = board.models.iter().filter_map(|row| {
+            let found = row.curves.iter().find(|one| one.slice.as_ref() == slice)?;
+            Some((row.name.as_str(), &found.curves))
+        });
+        let models: Vec<_> = own.collect();
+        html! {
+            @if !models.is_empty() {
+                @if let Some(slice) = slice.filter(|_| board.slices.len() > 1) { h3 { (slice) } }
+                (crate::curves::curves(&models))
+            }
+        }
+    };
+    html! {
+        @if board.models.iter().any(|row| !row.curves.is_empty()) {
+            section aria-labelledby="curves" {
+                h2 #curves { "Curves" }
+                p.note { "Drawn from noisy counts of binned scores, without confidence bands." }
+                @for slice in board.slices.iter().map(Some).chain([None]) { (of_slice(slice)) }
+            }
+        }
+    }
+}
+
 /// The columns that any model has, in the order in which they first come: the overall ones or those by class and slice.
 fn columns(board: &Board, overall: bool) -> Vec<Column> {
     let mut columns: Vec<Column> = Vec::new();
@@ -96,7 +120,6 @@ fn table(board: &Board, setting: &Setting<'_>, columns: &[Column], label: &str) 
 fn head(column: &Column) -> Markup {
     html! {
         (column.label)
-        @if let Some(class) = &column.class { span.key { " " (class) } }
         @if let Some(slice) = &column.slice { span.key { " " (slice) } }
     }
 }
@@ -128,6 +151,7 @@ fn value(cell: Option<&MetricCell>) -> Markup {
             @if let (Some(lo), Some(hi)) = (cell.lo, cell.hi) {
                 div.interval { "[" (number(text::float(lo))) ", " (number(text::float(hi))) "]" }
             }
+            @if let Some(error) = cell.binning_error { div.interval { "binning error ±" (error) } }
         }
     }
 }

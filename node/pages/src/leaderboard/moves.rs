@@ -25,7 +25,7 @@ pub(super) fn section(board: &Board) -> Markup {
         return html! {};
     }
     let mut lab: Vec<&Placed<'_>> = field.iter().collect();
-    lab.sort_by_key(|model| Reverse(model.lab));
+    lab.sort_by_key(|model| Reverse(model.lab.merit(board.ranking.as_ref())));
     let field: Vec<&Placed<'_>> = field.iter().collect();
     html! {
         section aria-labelledby="moves" {
@@ -50,7 +50,7 @@ fn placed(board: &Board) -> Vec<Placed<'_>> {
         })
     };
     let mut models: Vec<Placed<'_>> = board.models.iter().filter_map(both).collect();
-    models.sort_by_key(|model| Reverse(model.field));
+    models.sort_by_key(|model| Reverse(model.field.merit(board.ranking.as_ref())));
     models
 }
 
@@ -73,7 +73,10 @@ fn side(title: &str, models: &[&Placed<'_>], score: fn(&Placed<'_>) -> Fixed) ->
 
 /// 1 for the best; equal scores share a place.
 fn place(models: &[&Placed<'_>], model: &Placed<'_>, score: fn(&Placed<'_>) -> Fixed) -> usize {
-    1 + models.iter().filter(|other| score(other) > score(model)).count()
+    1 + models
+        .iter()
+        .take_while(|other| score(other) != score(model))
+        .count()
 }
 
 fn slopes(lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Markup {
@@ -122,7 +125,8 @@ fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Marku
         .enumerate()
         .filter(|(from, model)| position(field, model) != *from)
         .count();
-    let loss = |model: &&&Placed<'_>| (text::float(model.field) - text::float(model.lab)) * 1e6;
+    let sign = if board.is_lower_better() { -1.0 } else { 1.0 };
+    let loss = |model: &&&Placed<'_>| sign * (text::float(model.field) - text::float(model.lab));
     let loser = field.iter().min_by(|a, b| loss(a).total_cmp(&loss(b)));
     html! {
         @if let (Some(best_lab), Some(best_field)) = (lab.first(), field.first()) {
@@ -135,7 +139,8 @@ fn statement(board: &Board, lab: &[&Placed<'_>], field: &[&Placed<'_>]) -> Marku
         @if moved == 0 { "No model changes rank. " }
         @else { (moved) " of " (lab.len()) " models change rank. " }
         @if let Some((model, change)) = loser.and_then(|model| Some((model, change(board, model.row)?))) {
-            strong { (model.row.name) } @if change < 0.0 { " has the largest drop: " } @else { " has the smallest gain: " }
+            strong { (model.row.name) } @if sign * change >= 0.0 { " has the smallest gain: " }
+            @else if change < 0.0 { " has the largest drop: " } @else { " has the largest increase: " }
             (text::change(change)) "."
         }
     }

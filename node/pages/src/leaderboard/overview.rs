@@ -1,6 +1,6 @@
 //! The first screen of a leaderboard: on whose data it was measured, when and by whom, and how to check or join it.
 
-use fieldmark_api::boards::{Board, Disclosures, OtherChallenge, score_label};
+use fieldmark_api::boards::{Board, Disclosures, OtherChallenge};
 use maud::{Markup, html};
 
 use super::Setting;
@@ -60,8 +60,11 @@ fn data(board: &Board, disclosures: &Disclosures) -> Markup {
             @if board.phase == "released" {
                 " of " (text::plural(board.contributors, "contributor"))
                 @if let Some(records) = &board.records { ", about " (text::whole_value(records)) " records" }
+                @if let Some(rate) = board.unlabelled_rate() {
+                    ", unlabelled fraction " span.nobreak { (rate) }
+                }
             }
-            ". Metric: " (score_label(&board.metric)) "."
+            ". Metric: " (board.metric_label()) "."
         }
         dd {
             @if board.eligibility == "open" { "Open to anyone." } @else if !eligible.is_empty() {

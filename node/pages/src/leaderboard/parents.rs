@@ -26,7 +26,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
                             th scope="col" { "Verdict" }
                         }
                     }
-                    tbody { @for row in &board.models { (line(row, setting)) } }
+                    tbody { @for row in &board.models { (line(board, row, setting)) } }
                 }
             }
             p.note { "Both were evaluated on the same records. Intervals have simultaneous 95% confidence across all pairs." }
@@ -34,7 +34,7 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
     }
 }
 
-fn line(row: &ModelRow, setting: &Setting<'_>) -> Markup {
+fn line(board: &Board, row: &ModelRow, setting: &Setting<'_>) -> Markup {
     let Some(against) = &row.against_parent else {
         return html! {};
     };
@@ -45,7 +45,7 @@ fn line(row: &ModelRow, setting: &Setting<'_>) -> Markup {
             th.name scope="row" { (setting.model(row)) }
             td.cell { (against.name) }
             td.cell { strong { (value) } span.interval { "[" (lo) ", " (hi) "]" } }
-            td.cell { (Outcome::of(found).label()) }
+            td.cell { (Outcome::of(found, board.ranking.as_ref()).label()) }
         }
     }
 }

@@ -1,18 +1,19 @@
 //! Models that were compared on the same records: a row for each with its ranks, its score and the interval.
 
 use fieldmark_node_core::board::Fixed;
-use fieldmark_results::LocalScores;
+use fieldmark_results::{LocalScores, MetricInfo};
 use maud::{Markup, html};
 
 use super::scale::Scale;
+use crate::metrics::{number, title};
 use crate::text;
 
 /// Height of a row's drawing, in pixels.
 const HEIGHT: u32 = 40;
 const MIDDLE: u32 = HEIGHT / 2;
 
-/// The section. `scores` says what a score is; models are in the order of their rows.
-pub(crate) fn ranked(models: &[&LocalScores], scores: &str) -> Markup {
+/// The section. Models are in the order of their rows.
+pub(crate) fn ranked(models: &[&LocalScores], metric: &MetricInfo) -> Markup {
     let ends = models.iter().filter_map(|model| model.overall.as_ref());
     let scale = Scale::over(
         ends.flat_map(|overall| [overall.lo, overall.value, overall.hi])
@@ -23,7 +24,7 @@ pub(crate) fn ranked(models: &[&LocalScores], scores: &str) -> Markup {
         section aria-labelledby="ranks" {
             h2 #ranks { "Ranking" }
             p.note {
-                "Metric: " (scores) ", with 95% confidence intervals. A rank set is the range of ranks a model could have."
+                "Metric: " (title(metric)) ", with 95% confidence intervals. A rank set is the range of ranks a model could have."
                 @if balanced { " Balanced accuracy weights all classes equally, regardless of their size." }
             }
             table.field role="table" {
@@ -32,30 +33,32 @@ pub(crate) fn ranked(models: &[&LocalScores], scores: &str) -> Markup {
                     tr role="row" {
                         th.rank role="columnheader" scope="col" { "Rank" }
                         th.name role="columnheader" scope="col" { "Model" }
-                        th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(&scale)) }
+                        th.plot role="columnheader" scope="col" { span.hidden { "95% CI" } (axis(&scale, metric)) }
                         th.number role="columnheader" scope="col" { "Score" }
                         @if balanced { th.number role="columnheader" scope="col" { "Balanced accuracy" } }
                     }
                 }
                 tbody role="rowgroup" {
-                    @for model in models { (line(model, models.len(), &scale, balanced)) }
+                    @for model in models { (line(model, models.len(), (&scale, metric), balanced)) }
                 }
             }
         }
     }
 }
 
-fn axis(scale: &Scale) -> Markup {
+fn axis(scale: &Scale, metric: &MetricInfo) -> Markup {
     html! {
         svg.axis width="100%" height="20" aria-hidden="true" {
             @for tick in scale.ticks() {
-                text x=(scale.at(tick)) y="13" text-anchor="middle" { (scale.percent_label(tick)) }
+                text x=(scale.at(tick)) y="13" text-anchor="middle" {
+                    @if metric.percentage { (scale.percent_label(tick)) } @else { (scale.label(tick)) }
+                }
             }
         }
     }
 }
 
-fn line(model: &LocalScores, count: usize, scale: &Scale, balanced: bool) -> Markup {
+fn line(model: &LocalScores, count: usize, (scale, metric): (&Scale, &MetricInfo), balanced: bool) -> Markup {
     let [best, worst] = model.ranks;
     html! {
         tr role="row" {
@@ -75,8 +78,8 @@ fn line(model: &LocalScores, count: usize, scale: &Scale, balanced: bool) -> Mar
             td.number.score role="cell" {
                 @match &model.overall {
                     Some(overall) => {
-                        strong { (text::percent(overall.value)) } " "
-                        span.interval { "[" (text::percent(overall.lo)) ", " (text::percent(overall.hi)) "]" }
+                        strong { (number(metric, overall.value)) } " "
+                        span.interval { "[" (number(metric, overall.lo)) ", " (number(metric, overall.hi)) "]" }
                     },
                     None => span.none { "–" },
                 }

@@ -24,8 +24,8 @@ pub(super) fn section(board: &Board) -> Markup {
 
 fn lead(board: &Board, first: &ModelRow) -> Markup {
     let words = match board.models.len() {
-        1 => "has a field score of",
-        _ => "has the highest field score:",
+        1 => "has a field score of".to_owned(),
+        _ => format!("has the {}:", board.superlative()),
     };
     html! {
         strong { (first.name) } " " (words) " "

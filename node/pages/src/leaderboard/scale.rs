@@ -13,7 +13,7 @@ const STEPS: [(i64, i64); 6] = [
     (700_000, 100_000),
 ];
 
-/// The widest distance.
+/// The widest distance on a range up to 1.4. Wider ranges have the same distances times a power of ten.
 const WIDEST_STEP: i64 = 200_000;
 
 /// Where scores lie in a drawing.
@@ -25,39 +25,35 @@ pub(crate) struct Scale {
 }
 
 impl Scale {
-    /// A scale that holds every value, ends on grid lines and stays within 0 and 1; the whole of 0 to 1
+    /// A scale that holds every value, and ends on grid lines; the whole of 0 to 1
     /// where there is none.
     pub(crate) fn over(values: impl Iterator<Item = Fixed>) -> Self {
         let bounds = values
-            .map(|Fixed(value)| value.clamp(0, 1_000_000))
+            .map(|Fixed(value)| value.clamp(i64::MIN / 8, i64::MAX / 8))
             .fold(None, |bounds, value| {
                 let (lo, hi) = bounds.unwrap_or((value, value));
                 Some((value.min(lo), value.max(hi)))
             });
         let (lo, hi) = bounds.unwrap_or((0, 1_000_000));
-        let step = STEPS
-            .iter()
-            .find(|(range, _)| hi - lo <= *range)
-            .map_or(WIDEST_STEP, |(_, step)| *step);
+        let mut unit = 1;
+        while (hi - lo) / unit > 7 * WIDEST_STEP {
+            unit *= 10;
+        }
+        let step = unit
+            * STEPS
+                .iter()
+                .find(|(range, _)| (hi - lo) / unit <= *range)
+                .map_or(WIDEST_STEP, |(_, step)| *step);
         let lo = lo.div_euclid(step) * step;
         let hi = -(-hi).div_euclid(step) * step;
         if lo < hi {
             Self { lo, hi, step }
         } else {
             Self {
-                lo: lo - step,
-                hi: hi + step,
+                lo: if lo == 0 { lo } else { lo - step },
+                hi: if hi == Fixed::ONE { hi } else { hi + step },
                 step,
             }
-            .within()
-        }
-    }
-
-    fn within(self) -> Self {
-        Self {
-            lo: self.lo.max(0),
-            hi: self.hi.min(1_000_000),
-            step: self.step,
         }
     }
 
@@ -91,6 +87,7 @@ impl Scale {
     /// A grid line's label.
     pub(crate) fn label(&self, tick: Fixed) -> String {
         let digits = match self.step {
+            step if step % Fixed::ONE == 0 => 0,
             step if step % 100_000 == 0 => 1,
             step if step % 10_000 == 0 => 2,
             _ => 3,
@@ -140,8 +137,23 @@ mod tests {
     }
 
     #[test]
+    fn a_scale_holds_values_outside_the_unit_interval() {
+        for values in [
+            [-5, 2_000_000],
+            [-3_000_000, -400_000],
+            [12_000_000_000, 47_000_000_000],
+            [7_000_000; 2],
+        ] {
+            let scale = over(&values);
+            assert!(scale.lo <= values[0] && values[1] <= scale.hi, "{scale:?}");
+            assert!((2..=10).contains(&scale.ticks().len()), "{scale:?}");
+        }
+        assert!(over(&[i64::MIN, i64::MAX]).ticks().len() <= 10);
+    }
+
+    #[test]
     fn odd_values_give_a_scale_that_can_be_drawn() {
-        for values in [&[][..], &[500_000], &[0], &[1_000_000], &[-5, 2_000_000]] {
+        for values in [&[][..], &[500_000], &[0], &[1_000_000]] {
             let scale = over(values);
             assert!(
                 scale.lo < scale.hi && scale.lo >= 0 && scale.hi <= 1_000_000,

@@ -35,9 +35,9 @@ pub(super) fn section(board: &Board, setting: &Setting<'_>) -> Markup {
         section aria-labelledby="slices" {
             h2 #slices { "Slices" }
             p.note {
-                "Score per slice; stronger shading means a lower score. ▼ marks each model's worst slice. Each cell has its own \
-                95% confidence interval. The worst-slice interval is wider, because it covers the minimum over all slices. \
-                Intervals marked c (conservative) or e (clipped at 0 or 1) may have more than 95% coverage."
+                "Score per slice; stronger shading means a worse score. ▼ marks each model's worst slice. Each cell has its own \
+                95% confidence interval. The worst-slice interval is wider, because it covers the worst of all slices. \
+                Intervals marked c (conservative) or e (clipped to the range) may have more than 95% coverage."
                 @if cells(board).any(|cell| cell.hidden.is_some()) {
                     " Cells that may have fewer than " (CELL_RECORDS_MIN) " records are too unreliable to show, and never \
                     count as the worst slice."
@@ -73,7 +73,9 @@ fn scale_of(board: &Board) -> Scale {
 
 fn range_of(board: &Board) -> (f64, f64) {
     let scores = cells(board).filter_map(|cell| cell.score).map(text::float);
-    scores.fold((1.0, 0.0), |(lo, hi), score| (score.min(lo), score.max(hi)))
+    scores.fold((f64::INFINITY, f64::NEG_INFINITY), |(lo, hi), score| {
+        (score.min(lo), score.max(hi))
+    })
 }
 
 impl Table<'_> {
@@ -116,7 +118,7 @@ impl Table<'_> {
                     strong { (score) }
                     @if worst { span.mark { span aria-hidden="true" { "▼" } span.hidden { " worst slice" } } }
                     @if cell.conservative { abbr.mark title="conservative interval" { "c" } }
-                    @if cell.bound { abbr.mark title="interval clipped at 0 or 1" { "e" } }
+                    @if cell.bound { abbr.mark title="interval clipped to the range" { "e" } }
                 }
                 svg.intervals.small width="100%" height="12" aria-hidden="true" {
                     line.track x1="0%" x2="100%" y1="6" y2="6" {}
@@ -127,13 +129,14 @@ impl Table<'_> {
         }
     }
 
-    /// 0 for the highest scores to the number of shades for the lowest.
+    /// 0 for the best scores to the number of shades for the worst.
     fn shade(&self, score: f64) -> usize {
         let (lo, hi) = self.range;
         if hi - lo < SHADED_RANGE_MIN {
             return 0;
         }
-        let depth = (hi - score) / (hi - lo);
+        let best = if self.board.is_lower_better() { lo } else { hi };
+        let depth = (best - score).abs() / (hi - lo);
         SHADES.iter().filter(|shade| depth > **shade).count()
     }
 

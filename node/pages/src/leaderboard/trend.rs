@@ -55,6 +55,7 @@ pub(super) fn section(board: &Board, trend: &Trend, setting: &Setting<'_>) -> Ma
                 "Field score per window, with 95% confidence intervals. ▲ and ▼ mark significant changes between consecutive \
                 windows (simultaneous 95% confidence across all models, even if windows share records). ≠ marks a window whose \
                 contributors differ from the previous window's, which may explain a change."
+                @if let Some(metric) = &trend.ranking { " The score is " (metric.label) "." }
             }
             @if points().next().is_none() { p.empty { "No window has been released yet." } }
             @else {
@@ -82,7 +83,8 @@ impl Chart<'_> {
                         span.interval { "latest " (text::cell(&last.field)) }
                     }
                     @if let Some(pooled) = &model.pooled {
-                        span.interval { "mean over windows " (text::cell(pooled)) }
+                        @let name = if self.trend.ranking.is_some() { "pooled windows " } else { "mean over windows " };
+                        span.interval { (name) (text::cell(pooled)) }
                     }
                 }
                 (self.drawing(&course, "trend-plot"))

@@ -92,3 +92,31 @@ fn names_in_verdicts_and_withheld_shares_are_escaped() {
         assert_inert(&page_of(&campaign));
     }
 }
+
+#[test]
+fn contracts_and_input_columns_are_shown_as_text() {
+    let contract = serde_json::json!({
+        "label": { "name": "outcome", "description": HOSTILE },
+        "classes": [{ "name": "fraud" }],
+        "columns": [{ "name": "amount", "type": "number", "unit": HOSTILE, "min": 0 }],
+    });
+    let (mut campaign, mut board, mut model) = (sample::campaign(1), sample::board(), sample::model());
+    campaign.contract = serde_json::from_value(contract).unwrap();
+    board.contract.clone_from(&campaign.contract);
+    model.overview.release.manifest = Some(format!(
+        "[model]\nname = 'pay'\nversion = '1.0.0'\nruntime = 'onnx'\nartifact = 'model.onnx'\n\
+         [[input]]\nname = 'x'\ndatatype = 'FP32'\nshape = [-1, 2]\ncolumns = ['amount', 'shop']\ncategories = {{ shop = ['{HOSTILE}'] }}\n\
+         [[output]]\nname = 'y'\ndatatype = 'FP32'\nshape = [-1, 2]\n"
+    ));
+    for page in [
+        page_of(&campaign),
+        super::shown(&board),
+        pages::model(SITE, &model).into_string(),
+    ] {
+        assert!(
+            page.contains("<bdi>amount</bdi>") && page.contains("&lt;script&gt;"),
+            "{page}"
+        );
+        assert_inert(&page);
+    }
+}

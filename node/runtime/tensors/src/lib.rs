@@ -6,8 +6,8 @@
 //! the number of elements must be what the shape says, and every list is bounded. What a model declares is
 //! compared elsewhere; this crate knows one tensor at a time, and one request.
 //!
-//! Numbers without a JSON form: outputs that are NaN or infinite are written as `null`; inputs must be finite
-//! numbers in JSON, and take any bits in binary.
+//! Numbers without a JSON form: outputs that are NaN or infinite are written as `null`; inputs are finite
+//! numbers in JSON, or `null` for a missing value of a table, and take any bits in binary.
 //!
 //! ```
 //! use fieldmark_tensors::Tensor;

@@ -4,7 +4,7 @@
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-use crate::json::data::Collector;
+use crate::json::data::{Collector, check_null};
 use crate::json::explained;
 use crate::{Datatype, Elements, Tensor, TensorSpec, element_count, fits, numbers};
 
@@ -63,7 +63,7 @@ pub fn parse(text: &str) -> Result<Value, ValueError> {
 }
 
 /// The inputs of a model out of a value: an object of nested arrays by name, or an array of tensor objects of the Open
-/// Inference Protocol, `{"name", "shape", "datatype", "data"}`, whose data is flat or nested. See [`to_input`] for NaN.
+/// Inference Protocol, `{"name", "shape", "datatype", "data"}`, whose data is flat or nested. `null` is a missing value.
 ///
 /// # Errors
 /// [`ValueError`] naming the input.
@@ -83,7 +83,7 @@ fn by_name(value: &Value, inputs: &[TensorSpec]) -> Result<Vec<Tensor>, ValueErr
         let value = object
             .get(&spec.name)
             .ok_or_else(|| unfit(&spec.name, "missing", inputs))?;
-        tensor(spec, value, None)
+        tensor(spec, value, None, inputs)
     };
     inputs.iter().map(one).collect()
 }
@@ -116,7 +116,7 @@ fn of_protocol(value: &Value, inputs: &[TensorSpec]) -> Result<Tensor, ValueErro
     };
     let data = value.get("data").ok_or_else(|| wrong("it has no data"))?;
     let Some(bytes) = data.get("bytes") else {
-        return tensor(spec, data, shape);
+        return tensor(spec, data, shape, inputs);
     };
     let bytes = Vec::<u8>::deserialize(bytes).map_err(|error| wrong(&error.to_string()))?;
     let tensor = Tensor {
@@ -143,7 +143,12 @@ fn unfit(name: &str, problem: &'static str, inputs: &[TensorSpec]) -> ValueError
 }
 
 /// One input; its shape is that of the arrays if none is stated.
-fn tensor(spec: &TensorSpec, value: &Value, shape: Option<Vec<i64>>) -> Result<Tensor, ValueError> {
+fn tensor(
+    spec: &TensorSpec,
+    value: &Value,
+    shape: Option<Vec<i64>>,
+    inputs: &[TensorSpec],
+) -> Result<Tensor, ValueError> {
     let wrong = |problem: String| ValueError::Elements {
         name: spec.name.clone(),
         problem,
@@ -155,6 +160,10 @@ fn tensor(spec: &TensorSpec, value: &Value, shape: Option<Vec<i64>>) -> Result<T
     let collector = Collector::of(datatype, value).map_err(|error| wrong(error.to_string()))?;
     let shape = shape.unwrap_or_else(|| collector.shape());
     let expected = element_count(&shape).map_err(|error| wrong(error.to_string()))?;
+    if collector.has_null {
+        let names: Vec<&str> = inputs.iter().map(|input| input.name.as_str()).collect();
+        check_null(datatype, &shape, &names).map_err(|why| wrong(why.to_owned()))?;
+    }
     let elements = collector.finish(&shape, expected).map_err(wrong)?;
     let tensor = Tensor {
         name: spec.name.clone(),
@@ -270,6 +279,8 @@ mod tests {
         let sent = Tensor::fp32("x", [1, 2], &[1.5, f32::NAN]);
         let read = read(&json!([to_input(&sent).unwrap()]), &spec("FP32", &[-1, 2])).unwrap();
         assert_eq!(read[0].elements.to_bytes(), sent.elements.to_bytes());
+        let written = super::read(&json!({"x": [[1.5, null]]}), &spec("FP32", &[-1, 2])).unwrap();
+        assert_eq!(written[0].elements.to_bytes(), sent.elements.to_bytes());
     }
 
     #[test]
@@ -283,10 +294,7 @@ mod tests {
             (json!({"x": [[1, 2, 3]]}), "has shape [1, 3], expected [-1, 2]"),
             (json!({"x": [[1, "a"]]}), "\"a\" is not a valid FP32"),
             (json!({"x": [[1, 1e300]]}), "is not a valid FP32"),
-            (
-                json!({"x": [[1, null]]}),
-                "JSON numbers must be finite (NaN can only be sent as binary data)",
-            ),
+            (json!({"x": [[[1, null], [3, 4]]]}), "only the rows of a table"),
             (
                 json!([{"name": "x", "data": [1, 2], "shape": [2, 2]}]),
                 "has 2 elements, but its shape [2, 2] needs 4",

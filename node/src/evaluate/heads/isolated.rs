@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use fieldmark_node_core::io::{CommandError, Dataset};
 use fieldmark_pipeline::Reading;
-use fieldmark_prediction::DatasetSchema;
+use fieldmark_prediction::{DatasetSchema, LabelRules};
 
 use crate::evaluate::private::{Alone, truncate};
 use crate::evaluate::trial::Prepared;
@@ -26,12 +26,15 @@ pub(super) async fn records(
     let timed = timed.ok_or_else(|| invalid("the backbone was not loaded"))?;
     let limits = prepared.images.as_ref().map(|images| images.limits.clone());
     let file = file_within(node, data, limits).await?;
-    let (schema, order) = (
+    let (schema, options) = (
         without_sizes(DatasetSchema::of(&file), data),
-        file.classes().to_vec(),
+        file.reading().clone(),
     );
     let backbone = Alone {
-        fit: features::fit(&timed.signature, (&data.name, &schema))?,
+        fit: features::fit(
+            &timed.signature.under(&base.statistics.extra),
+            (&data.name, &schema),
+        )?,
         model: timed.model.clone(),
         pixels_max: timed.pixels_max,
     };
@@ -48,7 +51,7 @@ pub(super) async fn records(
             let vectors = Vectors::new(&source, &statistics.slices, predictions, held_out);
             records.push(Record {
                 truncated,
-                ..base.record(&source, &vectors, &order)
+                ..base.record(&source, &vectors, LabelRules::of(&options))
             });
             advance();
         }

@@ -236,8 +236,9 @@ impl HeadCampaign {
     /// The same in trusted mode, as `campaign join` does.
     pub(in crate::evaluate) async fn trusted(&self, data: &Dataset, entrant: &Entrant) -> [Vec<i64>; 2] {
         let file = file(&self.node, data).await.unwrap();
-        let batched = Batched::registered(data, &file, &self.base.statistics.slices, [0; 32]);
-        let convert = |source: &Source, vectors: Vectors| self.base.record(source, &vectors, &[]);
+        let batched = Batched::registered(data, &file, &self.base.statistics, [0; 32]);
+        let convert =
+            |source: &Source, vectors: Vectors| self.base.record(source, &vectors, Default::default());
         let (records, _) = batched.run(entrant, None, &|_| {}, convert).await.unwrap();
         self.cached(data, &records).await
     }
@@ -258,7 +259,7 @@ impl HeadCampaign {
         for (source, outputs) in predicted.records() {
             let predictions = outputs.iter().flatten().map(|output| Some(&output.prediction));
             let vectors = Vectors::new(source, slices, predictions, never_trains(source));
-            records.push(self.base.record(source, &vectors, &[]));
+            records.push(self.base.record(source, &vectors, Default::default()));
         }
         self.cached(data, &records).await
     }

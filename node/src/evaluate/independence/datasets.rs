@@ -19,6 +19,7 @@ fn others(path: &Path, target: TargetKind) -> Result<Vec<Source>, DataError> {
         },
     )?;
     let mut records: Vec<Source> = open_with(path, added.reading())?
+        .with_spellings(&added.summary().columns)
         .records()?
         .collect::<Result<_, _>>()?;
     records.retain(|record| record.record_id != ADDED);
@@ -62,8 +63,7 @@ fn check(formats: &[&str], target: TargetKind, header: &str, rows: &[&str]) {
 fn labelled_formats() -> Vec<&'static str> {
     TABLES
         .into_iter()
-        .filter(|name| !name.contains("json"))
-        .chain(["shards", "t.npz"])
+        .chain(["shards", "t.npz", "partitions", "comma.csv.gz", "t.jsonl.gz"])
         .collect()
 }
 
@@ -126,4 +126,40 @@ fn a_stray_quote_does_not_swallow_the_next_records() {
         error.contains("line 2") && error.contains("unclosed quote"),
         "{error}"
     );
+}
+
+#[test]
+fn a_row_changes_no_other_in_a_partly_labelled_table_or_a_mixed_column() {
+    let folder = tempfile::tempdir().unwrap();
+    let read = |rows: &[&str]| {
+        others(
+            &write(folder.path(), "comma.csv", "id|label|dose|code", rows),
+            TargetKind::Class,
+        )
+    };
+    let mut compared = 0;
+    for (label, strings) in ["", "NA", "-"]
+        .into_iter()
+        .flat_map(|label| (0..7).map(move |strings| (label, strings)))
+    {
+        let row = |at: usize| {
+            format!(
+                "{at}|{}|0.5|{}{at}",
+                if at == 19 { label } else { "a" },
+                if at < strings { "V" } else { "0" }
+            )
+        };
+        let rows: Vec<String> = (0..20).map(row).collect();
+        let rows: Vec<&str> = rows.iter().map(String::as_str).collect();
+        for added in ["99|+|1|7", "99|a|1|V7", "99||1|V7"] {
+            if let (Ok(with), Ok(without)) = (read(&[&[added], rows.as_slice()].concat()), read(&rows)) {
+                assert_eq!(
+                    with, without,
+                    "{added} with {strings} strings and the label '{label}'"
+                );
+                compared += 1;
+            }
+        }
+    }
+    assert_eq!(compared, 16);
 }

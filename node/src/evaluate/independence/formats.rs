@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use fieldmark_tables::{Table, Values};
 use serde_json::Value;
 
-/// The names of the files that [`write`] knows, besides `shards` and `t.npz`.
+/// The names of the files that [`write`] knows, besides `shards`, `partitions`, `t.npz` and those with `.gz`.
 pub(super) const TABLES: [&str; 10] = [
     "comma.csv",
     "semicolon.csv",
@@ -110,10 +110,44 @@ pub(super) fn write(folder: &Path, name: &str, header: &str, rows: &[&str]) -> P
             }
             return path;
         }
+        "partitions" => return partitions(&path, header, rows),
+        "comma.csv.gz" | "t.jsonl.gz" => gzip(&write(folder, name.trim_end_matches(".gz"), header, rows)),
         _ => panic!("unknown format {name}"),
     };
     save(&path, &bytes);
     path
+}
+
+/// Parquet files, partitioned by the label, which is the second column.
+fn partitions(root: &Path, header: &str, rows: &[&str]) -> PathBuf {
+    let split = |row: &str| {
+        let mut cells: Vec<&str> = row.split('|').collect();
+        let encoded: Vec<String> = cells
+            .remove(1)
+            .bytes()
+            .map(|byte| format!("%{byte:02X}"))
+            .collect();
+        (encoded.concat(), cells.join("|"))
+    };
+    drop(fs::remove_dir_all(root));
+    let (key, header) = split(header);
+    let rows: Vec<(String, String)> = rows.iter().copied().map(split).collect();
+    for (value, _) in &rows {
+        let own = rows
+            .iter()
+            .filter(|(other, _)| other == value)
+            .map(|(_, row)| row.as_str());
+        let folder = root.join(format!("{key}={value}"));
+        fs::create_dir_all(&folder).unwrap();
+        write(&folder, "t.parquet", &header, &Vec::from_iter(own));
+    }
+    root.to_owned()
+}
+
+fn gzip(path: &Path) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(&fs::read(path).unwrap()).unwrap();
+    encoder.finish().unwrap()
 }
 
 /// Replaces a file. Truncating it instead would make some file systems flush it.

@@ -4,16 +4,21 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use fieldmark_eval::{Row, Scope, Verdict};
+use fieldmark_fl::interval::Release;
+use fieldmark_fl::registry::released::Reader;
+use fieldmark_fl::registry::{Ranked, Tally};
 use fieldmark_fl::schema::{EntryKind, Schema, SchemaParams, Statistics};
 use fieldmark_node_core::params::extra_params;
 use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind, open_with};
 use fieldmark_protocol::manifest::{self, Input, Role};
+use fieldmark_protocol::release::Threshold;
 use fieldmark_protocol::task::{Statistic, TargetRange};
 use fieldmark_tensors::{Datatype, Elements, Tensor};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng as _, SeedableRng as _};
 
 use super::*;
+use crate::evaluate::independence::ranked;
 
 const RECORDS: usize = 40;
 const RANGE: f64 = 10.0;
@@ -110,6 +115,7 @@ impl Case {
             },
         };
         let signature = Signature {
+            strings: Default::default(),
             title: "model@1".to_owned(),
             inputs: vec![Input {
                 name: "x".to_owned(),
@@ -127,6 +133,7 @@ impl Case {
             }],
             labels: strings(self.labels),
             is_language: self.is_language,
+            rules: Default::default(),
         };
         (signature, output)
     }
@@ -240,6 +247,100 @@ fn evaluate_and_the_noiseless_private_sums_agree_for_every_metric() {
         }
         assert!(seen.len() > 3, "case {number} always has the same score");
     }
+}
+
+impl Case {
+    /// The ranking metric locally and on a noiseless leaderboard, and the binning error. The model fails on some records.
+    fn ranking_metric(&self, rng: &mut ChaCha20Rng) -> ([f64; 2], f64) {
+        let ((signature, output), folder) = (self.model(rng), tempfile::tempdir().unwrap());
+        let (file, schema, extra) = (self.data(folder.path(), rng), self.schema(), &self.extra);
+        let slices = file.summary().slices.clone();
+        let question = Question::new(&slices, extra, METRIC_VERSION);
+        let (private, mut local) = (
+            question.decoder(&signature).unwrap(),
+            Fit::local(&signature, ("data", &file), true).unwrap(),
+        );
+        // Locally, classes are in the model's order.
+        let (ranked, classes) = (Ranked::of(extra).unwrap(), strings(self.labels));
+        let (metric, mut setting) = (ranked.metric().unwrap(), ranked.setting);
+        let positive = extra.positive.map(|at| extra.classes[usize::from(at)].as_str());
+        setting.positive = (0..)
+            .zip(self.labels)
+            .find(|(_, class)| Some(**class) == positive)
+            .map(|(at, _)| at);
+        if let Some(threshold) = Threshold::from_micro(extra.threshold_micro) {
+            local.decoder.set_threshold(positive, threshold).unwrap();
+        }
+        let (mut tally, mut outcomes) = (Tally::new(setting, [metric], 1), Vec::new());
+        let [here, there] = [&local.decoder, &private]
+            .map(|decoder| decoder.decode(std::slice::from_ref(&output), RECORDS).unwrap());
+        for (at, (source, prediction)) in file.records().unwrap().map(Result::unwrap).zip(there).enumerate() {
+            let works = at % 10 > 0 || extra.target_range.is_some();
+            tally.begin_record();
+            tally.add(&[local.decoder.observe(
+                works.then_some(&here[at]),
+                local.target(&source).unwrap(),
+                &classes,
+                setting.positive,
+            )]);
+            let output = works.then_some(Output {
+                prediction,
+                bin: None,
+                latency: None,
+            });
+            let view = question.judged(&private, (&source, &slices[0]), output.as_ref());
+            outcomes.push(question.outcome(&source, &[view], &[]).unwrap());
+        }
+        let release =
+            Release::with_noise(&schema, &schema.release(&schema.measure(&outcomes).unwrap()), 0).unwrap();
+        let shown = fieldmark_fl::board::ModelScores::of(&release, 0)
+            .field
+            .value()
+            .unwrap();
+        let error = Reader::of(&release)
+            .unwrap()
+            .binning_error(0, None)
+            .unwrap_or_default();
+        (
+            [tally.compare(metric).estimate(0).unwrap().value, shown.to_f64()],
+            error.to_f64(),
+        )
+    }
+}
+
+#[test]
+fn a_noiseless_leaderboard_agrees_with_local_evaluation_for_every_ranking_metric() {
+    let (mut rng, mut seen) = (ChaCha20Rng::seed_from_u64(0), std::collections::BTreeSet::new());
+    for mut case in cases()
+        .into_iter()
+        .filter(|case| case.texts.is_empty() && case.extra.classes.is_empty())
+    {
+        let mut base = Extra {
+            classes: strings(case.labels),
+            ..case.extra.clone()
+        };
+        base.classes.sort();
+        let choices = [(None, 0), (Some(0), 0), (Some(1), 200_000)];
+        for choice in choices
+            .into_iter()
+            .take(if case.labels.is_empty() { 1 } else { 3 })
+        {
+            (base.positive, base.threshold_micro) = choice;
+            for extra in ranked(&base, case.role == Some(Role::IndependentProbabilities), 1) {
+                case.extra = extra;
+                let ([local, private], binning) = case.ranking_metric(&mut rng);
+                // Masses are rounded to 1/4096.
+                assert!(
+                    (local - private).abs() <= binning + 1e-3,
+                    "{local} and {private}: {:?}",
+                    case.extra
+                );
+                seen.insert(case.extra.metric().to_owned());
+            }
+        }
+    }
+    // No model supplies the terms of `ratio`.
+    assert_eq!(seen.len() + 1, fieldmark_fl::registry::ALL.len());
 }
 
 #[test]

@@ -6,7 +6,7 @@ use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::params::extra_params;
 use fieldmark_protocol::machine::{Batch, Column, Store as _};
 use fieldmark_protocol::release::Release;
-use fieldmark_protocol::task::{Extra, Statistic};
+use fieldmark_protocol::task::{Contract, ContractClass, Extra, METRIC_VERSION, Statistic};
 use fieldmark_protocol::{Kind, Record, RecordId, SecretKey};
 use serde_json::json;
 
@@ -60,7 +60,15 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
         served(&mut store, release, Some("dog"), &[]),
         served(&mut store, release, Some("dog"), &input),
     ];
-    let judged = members.map(|id| labelled(&store, &member(&store, &id).unwrap().unwrap()).unwrap());
+    let plain = Extra::default();
+    let judged = members.map(|id| {
+        labelled(
+            &store,
+            &Question::new(&[], &plain, 1),
+            &member(&store, &id).unwrap().unwrap(),
+        )
+        .unwrap()
+    });
     assert_eq!(judged[1].as_ref().unwrap().1, input);
     let truths = judged.map(|kept| kept.map(|(source, _)| source.target.to_string()));
     assert_eq!(truths, [None, Some("cat".into()), None, Some("dog".into())]);
@@ -77,6 +85,40 @@ fn what_has_no_truth_or_too_large_an_input_counts_as_unlabelled_beside_tables() 
     let question = Question::new(&slices, &extra, 1);
     let unlabelled = outcome(&question, None, &[None]).details.unwrap();
     assert_eq!((unlabelled.class, unlabelled.views), (None, vec![vec![None]]));
+}
+
+#[test]
+fn under_a_contract_class_indices_and_other_labels_count_as_unlabelled() {
+    let mut store = MemoryStore::default();
+    let (release, classes) = (published(&mut store), ["cat", "dog"].map(str::to_owned));
+    let class = |name| ContractClass {
+        name,
+        description: String::new(),
+    };
+    let extra = Extra::default().with_contract(Some(Contract {
+        classes: classes.clone().map(class).into(),
+        ..Contract::default()
+    }));
+    let slices = ["field".to_owned()];
+    let question = Question::new(&slices, &extra, METRIC_VERSION);
+    for (label, counts) in [("Dog", true), ("1", false), ("True", false), ("bird", false)] {
+        let matched = crate::traffic::matching_class(label, &classes, Default::default())
+            .unwrap_or_else(|| label.into());
+        let id = served(
+            &mut store,
+            release,
+            Some(&matched.class),
+            &[Tensor::fp32("x", [1, 1], &[1.0])],
+        );
+        let mut kept = member(&store, &id).unwrap().unwrap();
+        kept.truth.as_mut().unwrap().by_position = matched.by_position;
+        assert_eq!(
+            labelled(&store, &question, &kept).unwrap().is_some(),
+            counts,
+            "{label}"
+        );
+    }
+    assert!(outcome(&question, None, &[None]).details.unwrap().is_unlabelled);
 }
 
 #[test]
@@ -113,7 +155,7 @@ fn no_prediction_keeps_others_from_counting() {
         .unwrap();
         let mut sums = vec![0; schema.len()];
         for kept in members.iter().filter_map(|id| member(&store, id).unwrap()) {
-            let kept = labelled(&store, &kept).unwrap();
+            let kept = labelled(&store, &question, &kept).unwrap();
             let right = ViewOutcome {
                 correct: true,
                 ..ViewOutcome::default()

@@ -12,6 +12,7 @@ use fieldmark_node_core::marketplace::{Directory, Reader, fetching, texts};
 use fieldmark_node_core::{access, campaigns};
 use fieldmark_package::inspect::gguf;
 use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::manifest::MANIFEST_FILE;
 use fieldmark_protocol::release::Access;
 
 use crate::cards::{self, Audience};
@@ -42,7 +43,15 @@ pub(in crate::http) async fn model_overview(
     let card = async { cards::fetch(handle, &view, texts::card(&view)?, audience, PATIENCE).await };
     let license =
         async { cards::fetch(handle, &view, view.release.license_file()?, audience, PATIENCE).await };
-    let (_, license_text) = tokio::join!(Box::pin(card), Box::pin(license));
+    // It names the input columns. A restricted release does not serve it to strangers.
+    let manifest = view
+        .release
+        .artifacts
+        .iter()
+        .find(|file| file.path == MANIFEST_FILE);
+    let manifest = manifest.filter(|_| view.release.restriction.is_none());
+    let manifest = async { cards::fetch(handle, &view, manifest?, audience, PATIENCE).await };
+    let (_, license_text, _) = tokio::join!(Box::pin(card), Box::pin(license), Box::pin(manifest));
     let mut overview = super::read(handle, move |node, store, reader| {
         build(node, store, reader, &view, audience)
     })

@@ -188,6 +188,9 @@ impl FieldScenario {
             statistics: Vec::new(),
             classes: Vec::new(),
             positive: None,
+            threshold: None,
+            multi_label: false,
+            public_rows: None,
             groups: Vec::new(),
             bins: None,
             target_range: None,
@@ -196,6 +199,9 @@ impl FieldScenario {
             paired: None,
             calibration: Some(false),
             feedback: None,
+            label: None,
+            class: Vec::new(),
+            column: Vec::new(),
             slice: self.slice.iter().map(slice).collect(),
         }
     }

@@ -3,6 +3,7 @@
 use std::fs;
 
 use anyhow::{Context as _, Result, ensure};
+use fieldmark_fl::registry::{self, Ranked, default_edges};
 use fieldmark_fl::schema::{EntryKind, Schema};
 use fieldmark_ledger::payload::NodeRevocation;
 use fieldmark_ledger::store::MemoryStore;
@@ -14,7 +15,8 @@ use fieldmark_protocol::proof::{Entry, Proof};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::submission::Rule;
 use fieldmark_protocol::task::{
-    ExternalModel, PromptTask, SCORER_VERSION, ScoreKind, Statistic, SuppliedScore, TargetRange, Task,
+    ExternalModel, PromptTask, Ranking, SCORER_VERSION, ScoreKind, Statistic, SuppliedScore, TargetRange,
+    Task,
 };
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, Record, SecretKey};
@@ -46,6 +48,11 @@ fn sums(task: &Task) -> Result<Vec<i128>> {
             let tenths = 8 - i128::from(model) - 2 * i128::from(slice);
             i128::from(entry.amplitude()) * views(slice) * (2 * tenths - 10) / 10
         }
+        // Arbitrary counts, which differ between cells, models and slices.
+        EntryKind::Ranked { model, slice, cell } => {
+            i128::from(entry.amplitude())
+                * i128::from(10 + (cell * cell * 7 + cell * model * 11 + slice * 5) % 53)
+        }
         _ => 0,
     };
     let groups = (0..task.replicate_groups).flat_map(|_| schema.entries().iter().map(sum));
@@ -65,6 +72,7 @@ fn released(change: impl FnOnce(&mut Task)) -> Result<(Proof, Value)> {
         .with_statistics(&releases, &SLICES, 1_000);
     task.version = SCORER_VERSION;
     change(&mut task);
+    task.version = task.version.max(task.statistics.extra.least_version());
     Task::decode(&task.encode())?;
     let id = operator.say(&mut store, Kind::Task, task.encode());
     let slice = |name: &str| Slice {
@@ -165,6 +173,48 @@ fn both_verifiers_compute_the_same_scores_for_every_layout() -> Result<()> {
         let best = found.iter().filter(|((_, slice), _)| slice.is_none());
         let best = best.filter_map(|(_, score)| *score).fold(0.0, f64::max);
         ensure!((best - 0.6).abs() < 0.001, "{found:?}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "slow: downloads Python packages"]
+fn both_verifiers_compute_the_same_scores_for_every_ranking_metric() -> Result<()> {
+    let programs = Programs::beside_this_test()?;
+    let settings = [
+        (0, None, false),
+        (2, None, false),
+        (3, None, false),
+        (3, Some(1), false),
+        (3, None, true),
+    ];
+    for (metric, (classes, positive, multi_label)) in registry::ALL
+        .iter()
+        .flat_map(|metric| settings.map(|one| (metric, one)))
+    {
+        let mut ranked = Task::example();
+        score_by(
+            &mut ranked,
+            if classes == 0 {
+                ScoreKind::Closeness
+            } else {
+                ScoreKind::Correct
+            },
+        );
+        let mut extra = ranked.statistics.extra;
+        (extra.classes, extra.positive) = ((0..classes).map(|class| format!("c{class}")).collect(), positive);
+        let edges = vec![default_edges(8); if metric.is_binned() { 3 } else { 0 }];
+        extra.ranking = Some(Ranking {
+            metric: metric.name.to_owned(),
+            multi_label,
+            edges,
+        });
+        if Ranked::of(&extra).is_some_and(|ranked| ranked.metric().is_ok()) {
+            let (proof, board) = released(|task| task.statistics.extra = extra)?;
+            let found =
+                scores(&both_accept(&programs, file_of(&proof)?.path(), &board).context(metric.name)?)?;
+            ensure!(found.values().all(Option::is_some), "{}: {found:?}", metric.name);
+        }
     }
     Ok(())
 }

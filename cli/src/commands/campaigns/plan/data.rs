@@ -9,7 +9,7 @@ use fieldmark_fl::head::{self, Label};
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, Target, TargetKind, columns_of_labels};
 use fieldmark_pipeline::Host;
 use fieldmark_pipeline::unlabelled::{self, Opened};
-use fieldmark_prediction::{Signature, class_of};
+use fieldmark_prediction::{LabelRules, Signature};
 use fieldmark_protocol::manifest::Input;
 use fieldmark_protocol::release::{LABEL_BYTES_MAX, LABELS_MAX};
 
@@ -41,11 +41,13 @@ impl Data {
             check_size(args, classes.len())?;
         }
         let signature = Signature {
+            strings: Default::default(),
             title: args.model.clone(),
             inputs: inputs.to_vec(),
             outputs: Vec::new(),
             labels: classes.clone(),
             is_language: false,
+            rules: Default::default(),
         };
         let open = |path: &Path| open_rows(host, path, options, &signature);
         let rows = args.dataset.as_deref().map(open).transpose()?;
@@ -86,7 +88,7 @@ impl Data {
         if self.classes.is_empty() {
             return target.value().map(Label::Value);
         }
-        let class = class_of(target.class()?, &self.classes, file.classes())?;
+        let class = LabelRules::of(file.reading()).class(target.class()?, &self.classes)?;
         let index = self.classes.iter().position(|known| known == class);
         index.map(Label::Class)
     }
@@ -117,12 +119,19 @@ impl Data {
             }
             return Ok(());
         };
+        let reading = file.reading().clone();
         let (labels, declared) = (file.summary().labels.clone(), file.classes().to_vec());
         if self.classes.is_empty() {
             self.classes = if declared.is_empty() { &labels } else { &declared }.clone();
         }
         check_classes(&self.classes)?;
-        let is_unknown = |label: &&String| class_of(label, &self.classes, &declared).is_none();
+        let rules = LabelRules::of(&reading);
+        self.notes.extend(rules.describe(
+            "the campaign",
+            &self.classes,
+            &rules.classes(&labels, &self.classes),
+        ));
+        let is_unknown = |label: &&String| rules.class(label, &self.classes).is_none();
         let unknown: Vec<&String> = labels.iter().filter(is_unknown).collect();
         if !unknown.is_empty() {
             self.notes.push(format!(

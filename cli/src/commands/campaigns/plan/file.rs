@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_api::challenges::Mistake;
+use fieldmark_fl::head::Scoring;
+use fieldmark_node_core::campaigns::comparison_metric;
 use fieldmark_node_core::spec_file::Spec as _;
+use fieldmark_protocol::task::Extra;
 
 use super::Args;
 use crate::commands::invite::quoted;
@@ -17,13 +20,17 @@ use crate::failure::{Exit, Failure};
 const NAME_BYTES_MAX: usize = fieldmark_protocol::text::NAME_BYTES_MAX - "-result".len();
 
 /// The keys that are written, in paragraphs, each with its comment. Keys without a value are left out.
-const LAYOUT: [(&str, &[&str]); 8] = [
+const LAYOUT: [(&str, &[&str]); 9] = [
     ("", &["name", "about"]),
     (
         "The base model, the version of the result, and the slices to train on.",
         &["model", "train", "version", "slices"],
     ),
     ("Minimum and maximum of the target.", &["target_range"]),
+    (
+        "How the result is compared with the base.",
+        &["metric", "positive", "threshold"],
+    ),
     (
         "2 to 5 aggregators that the companies trust, by name or identity, leader first.",
         &["committee"],
@@ -73,6 +80,20 @@ pub(super) fn draft(args: &Args, name: String) -> CampaignSpec {
         target_range: args.target_range,
         ..CampaignSpec::example()
     }
+}
+
+/// Adds the metric of the flags to a campaign that has its target range, or else these classes.
+pub(super) fn add_metric(
+    spec: &mut CampaignSpec,
+    args: &Args,
+    classes: &[String],
+) -> Result<Option<Scoring>, Failure> {
+    (spec.metric, spec.positive, spec.threshold) =
+        (args.metric.clone(), args.positive.clone(), args.threshold);
+    let extra = comparison_metric(spec, classes, Extra::default());
+    Ok(Scoring::of(
+        &extra.map_err(|mistake| Failure::usage(format!("--{mistake}")))?,
+    ))
 }
 
 /// Refuses what `campaign create` would refuse, except for a committee that is left to fill in.

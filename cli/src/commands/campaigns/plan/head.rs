@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_fl::head::plan::{Forecast, Plan, Scenario};
-use fieldmark_fl::head::{self, Example, Label, Objective};
+use fieldmark_fl::head::{self, Example, Label, Objective, Scoring};
 use fieldmark_node::features::{self, Row};
 use fieldmark_node::fingerprint;
 use fieldmark_node::home::Home;
@@ -54,6 +54,16 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
     spec.slices = data.slices();
     file::check(&spec)?;
 
+    // A regression's range is known only once the rows are read, and any range shows whether the metric fits.
+    let range = data.classes.is_empty().then_some([0.0, 1.0]);
+    file::add_metric(
+        &mut CampaignSpec {
+            target_range: range,
+            ..spec.clone()
+        },
+        args,
+        &data.classes,
+    )?;
     let backbone = Backbone::find(global, &host, &args.model)?;
     if backbone.has_named_columns() {
         data = open(&host, args, Some(&backbone), out)?;
@@ -67,8 +77,9 @@ pub(super) fn plan(global: &Global, args: &Args, out: &Output) -> anyhow::Result
     }
     notes.iter().for_each(|note| out.note(note));
 
-    let metric = Metric::of(spec.target_range.is_some());
-    let plans = rehearse(args, &scenario(args, &spec, &data), (&rows, &names), out)?;
+    let scoring = file::add_metric(&mut spec, args, &data.classes)?;
+    let metric = Metric::of(scoring, spec.target_range.is_some());
+    let plans = rehearse(args, &scenario(args, &spec, &data, scoring), (&rows, &names), out)?;
     let chosen = choose(&plans, metric).context("no ε was given")?;
     let spec = with_settings(spec, chosen, package.as_deref());
     if let (Some(file), Some(package)) = (&args.out, &package) {
@@ -207,7 +218,7 @@ fn target_range(args: &Args, rows: &[Example], notes: &mut Vec<String>) -> anyho
     Ok([low, high])
 }
 
-fn scenario(args: &Args, spec: &CampaignSpec, data: &Data) -> Scenario {
+fn scenario(args: &Args, spec: &CampaignSpec, data: &Data, scoring: Option<Scoring>) -> Scenario {
     let value = |[low, high]: [f64; 2]| Objective::Value { low, high };
     Scenario {
         companies: args.companies,
@@ -218,6 +229,7 @@ fn scenario(args: &Args, spec: &CampaignSpec, data: &Data) -> Scenario {
         outputs: data.outputs(),
         dimension: args.dimension.map(|dimension| dimension as usize),
         seed: 1,
+        scoring,
     }
 }
 
@@ -276,7 +288,7 @@ fn with_settings(spec: CampaignSpec, plan: &Plan, package: Option<&Path>) -> Cam
     let rehearsed = plan
         .forecast
         .as_ref()
-        .filter(|_| spec.target_range.is_none())
+        .filter(|_| spec.target_range.is_none() && spec.metric.is_none())
         .map(rehearsed);
     CampaignSpec {
         model: format!("./{}", directory.to_string_lossy()),

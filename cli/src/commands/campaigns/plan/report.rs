@@ -145,7 +145,10 @@ impl Report<'_> {
                 .concat(),
             );
         }
+        let stated = ["a company's own records", "the records of all companies"]
+            .map(|whose| format!("Forecast {} on {whose}", metric.name()));
         let (own_title, all_title) = match metric {
+            Metric::Stated(_) => (stated[0].as_str(), stated[1].as_str()),
             Metric::Accuracy => (
                 "Accuracy on a company's own label mix",
                 "Accuracy over all classes",

@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::{Args, data, file, least_epsilon};
 use crate::args::Global;
+use crate::args::scopes::Fact;
 use crate::commands::campaigns::invalid;
 use crate::commands::campaigns::metric::Metric;
 use crate::commands::servables::Source;
@@ -65,15 +66,13 @@ pub(super) fn plan(
     }
     let spinner = out.spinner("reading the data");
     let (file, loss) = open(args, &dataset)?;
-    let metric = Metric::of(loss == Loss::SquaredError);
+    out.observe(&Fact::of_model(package.manifest()));
+    out.observe(&Fact::of_data(file.summary().kind));
+    let metric = Metric::of(None, loss == Loss::SquaredError);
     spec.slices.clone_from(&file.summary().slices);
     let schema = (DatasetSchema::of(&file), file.summary().labels.clone());
     let records: Vec<Record> = file.records_with(&VIEWS)?.collect::<Result<_, _>>()?;
-    if loss == Loss::SquaredError && spec.target_range.is_none() {
-        spec.target_range = Some(data::range_of(
-            records.iter().filter_map(|record| record.target.value()),
-        )?);
-    }
+    add_comparison(&mut spec, args, (&package, loss, &records), out)?;
     spinner.set_message("starting the model");
     let builder = packages::builder(global, &args.runner, spinner.clone())?;
     let rehearsed = async {
@@ -148,6 +147,24 @@ fn draft(args: &Args, package: &Package, part: &str) -> CampaignSpec {
         version: next_version(&model.version),
         ..file::draft(args, name)
     }
+}
+
+/// Adds the target range and the metric by which the result is compared.
+fn add_comparison(
+    spec: &mut CampaignSpec,
+    args: &Args,
+    (package, loss, records): (&Package, Loss, &[Record]),
+    out: &Output,
+) -> anyhow::Result<()> {
+    if loss == Loss::SquaredError && spec.target_range.is_none() {
+        spec.target_range = Some(data::range_of(
+            records.iter().filter_map(|record| record.target.value()),
+        )?);
+    }
+    if file::add_metric(spec, args, &package.manifest().model.labels)?.is_some() {
+        out.note("with --train, the metric and the threshold apply to the campaign's comparison, but not to this forecast");
+    }
+    Ok(())
 }
 
 /// Opens the labelled data, and selects the loss for its target.

@@ -1,8 +1,9 @@
 //! The four heads of `refit` on the held-out records: scores and paired differences with 95% confidence intervals.
 
 use anyhow::Context as _;
-use fieldmark_fl::head::{Comparison, Example, Label, Linear, Objective};
+use fieldmark_fl::head::{Comparison, Example, Label, Linear, Objective, Scoring};
 use fieldmark_fl::paired::{Answers, Difference, Estimate};
+use fieldmark_fl::registry::Tally;
 use serde_json::{Value, json};
 
 use crate::commands::campaigns::metric::Metric;
@@ -25,6 +26,7 @@ pub(super) fn is_usable(view: &[f32]) -> bool {
 
 pub(super) struct Scores {
     pub(super) metric: Metric,
+    label: String,
     /// In the order of [`HEADS`].
     scores: Vec<Estimate>,
     /// In the order of [`PAIRS`]; positive if the first head is better.
@@ -40,14 +42,14 @@ impl Scores {
         heads: &Comparison,
         held_out: &[Example],
     ) -> anyhow::Result<Self> {
-        let metric = Metric::of(objective != Objective::Classes);
+        let metric = Metric::of(None, objective != Objective::Classes);
         let ignores_joint = heads.refitted == heads.alone;
         let heads = [&heads.base, &heads.alone, &heads.joint, &heads.refitted];
         // `Answers` has no interval for a mean absolute error, but it has one for the difference from a model without errors.
         let perfect = heads.len();
         let mut answers = match metric {
             Metric::Accuracy => Answers::of_classes(heads.len()),
-            Metric::MeanAbsoluteError => Answers::of_numbers(heads.len() + 1),
+            _ => Answers::of_numbers(heads.len() + 1),
         };
         for example in held_out {
             answers.begin_record();
@@ -66,7 +68,7 @@ impl Scores {
         }
         let score = |head: usize| match metric {
             Metric::Accuracy => answers.score(head),
-            Metric::MeanAbsoluteError => answers.difference(perfect, head).map(|error| Estimate {
+            _ => answers.difference(perfect, head).map(|error| Estimate {
                 low: error.estimate.low.max(0.0),
                 ..error.estimate
             }),
@@ -77,9 +79,45 @@ impl Scores {
         let (scores, gains) = scores.zip(gains).context("no held-out record can be scored")?;
         Ok(Self {
             metric,
+            label: metric.name().to_owned(),
             scores,
             gains,
             ignores_joint,
+        })
+    }
+
+    /// The same by the metric that the campaign states, which has this label.
+    pub(super) fn stated(
+        (scoring, label): (Scoring, String),
+        heads: &Comparison,
+        held_out: &[Example],
+    ) -> anyhow::Result<Self> {
+        let all = [&heads.base, &heads.alone, &heads.joint, &heads.refitted];
+        let mut tally = Tally::new(scoring.setting, [scoring.metric], all.len());
+        for example in held_out {
+            let Some(target) = example.label else { continue };
+            tally.begin_record();
+            for view in example.views.iter().filter(|view| is_usable(view)) {
+                tally.add(&all.map(|head| scoring.observe(&head.apply(view), target)));
+            }
+        }
+        let compared = tally.compare(scoring.metric);
+        let scores: Option<Vec<Estimate>> = (0..all.len()).map(|head| compared.estimate(head)).collect();
+        let gains: Option<Vec<Difference>> = PAIRS
+            .iter()
+            .map(|(first, second)| compared.difference(*first, *second))
+            .collect();
+        let (scores, gains) = scores.zip(gains).with_context(|| {
+            format!(
+                "{label} is undefined on the held-out records, whose labels are all alike; add more records"
+            )
+        })?;
+        Ok(Self {
+            metric: Metric::Stated(scoring.metric),
+            label,
+            scores,
+            gains,
+            ignores_joint: heads.refitted == heads.alone,
         })
     }
 
@@ -122,7 +160,7 @@ impl Scores {
         let differences: Vec<Vec<String>> = PAIRS.into_iter().zip(&self.gains).map(difference).collect();
         format!(
             "{}\n\n{}\n\nBrackets are 95% confidence intervals.",
-            text::table(&["model", metric.name(), "description"], &scores),
+            text::table(&["model", &self.label, "description"], &scores),
             text::table(&["comparison", "paired difference", "result"], &differences)
         )
     }

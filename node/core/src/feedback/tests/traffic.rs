@@ -63,11 +63,10 @@ fn give(node: &mut Node, at_ms: u64, items: &[Value]) -> FeedbackOutcome {
     };
     let given = Given {
         items: items.iter().map(item).collect(),
-        matcher: |label, classes| {
-            classes
-                .iter()
-                .find(|class| class.eq_ignore_ascii_case(label))
-                .cloned()
+        matcher: |item, classes| {
+            let label = item.label.as_ref()?.trim();
+            let class = classes.iter().find(|class| class.eq_ignore_ascii_case(label))?;
+            Some(class.as_str().into())
         },
         was_queued: false,
     };

@@ -23,6 +23,7 @@ fn served(at_ms: u64, answer: &str, label: Option<&str>) -> Prediction {
             label: label.into(),
             at_ms,
             local: false,
+            by_position: false,
         }),
         ..Prediction::unanswered(ServedId::new([0; 16]), &model(), at_ms)
     }

@@ -54,9 +54,15 @@ fn a_table_of_texts_may_have_a_row_of_units() {
         let text = format!("id,text,label,amount\n{second}\n1,It broke,refund,5\n2,Too late,delivery,7\n");
         let report = checked(text.as_bytes(), &ReadOptions::default()).unwrap();
         assert_eq!(report.summary.records, 2);
-        report.errors.len()
+        (
+            report.errors.len(),
+            report.profile.notes.concat().contains("left out 1 of 3 rows"),
+        )
     };
-    assert_eq!([",,,$", ",No label,,$", ",,refund,$"].map(errors), [0, 1, 1]);
+    assert_eq!(
+        [",,,$", ",No label,,$", ",,refund,$"].map(errors),
+        [(0, false), (0, true), (1, false)]
+    );
 }
 
 #[test]
@@ -505,7 +511,8 @@ fn a_label_that_also_means_missing_is_one_where_models_or_other_labels_say_so() 
     let signs = "id,label,a,quality\n1,+,1,good\n2,-,2,average\n";
     assert_eq!(labels(signs, &[]), (vec!["+".into(), "-".into()], 0));
     let words = "id,label,a\n1,EU,1\n2,NA,2\n";
-    assert_eq!(labels(words, &[]), (vec!["EU".into()], 1));
+    assert_eq!(labels(words, &[]), (vec!["EU".into()], 0));
+    assert_eq!(labels("id,label,a\n1,EU,1\n2,-,2\n", &[]), (vec!["EU".into()], 1));
     assert_eq!(labels(words, &["EU", "NA"]), (vec!["EU".into(), "NA".into()], 0));
 }
 
@@ -563,8 +570,8 @@ fn other_formats_are_refused_with_the_line_that_converts_them() {
         ("loans.xlsb", "save it as .xlsx"),
         ("loans.xls", "rename it with the extension .csv"),
         ("loans.dta", "pandas.read_stata("),
-        ("loans.jsonl", "lines=True).to_csv("),
-        ("loans.csv.gz", "extract"),
+        ("loans.jsonl", "line 1 is not a valid JSON record"),
+        ("loans.tar.gz", "extract"),
         ("loans.xyz", "convert it"),
     ] {
         let (_dir, path) = written(name, b"x");

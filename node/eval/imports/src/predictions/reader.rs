@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::{BufReader, Read as _};
 use std::path::Path;
+use std::sync::Arc;
 
-use fieldmark_eval::Answer;
+use fieldmark_eval::{Answer, Probabilities};
 use fieldmark_tables::ParquetReader;
 use serde::de::{Deserialize as _, IgnoredAny};
 
@@ -240,6 +241,7 @@ impl<'p> Runs<'p> {
             status,
             input,
             output,
+            ..,
         ] = row;
         let (is_valid, expected): (fn(f32) -> bool, _) = match metric {
             ABSOLUTE_ERROR => (|score| score >= 0.0 || score.is_nan(), "an error of 0 or more"),
@@ -273,7 +275,47 @@ impl<'p> Runs<'p> {
             seconds: number(latency),
             tokens_in: count(input),
             tokens_out: count(output),
+            probabilities: self.probabilities(row)?,
         })
+    }
+
+    fn probabilities(&self, row: Row<'_>) -> Result<Option<Box<Probabilities>>, ScoresError> {
+        let [_, model, .., positive, of_classes, of_labels] = row;
+        let (column, cell) = if of_labels.is_empty() {
+            ("probabilities", of_classes)
+        } else {
+            ("label_probabilities", of_labels)
+        };
+        if cell.is_empty() || self.is_raw {
+            return Ok(None);
+        }
+        let members = serde_json::from_str::<Fields<'_, f32>>(cell)
+            .map(|fields| fields.0)
+            .unwrap_or_default();
+        let are_valid = members.iter().all(|(_, value)| (0.0..=1.0).contains(value));
+        if !are_valid || !(1..=Probabilities::CLASSES_MAX).contains(&members.len()) {
+            let problem = TableProblem::Cell {
+                column: column.to_owned(),
+                row: format!("row {}", self.rows),
+                value: cell.chars().take(80).collect(),
+                expected: "a JSON object with the probabilities of 1 to 256 classes",
+            };
+            return Err(ScoresError::table(self.path, problem));
+        }
+        // The rows of a model share their class names.
+        let names = members.iter().map(|(name, _)| &**name);
+        let run = self.runs.iter().find(|run| run.model == model);
+        let last = run.and_then(|run| run.answers.last()?.answer.probabilities.as_deref());
+        let last = last.filter(|last| names.clone().eq(last.classes.iter().map(String::as_str)));
+        Ok(Some(Box::new(Probabilities {
+            classes: last.map_or_else(
+                || names.map(str::to_owned).collect(),
+                |last| Arc::clone(&last.classes),
+            ),
+            values: members.iter().map(|(_, value)| *value).collect(),
+            positive: number(positive),
+            is_multi_label: !of_labels.is_empty(),
+        })))
     }
 
     fn finish(self, requested: Option<&str>) -> Result<FileRuns, ScoresError> {

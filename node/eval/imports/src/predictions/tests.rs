@@ -247,7 +247,8 @@ fn no_file_is_overwritten_or_left_incomplete() {
 
 #[test]
 fn a_file_that_a_spreadsheet_saved_again_is_recognised() {
-    let header = COLUMNS.join(";");
+    // Files of earlier versions have no columns of probabilities.
+    let header = COLUMNS[..14].join(";");
     let file =
         |score| format!("{header}\r\n1;a;x;{score};0,1;;x;f1;;1;x;ok;;\r\n1;b;y;0;0,9;;x;f1;;1;y;ok;;\r\n");
     let read = testing::read(&[("a.csv", &file("0,5"))], "").unwrap();

@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use fieldmark_eval::{Answer, Scored};
+use fieldmark_eval::{Answer, Probabilities, Scored};
 use fieldmark_tables::{ParquetWriter, Table, Values};
 use tempfile::NamedTempFile;
 
@@ -72,7 +72,14 @@ impl PredictionsWriter {
     pub fn push(&mut self, record: &Scored) -> Result<(), ScoresError> {
         for (model, answers) in self.models.iter().zip(&record.answers) {
             for (answer, repetition) in answers.iter().zip(1..) {
-                let row = row(record, model, &self.metric, answer, repetition);
+                let object = answer.probabilities.as_deref().map(json_object);
+                let row = row(
+                    record,
+                    model,
+                    &self.metric,
+                    (answer, object.as_deref()),
+                    repetition,
+                );
                 self.sink.push(&row).map_err(|error| failure(&self.path, error))?;
             }
         }
@@ -128,9 +135,11 @@ fn row<'a>(
     record: &'a Scored,
     model: &'a str,
     metric: &'a str,
-    answer: &'a Answer,
+    (answer, object): (&'a Answer, Option<&'a str>),
     repetition: u32,
 ) -> Row<'a> {
+    let probabilities = answer.probabilities.as_deref();
+    let is_multi_label = probabilities.is_some_and(|found| found.is_multi_label);
     let status = match answer {
         Answer {
             is_truncated: true, ..
@@ -160,7 +169,25 @@ fn row<'a>(
         Field::Text(Some(status)),
         Field::Count(answer.tokens_in),
         Field::Count(answer.tokens_out),
+        Field::Number(probabilities.and_then(|found| found.positive)),
+        Field::Text(object.filter(|_| !is_multi_label)),
+        Field::Text(object.filter(|_| is_multi_label)),
     ]
+}
+
+/// `{"legit":0.98,"fraud":0.02}`
+fn json_object(Probabilities { classes, values, .. }: &Probabilities) -> String {
+    let member = |(class, value): (&String, &f32)| {
+        format!(
+            "{}:{:?}",
+            serde_json::Value::from(class.as_str()),
+            value.clamp(0.0, 1.0)
+        )
+    };
+    format!(
+        "{{{}}}",
+        Vec::from_iter(classes.iter().zip(values).map(member)).join(",")
+    )
 }
 
 enum Sink {
@@ -260,7 +287,7 @@ impl Group {
             Field::Count(_) => Values::Whole(Vec::new()),
         };
         Self {
-            columns: row(&Scored::default(), "", "", &Answer::default(), 1)
+            columns: row(&Scored::default(), "", "", (&Answer::default(), None), 1)
                 .map(empty)
                 .into(),
             rows: 0,

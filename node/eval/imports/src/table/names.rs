@@ -34,10 +34,7 @@ pub(super) enum Role {
 
 /// Whole names, separated by spaces.
 const NAMES: [(Role, &str); 12] = [
-    (
-        Role::Id,
-        "id recordid sampleid docid questionid exampleid itemid record key",
-    ),
+    (Role::Id, "exampleid itemid record key"),
     (Role::Row, "index unnamed0 row rowid idx nr no number"),
     (Role::OtherId, "qid uid uuid"),
     (
@@ -144,6 +141,8 @@ pub(super) fn role(name: &str, requested: Option<&str>) -> (Role, Option<MetricN
         Role::Metric
     } else if matches!(name, "" | "#") {
         Role::Row
+    } else if fieldmark_node_data::id_column(std::slice::from_ref(&whole)).is_some() {
+        Role::Id
     } else if let Some((role, _)) = NAMES.iter().find(|(_, names)| is_in(names, &whole)) {
         *role
     } else if last == "id" {

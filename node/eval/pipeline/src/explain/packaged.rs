@@ -53,6 +53,7 @@ pub(super) fn explained(host: &Context, request: &Request, args: &Explain) -> an
         0
     };
     let records = fit.records((file, &host.secret()), (args, dataset), limit)?;
+    notes.extend(fit.model.finish().unwrap_or_else(|error| vec![error.message]));
     spinner.finish_and_clear();
     let form = match form {
         Form::Columns(columns) => {
@@ -197,11 +198,12 @@ impl Fitted {
     /// The columns that the model reads.
     fn columns(&self) -> Vec<Column> {
         let numbers: BTreeMap<&String, usize> = self.given.columns.iter().zip(0..).collect();
+        let spelled = self.model.inputs.preparation.spelled_columns();
         let column = |name: String| Column {
             place: match numbers.get(&name) {
                 _ if self.given.kind == DataKind::Texts && name == "text" => Place::Text,
-                Some(at) => Place::Number(*at),
-                None => Place::Word(name.clone()),
+                Some(at) if !spelled.contains(&name) => Place::Number(*at),
+                _ => Place::Word(name.clone()),
             },
             name,
         };
@@ -230,6 +232,7 @@ impl Fitted {
                 .collect(),
         };
         let mut records = Records::new(&args.record, usize::try_from(summary.records)?, limit);
+        let file = file.with_spellings(&self.model.inputs.preparation.spelled_columns());
         for (at, source) in file.records_with(secret)?.enumerate() {
             if records.has_enough() {
                 break;
@@ -266,12 +269,17 @@ impl Fitted {
         let is_own = |view: &View| view == own || bits(view).is_some_and(|found| Some(found) == bits(own));
         let (same, others): (Vec<_>, Vec<_>) = source.views.iter().partition(|(_, view)| is_own(view));
         let slices = same.iter().map(|(slice, _)| format!("the slice {slice}"));
+        let record = Record {
+            view: own,
+            words: &source.attributes,
+        };
+        self.model.inputs.count_unknown(&[record]);
         Some(Example {
             id: self.id(source).to_owned(),
             input: Input {
                 record: at,
                 view: seen(own),
-                words: source.attributes.clone(),
+                words: self.model.inputs.preparation.seen_words(&record),
             },
             truth: match self.model.target(source).filter(|_| self.has_labels) {
                 Some(Target::Text(label)) => Some(Truth::Label(label.to_owned())),

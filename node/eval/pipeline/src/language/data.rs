@@ -10,12 +10,10 @@ use fieldmark_prompts::{Question, Record, Stated, Task};
 use fieldmark_results::CommandError;
 use serde_json::Value;
 
+use crate::Fact;
 use crate::evaluate::Request;
 use crate::host::{Host, absolute, invalid};
 use crate::reading::Selection;
-
-/// Names of the column that names records.
-const IDS: [&str; 5] = ["record_id", "id", "sample_id", "doc_id", "question_id"];
 
 /// Why records are left out, and which.
 type Reason = (&'static str, fn(&Task, &Record) -> bool);
@@ -151,7 +149,7 @@ impl Data {
     }
 
     /// The records, without results.
-    pub(super) fn samples(&self) -> Samples {
+    pub(crate) fn samples(&self) -> Samples {
         let row = |record: &Record| Scored {
             id: record.id.clone(),
             text: Some(self.task.text(record).into()),
@@ -353,18 +351,8 @@ type Records = (Vec<String>, Vec<Record>, Vec<String>);
 fn records(host: &dyn Host, name: &str, stated: &ReadOptions, infers_task: bool) -> anyhow::Result<Records> {
     let (path, options) = match host.dataset(name)? {
         Some(dataset) => {
-            let known = dataset.options;
-            (
-                dataset.path,
-                ReadOptions {
-                    label: known.label,
-                    text: known.text,
-                    id: known.id,
-                    encoding: known.encoding,
-                    sheet: stated.sheet.clone().or(known.sheet),
-                    ..stated.clone()
-                },
-            )
+            host.observe(&[(Fact::Registered, true)]);
+            (dataset.path, registered_options(dataset.options, stated))
         }
         None => (absolute(Path::new(name))?, stated.clone()),
     };
@@ -379,17 +367,20 @@ fn records(host: &dyn Host, name: &str, stated: &ReadOptions, infers_task: bool)
         }
         name_classes(&mut table);
     }
+    map_labels(&mut table, &options)?;
     table.notes.extend(
         table
             .unread
             .iter()
             .map(|column| format!("cannot read the column {column}; it was skipped")),
     );
-    let is_id = |column: &&String| match &options.id {
-        Some(id) => fieldmark_node_data::alike(column, id),
-        None => IDS.iter().any(|usual| fieldmark_node_data::alike(column, usual)),
+    let id = match &options.id {
+        Some(id) => table
+            .names
+            .iter()
+            .position(|column| fieldmark_node_data::alike(column, id)),
+        None => fieldmark_node_data::id_column(&table.names),
     };
-    let id = table.names.iter().position(|column| is_id(&column));
     let record = |(at, row): (usize, Vec<Value>)| {
         let named = id.and_then(|id| match row.get(id)? {
             Value::Null => None,
@@ -409,6 +400,48 @@ fn records(host: &dyn Host, name: &str, stated: &ReadOptions, infers_task: bool)
     };
     let records = table.rows.into_iter().enumerate().map(record).collect();
     Ok((table.names, records, table.notes))
+}
+
+/// The stated options, with the columns and the mapping that a dataset was registered with.
+fn registered_options(known: ReadOptions, stated: &ReadOptions) -> ReadOptions {
+    let mapping = if stated.mapping.is_empty() {
+        &known.mapping
+    } else {
+        &stated.mapping
+    }
+    .clone();
+    let mapped = known
+        .label_column()
+        .filter(|_| !mapping.labels.is_empty())
+        .map(str::to_owned);
+    ReadOptions {
+        label: known.label.or(mapped),
+        text: known.text,
+        id: known.id,
+        encoding: known.encoding,
+        sheet: stated.sheet.clone().or(known.sheet),
+        mapping,
+        ..stated.clone()
+    }
+}
+
+/// Applies `--label-map`. The task is inferred from the mapped values, so the label column must be known before it.
+fn map_labels(table: &mut RawTable, options: &ReadOptions) -> Result<(), CommandError> {
+    table.notes.extend(options.mapping.describe());
+    if options.mapping.labels.is_empty() {
+        return Ok(());
+    }
+    let label = options.label.as_deref().unwrap_or("label");
+    let at = table
+        .names
+        .iter()
+        .position(|name| fieldmark_node_data::alike(name, label));
+    let at =
+        at.ok_or_else(|| CommandError::usage("--label-map needs the label column; select it with --label"))?;
+    for value in table.rows.iter_mut().filter_map(|row| row.get_mut(at)) {
+        options.mapping.replace(value);
+    }
+    Ok(())
 }
 
 /// Replaces class indices by the names that the file states for them. Hugging Face marks a missing label with −1.

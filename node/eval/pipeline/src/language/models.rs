@@ -7,6 +7,7 @@ use fieldmark_providers::{Engine, NoModel, Served, Server, that_have};
 use fieldmark_results::{Answering, CommandError};
 
 use super::own::{self, Own};
+use crate::Fact;
 use crate::evaluate::{Prompting, Request};
 use crate::host::{Context, Host, is_path};
 use crate::models::is_model_file;
@@ -61,6 +62,7 @@ pub(crate) fn partition(host: &dyn Host, request: &Request) -> anyhow::Result<(V
         ))
         .into());
     }
+    host.observe(&[(Fact::Prompted, !prompted.is_empty())]);
     Ok((prompted, packaged))
 }
 
@@ -100,6 +102,10 @@ impl Models {
                  remove the option";
             return Err(CommandError::usage(message).into());
         }
+        host.observe(&[
+            (Fact::Server, !others.is_empty()),
+            (Fact::Runner, !own.is_empty()),
+        ]);
         let servers = if others.is_empty() {
             Vec::new()
         } else {

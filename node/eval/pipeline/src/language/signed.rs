@@ -5,9 +5,9 @@
 use std::path::Path;
 
 use fieldmark_node_data::{DatasetFile, Fields};
-use fieldmark_prompts::{Question, Record, Task};
+use fieldmark_prompts::{LabelParser, Question, Record, Task};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::task::{ExternalModel, PromptTask};
+use fieldmark_protocol::task::{ExternalModel, METRIC_VERSION, PromptTask};
 use fieldmark_providers::Responses;
 use fieldmark_results::CommandError;
 
@@ -102,6 +102,15 @@ impl SignedPrompt {
             )));
         }
         Ok(Self(task))
+    }
+
+    /// Parses responses as every contributor to a task of this version does.
+    #[must_use]
+    pub fn at_version(self, version: u32) -> Self {
+        Self(self.0.with_label_parser(match version {
+            METRIC_VERSION.. => LabelParser::Conclusion,
+            _ => LabelParser::Mentions,
+        }))
     }
 
     /// The column with the expected responses, if one column has them.
@@ -317,4 +326,30 @@ fn find(
         own: Some(own),
     });
     Ok(own.chain(external).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use fieldmark_prompts::Reply;
+
+    use super::*;
+
+    #[test]
+    fn older_tasks_parse_responses_as_released_nodes_do() {
+        let prompt = SignedPrompt(Task::labels(
+            "text",
+            "label",
+            vec!["refund".into(), "billing".into()],
+        ));
+        let record = Record {
+            id: "1".into(),
+            fields: [("label".into(), "billing".into())].into_iter().collect(),
+        };
+        let reply = Reply {
+            text: "**Refund**\nUnlikely.\n\nAnswer: billing".into(),
+            ..Reply::default()
+        };
+        let score = |version| prompt.clone().at_version(version).0.score(&record, &reply).score;
+        assert_eq!([METRIC_VERSION - 1, METRIC_VERSION].map(score), [0.0, 1.0]);
+    }
 }

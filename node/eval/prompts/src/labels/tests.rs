@@ -256,3 +256,18 @@ fn brief_labels_in_passing_and_refusals_are_no_answers() {
         ],
     );
 }
+
+#[test]
+fn the_conclusion_counts_after_a_heading_for_each_label() {
+    check(
+        ["refund", "billing"],
+        &[
+            ("**Refund**: no.\n**Billing**: yes.\n\nLabel: billing", "billing"),
+            (
+                "**Refund**\nIt fits.\n\n**Billing**\nLess so.\n\nrefund",
+                "refund",
+            ),
+            ("**Refund**: maybe.\n**Billing**: maybe.", "(several)"),
+        ],
+    );
+}

@@ -95,6 +95,7 @@ fn prepared(definition: Definition, is_checked: bool) -> Result<Task, Definition
             .transpose()
             .map_err(|detail| DefinitionError::new("choices", detail))?,
         labels: Labels::new(labels),
+        label_parser: crate::LabelParser::Conclusion,
         ignored: ignored.map_err(|error| DefinitionError::new("ignore", error.to_string()))?,
         pattern: pattern
             .transpose()

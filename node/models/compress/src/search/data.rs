@@ -71,7 +71,7 @@ impl Data {
             name: name.to_owned(),
             has_rows: model.inputs.iter().all(|input| input.shape.first() == Some(&-1)),
             has_labels,
-            file,
+            file: file.with_spellings(&preparation.spelled_columns()),
             preparation,
             notes,
             _laid_out: laid_out,

@@ -7,6 +7,8 @@
 use anyhow::Context as _;
 use fieldmark_eval::{Row, Scope, Verdict};
 use fieldmark_fl::normal::Z95;
+use fieldmark_fl::paired::Estimate;
+use fieldmark_fl::registry::Observation;
 use serde::Serialize;
 
 /// What a model scored, row by row.
@@ -16,6 +18,8 @@ pub(super) struct Scores {
     pub(super) metric: String,
     /// The place of each row's record, ascending, and its score, of which 1 is the best.
     pub(super) rows: Vec<(usize, f64)>,
+    /// The same rows for the metrics that are guarded; empty if none is.
+    pub(super) observations: Vec<(usize, Observation)>,
     /// Whether the original's answers are the truth, so that nothing can be better.
     pub(super) is_of_original: bool,
     /// Time for a record, where it is taken while scoring.
@@ -114,6 +118,27 @@ impl Scores {
 }
 
 impl Difference {
+    /// In hundredths of `unit`.
+    pub(super) fn of(estimate: Estimate, unit: f64, rows: usize) -> Self {
+        let [points, lo, hi] = [estimate.value, estimate.low, estimate.high].map(|end| 100.0 * end / unit);
+        let rows = rows as f64;
+        Self {
+            points,
+            lo,
+            hi,
+            squares: ((points - lo) / 100.0 / Z95 * rows).powi(2),
+            rows,
+        }
+    }
+
+    /// The larger loss and the lower bound of the two.
+    pub(super) fn worst(self, other: Self) -> Self {
+        Self {
+            points: self.points.min(other.points),
+            ..if other.lo < self.lo { other } else { self }
+        }
+    }
+
     /// About how many times as many such records would bring the interval within `points`; nothing where the loss itself is not.
     pub(super) fn growth_needed(&self, points: f64) -> Option<f64> {
         // A gain may be luck.

@@ -6,8 +6,8 @@ use fieldmark_package::CalibratedOn;
 use fieldmark_protocol::RecordId;
 use serde::{Serialize, Serializer};
 
-use super::Compress;
 use super::paired::{Difference, Scores};
+use super::{Compress, Guard};
 use crate::Method;
 
 /// Points that a variant may have lost on the records where nothing else is said.
@@ -64,6 +64,9 @@ pub struct Variant {
     pub measured: Option<Measured>,
     /// Its score minus the original's.
     pub difference: Option<Difference>,
+    /// Further metrics that it must preserve.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub guards: Vec<Guard>,
     /// How many times as long as the original it takes, if it is slower.
     pub slower: Option<f64>,
     /// Why nothing was measured.
@@ -131,6 +134,7 @@ impl Variant {
             method,
             measured: None,
             difference: None,
+            guards: Vec::new(),
             slower: None,
             failed: None,
         }
@@ -152,14 +156,18 @@ impl Report {
         }
     }
 
-    /// The variants that were scored.
+    /// The variants that were scored, each with its worst difference in any guarded metric.
     fn scored(&self) -> impl Iterator<Item = (Method, u64, Difference)> {
         let variants = self.variants.iter();
         variants.filter_map(|variant| {
             Some((
                 variant.method,
                 variant.measured.as_ref()?.size_bytes,
-                variant.difference?,
+                variant
+                    .guards
+                    .iter()
+                    .map(|guard| guard.difference)
+                    .fold(variant.difference?, Difference::worst),
             ))
         })
     }
@@ -183,7 +191,11 @@ impl Report {
                 )
             }
         };
-        Err(format!("nothing was written: {why}"))
+        let hint = match self.variants.iter().any(|variant| variant.guards.len() > 1) {
+            true => ". The limit applies to every metric listed; --metric selects one",
+            false => "",
+        };
+        Err(format!("nothing was written: {why}{hint}"))
     }
 
     fn help(&self, points: f64) -> String {
@@ -218,6 +230,27 @@ impl Report {
         })
     }
 
+    /// Warnings about guarded metrics in which the chosen variant lost more than is allowed by default.
+    pub(super) fn losses(&self, chosen: Method) -> Vec<String> {
+        let guards = self
+            .variants
+            .iter()
+            .filter(|variant| variant.method == chosen)
+            .flat_map(|variant| &variant.guards);
+        let warning = |guard: &Guard| {
+            format!(
+                "{} lost {:.1} points of {}",
+                chosen.name(),
+                -guard.difference.points,
+                guard.metric.label
+            )
+        };
+        guards
+            .filter(|guard| !Rule::AsMeasured.allows(&guard.difference))
+            .map(warning)
+            .collect()
+    }
+
     /// Says that the chosen variant is slower than the original, if it is.
     pub(super) fn slowdown(&self, chosen: Method) -> Option<String> {
         let times = self
@@ -239,6 +272,10 @@ fn by_name<S: Serializer>(method: &Method, serializer: S) -> Result<S::Ok, S::Er
 
 #[cfg(test)]
 mod tests {
+    use fieldmark_eval::{Capability, MetricPlan, Targets};
+    use fieldmark_fl::registry::{Needs, Observation};
+
+    use super::super::guards;
     use super::super::paired::tests::apart;
     use super::*;
 
@@ -283,6 +320,45 @@ mod tests {
         assert_eq!(report.chosen(Rule::Certainly(0.5)), Ok(Method::Fp16));
         assert_eq!(report.chosen(Rule::Certainly(1.1)), Ok(Method::Int8));
         assert_eq!(report.chosen(Rule::Certainly(5.0)), Ok(Method::Int4));
+    }
+
+    #[test]
+    fn a_variant_that_keeps_its_accuracy_but_misses_the_rare_class_is_not_chosen() {
+        let targets = Targets {
+            classes: vec!["legit".into(), "fraud".into()],
+            counts: vec![980, 20],
+            ..Targets::default()
+        };
+        let model = Capability {
+            name: String::new(),
+            provides: Needs::Probabilities,
+            limitation: String::new(),
+            classes: Vec::new(),
+            positive: None,
+        };
+        let plan = MetricPlan::new(&Default::default(), Some(&targets), vec![model])
+            .unwrap()
+            .unwrap();
+        let finding = |found: usize| {
+            Vec::from_iter((0..1000).map(|at| {
+                let logits = [0.0, found as f32 - at as f32];
+                (
+                    at,
+                    Observation::of_logits(&logits, (at < 20).into(), Some((at < found).into()), Some(1)),
+                )
+            }))
+        };
+        let mut report = report(&THREE);
+        report.variants[0].guards = guards::compare(&plan, &finding(16), &finding(20));
+        report.variants[2].guards = guards::compare(&plan, &finding(20), &finding(20));
+        assert_eq!(report.variants[0].guards.len(), 4);
+        // Twenty positive records cannot rule out a loss of 16 points.
+        assert!(report.variants[2].guards[0].difference.lo < -16.0);
+        assert_eq!(report.chosen(Rule::AsMeasured), Ok(Method::Fp16));
+        assert_eq!(
+            report.losses(Method::Int8),
+            ["int8 lost 20.0 points of recall (fraud)"]
+        );
     }
 
     #[test]

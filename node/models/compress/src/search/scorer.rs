@@ -1,23 +1,27 @@
 //! Scores and times of the original and its variants, all on the same records.
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use fieldmark_eval::{MetricPlan, ranking_metric};
+use fieldmark_node_data::DatasetFile;
 use fieldmark_package::Package;
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{
-    Candidate, Context, Entrant, Fit, Predicted, Reading, Request, Selection, evaluate,
+    Candidate, Context, Entrant, Fit, Observer, Predicted, Reading, Request, SampleObserver, Selection,
+    evaluate,
 };
-use fieldmark_prediction::{Decoder, Prediction, Signature};
-use fieldmark_results::CommandError;
+use fieldmark_prediction::{Decoder, OutputRules, Prediction, Signature};
+use fieldmark_results::{CommandError, MetricOptions};
 use fieldmark_scorers::{ACCURACY, COSINE, Target};
 use fieldmark_tensors::Tensor;
 
-use super::Compress;
 use super::data::{self, Calibration, Chosen, Data};
 use super::paired::Scores;
 use super::report::Report;
+use super::{Compress, guards};
 use crate::Method;
 
 /// Most numbers of all of the original's predictions, which are held in memory.
@@ -39,6 +43,10 @@ pub(super) struct Scorer<'a> {
     /// What is worth knowing about how the original was scored.
     pub(super) notes: Vec<String>,
     is_first: bool,
+    /// The original's metrics, if any of them is guarded.
+    pub(super) plan: Option<MetricPlan>,
+    /// How the original's scores are read. A variant's graph may no longer show that.
+    rules: OnceLock<OutputRules>,
 }
 
 impl<'a> Scorer<'a> {
@@ -93,6 +101,7 @@ impl<'a> Scorer<'a> {
             );
             records = Some((data, chosen));
         }
+        check_options(&args.request.metrics, is_by_labels)?;
         Ok(Self {
             host,
             args,
@@ -102,6 +111,8 @@ impl<'a> Scorer<'a> {
             original: None,
             notes,
             is_first: true,
+            plan: None,
+            rules: OnceLock::new(),
         })
     }
 
@@ -113,8 +124,32 @@ impl<'a> Scorer<'a> {
         };
         if std::mem::take(&mut self.is_first) {
             self.notes.extend(notes);
+            if let Some(plan) = &self.plan {
+                self.notes.extend(guards::notes(plan, &scores.observations)?);
+            }
         }
         Ok(scores)
+    }
+
+    /// Fits a model to the data. It has an observer if a metric is guarded.
+    fn fit(
+        &self,
+        signature: &Signature,
+        data: (&str, &DatasetFile),
+    ) -> Result<(Fit, Option<Observer>), CommandError> {
+        let rules = self.rules.get_or_init(|| signature.rules.clone()).clone();
+        let signature = Signature {
+            rules,
+            ..signature.clone()
+        };
+        if !self.is_by_labels {
+            return Ok((Fit::local(&signature, data, false)?, None));
+        }
+        let (mut fits, observer) = Observer::fit(&[&signature], data, &self.args.request.metrics)?;
+        Ok((
+            fits.remove(0),
+            observer.filter(|observer| !guards::guarded(&observer.plan).is_empty()),
+        ))
     }
 
     fn asked(&mut self, models: &Models, title: &str) -> anyhow::Result<(Scores, Vec<String>)> {
@@ -122,16 +157,20 @@ impl<'a> Scorer<'a> {
         let bar = self.host.records_bar(&format!("evaluating {title}"));
         bar.set_length(chosen.taken.iter().filter(|is_taken| **is_taken).count() as u64);
         let (mut rows, mut predictions, mut numbers) = (Vec::new(), Vec::new(), 0);
-        let (notes, took) = models.ask(async |entrants: &[Entrant]| {
+        let mut observations = Vec::new();
+        let (notes, took, observer) = models.ask(async |entrants: &[Entrant]| {
             let started = Instant::now();
             let entrant = entrants.first().ok_or_else(|| CommandError::new("runner", "no model was loaded"))?;
             let file = data.again().map_err(|error| CommandError::new("invalid", error.to_string()))?;
-            let fit = Fit::local(&entrant.signature, (&data.name, &file), self.is_by_labels)?;
+            let (fit, observer) = self.fit(&entrant.signature, (&data.name, &file))?;
             let (candidates, slices) = ([Candidate::new(fit, entrant.model.clone())], file.summary().file_slices.clone());
             let ([Candidate { fit, .. }], mut records) = (&candidates, 0..);
             let take = |predicted: &Predicted| {
                 for ((source, outputs), record) in predicted.records().zip(&mut records) {
                     for output in outputs.iter().flatten() {
+                        if let Some(observer) = &observer {
+                            observations.push((record, observer.observe((0, fit), source, &output.prediction)));
+                        }
                         if self.is_by_labels {
                             rows.push((record, source.target.value(), fit.score(source, &output.prediction)?));
                         } else {
@@ -151,12 +190,14 @@ impl<'a> Scorer<'a> {
             let reading = Reading::ahead(file, &[0; 32], Selection::Marked(chosen.taken.as_slice().into()));
             let advance = |done: usize| bar.inc(done.div_ceil(slices.len().max(1)) as u64);
             Box::pin(reading.predict(&candidates, &slices, &advance, take)).await?;
-            Ok(([fit.finish()?, fit.notes.clone()].concat(), started.elapsed()))
+            Ok(([fit.finish()?, fit.notes.clone()].concat(), started.elapsed(), observer))
         })?;
         let mut scores = match self.is_by_labels {
             true => scores(["accuracy", "r2"], &rows)?,
             false => agreement(&predictions, self.original.as_ref().unwrap_or(&predictions))?,
         };
+        scores.observations = observations;
+        self.plan = self.plan.take().or(observer.map(|observer| observer.plan));
         self.original.get_or_insert(predictions);
         bar.finish_and_clear();
         // A language model remembers what it was asked, so asking again would tell nothing.
@@ -166,7 +207,7 @@ impl<'a> Scorer<'a> {
     }
 
     /// Has `evaluate` ask a language model that writes.
-    fn prompted(&self, folder: &Path) -> anyhow::Result<(Scores, Vec<String>)> {
+    fn prompted(&mut self, folder: &Path) -> anyhow::Result<(Scores, Vec<String>)> {
         let request = Request {
             models: vec![folder.display().to_string()],
             ..self.args.request.clone()
@@ -181,6 +222,18 @@ impl<'a> Scorer<'a> {
             .records
             .chunk_by(|one, next| one.id == next.id)
             .enumerate();
+        let mut observations = Vec::new();
+        if let Some(observer) = SampleObserver::new(&samples, &request.metrics)? {
+            for (at, row) in records
+                .clone()
+                .flat_map(|(at, rows)| rows.iter().map(move |row| (at, row)))
+            {
+                let answers = row.answers.iter().flatten();
+                observations
+                    .extend(answers.map(|answer| (at, observer.observe(0, row.truth.as_deref(), answer))));
+            }
+            self.plan.get_or_insert(observer.plan);
+        }
         let rows = records.flat_map(|(at, rows)| rows.iter().map(move |row| (at, f64::from(row.score(0)))));
         let answers = samples
             .records
@@ -190,6 +243,7 @@ impl<'a> Scorer<'a> {
         let scores = Scores {
             metric: samples.metric.clone(),
             rows: rows.collect(),
+            observations,
             is_of_original: false,
             ms_per_record: median(times.collect()),
         };
@@ -228,10 +282,20 @@ impl<'a> Scorer<'a> {
     }
 }
 
+fn check_options(options: &MetricOptions, has_labels: bool) -> Result<(), CommandError> {
+    if !has_labels && *options != MetricOptions::default() {
+        return Err(CommandError::usage(
+            "--metric, --positive and --threshold need labels, but variants are measured by their agreement with the original; \
+             use labelled data without --agreement",
+        ));
+    }
+    ranking_metric(options).map(drop)
+}
+
 /// The numbers that a prediction holds.
 fn size(prediction: &Prediction) -> usize {
     match prediction {
-        Prediction::Vector(numbers) | Prediction::Labels(_, numbers) => numbers.len(),
+        Prediction::Vector(numbers) | Prediction::Labels(_, numbers, _) => numbers.len(),
         Prediction::Class(_, scores) => scores.logits.len() / 2,
         Prediction::Value(_) | Prediction::Text(_) => 0,
     }

@@ -153,7 +153,9 @@ fn editable(package: &Package) -> Result<DocumentMut, PackageError> {
         .get_mut("model")
         .and_then(|model| model.as_table_like_mut())
     {
-        model.remove("reference");
+        for key in ["reference", "positive", "threshold"] {
+            model.remove(key);
+        }
     }
     Ok(manifest)
 }

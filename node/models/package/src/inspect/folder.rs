@@ -61,6 +61,7 @@ impl Folder {
             outputs: returned(&code).into_iter().map(Slot::open).collect(),
             labels: Vec::new(),
             facts,
+            conversion: None,
         };
         Ok(Self { finding, files })
     }

@@ -8,6 +8,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use super::{InspectError, safetensors};
+use crate::saved::SavedFormat;
 
 /// Bytes in which a format is looked for; a pickle names its packages early.
 const START_BYTES: u64 = 1 << 16;
@@ -26,6 +27,7 @@ enum Format {
     Network,
     SavedModel,
     ScikitLearn,
+    Skops,
     TfLite,
     /// The settings of a training.
     Training,
@@ -57,7 +59,22 @@ impl From<Foreign> for InspectError {
 
 /// What a file is, if another framework saved it.
 pub(crate) fn file(path: &Path) -> Option<Foreign> {
-    Some(format(path)?.foreign(path))
+    let format = format(path)?;
+    Some(Foreign {
+        what: format.what(),
+        fix: format.fix().to_owned(),
+    })
+}
+
+/// The format of a file that Fieldmark converts itself.
+pub(crate) fn saved_format(path: &Path) -> Option<SavedFormat> {
+    match format(path)? {
+        Format::ScikitLearn | Format::PickledXgBoost | Format::PickledLightGbm => Some(SavedFormat::Pickle),
+        Format::Skops => Some(SavedFormat::Skops),
+        Format::XgBoost => Some(SavedFormat::XgBoost),
+        Format::LightGbm => Some(SavedFormat::LightGbm),
+        _ => None,
+    }
 }
 
 /// The model in a folder, if another framework saved it.
@@ -100,7 +117,7 @@ fn format(path: &Path) -> Option<Format> {
         .read_to_end(&mut start)
         .ok()?;
     let name = path.file_name()?.to_str()?;
-    let (stem, ending) = name.rsplit_once('.')?;
+    let (stem, ending) = name.rsplit_once('.').unwrap_or((name, ""));
     let ending = ending.to_ascii_lowercase();
     let has = |word: &str| start.windows(word.len()).any(|part| part == word.as_bytes());
     let is_pickle =
@@ -110,10 +127,14 @@ fn format(path: &Path) -> Option<Format> {
     };
     Some(match ending.as_str() {
         _ if start.starts_with(b"CBM1") => Format::CatBoost,
-        _ if start.starts_with(b"tree\nversion=") => Format::LightGbm,
+        _ if start.starts_with(b"tree\nversion=") || start.starts_with(b"tree\r\nversion=") => {
+            Format::LightGbm
+        }
         _ if start.get(4..8) == Some(b"TFL3") => Format::TfLite,
         _ if start.starts_with(b"binf")
-            || start.starts_with(b"{") && has("learner") && has("gradient_booster") =>
+            || start.starts_with(b"{")
+                && has("learner")
+                && (has("gradient_booster") || has("feature_names")) =>
         {
             Format::XgBoost
         }
@@ -123,6 +144,8 @@ fn format(path: &Path) -> Option<Format> {
         "keras" => Format::Keras,
         _ if start.starts_with(b"\x89HDF") => Format::Keras,
         _ if safetensors::is_one(&start, path.metadata().ok()?.len()) => Format::Weights,
+        "skops" => Format::Skops,
+        _ if is_pickle && start.starts_with(b"PK") => Format::Weights,
         _ if is_pickle && has("sklearn.pipeline") => Format::ScikitLearn,
         // LightGBM's estimators name a mode of XGBoost.
         _ if is_pickle && has("lightgbm") => Format::PickledLightGbm,
@@ -130,6 +153,9 @@ fn format(path: &Path) -> Option<Format> {
         _ if is_pickle && has("sklearn") => Format::ScikitLearn,
         // These are how scikit-learn's models are saved, compressed ones as well.
         "joblib" => Format::ScikitLearn,
+        "gz" | "z" | "bz2" | "xz" | "lzma" if stem.ends_with(".joblib") || stem.ends_with(".pkl") => {
+            Format::ScikitLearn
+        }
         "pkl" | "pickle" if !is_pickle || !has("torch") => Format::ScikitLearn,
         _ if is_pickle => Format::Weights,
         _ => return None,
@@ -144,7 +170,7 @@ impl Format {
             Self::LightGbm | Self::PickledLightGbm => "a LightGBM model",
             Self::Network => "a Hugging Face checkpoint",
             Self::SavedModel => "a TensorFlow SavedModel",
-            Self::ScikitLearn => "a scikit-learn model",
+            Self::ScikitLearn | Self::Skops => "a scikit-learn model",
             Self::TfLite => "a TensorFlow Lite model",
             Self::Training => "a file of training arguments without a model",
             Self::Weights => "a weights file without the model architecture",
@@ -152,81 +178,29 @@ impl Format {
         }
     }
 
-    /// The advice, and the command that converts the file `FROM` to `INTO`. `tests/tests/local/advice.rs` runs each command; a
-    /// format whose tools the tests do not install has none.
-    const fn recipe(self) -> (&'static str, &'static str) {
+    const fn fix(self) -> &'static str {
         match self {
-            Self::ScikitLearn => (
-                "convert it to INTO with the Python packages joblib and skl2onnx (if the model takes strings, set x to a row of \
-                 its own data)",
-                "python3 -c \"import joblib, numpy, skl2onnx; m = joblib.load('FROM'); x = numpy.zeros((1, m.n_features_in_), 'float32'); \
-                 open('INTO', 'wb').write(skl2onnx.to_onnx(m, x).SerializeToString())\"",
-            ),
-            Self::XgBoost => (
-                "convert it to INTO with the Python packages xgboost and onnxmltools",
-                "python3 -c \"import xgboost, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
-                 m = xgboost.Booster(model_file='FROM'); \
-                 o.utils.save_model(o.convert_xgboost(m, initial_types=[('features', F([None, m.num_features()]))]), 'INTO')\"",
-            ),
-            Self::PickledXgBoost => (
-                "convert it to INTO with the Python packages joblib, xgboost and onnxmltools",
-                "python3 -c \"import joblib, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
-                 m = joblib.load('FROM'); \
-                 o.utils.save_model(o.convert_xgboost(m, initial_types=[('features', F([None, m.n_features_in_]))]), 'INTO')\"",
-            ),
-            Self::LightGbm => (
-                "convert it to INTO with the Python packages lightgbm and onnxmltools",
-                "python3 -c \"import lightgbm, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
-                 m = lightgbm.Booster(model_file='FROM'); \
-                 o.utils.save_model(o.convert_lightgbm(m, initial_types=[('features', F([None, m.num_feature()]))]), 'INTO')\"",
-            ),
-            Self::PickledLightGbm => (
-                "convert it to INTO with the Python packages joblib, lightgbm and onnxmltools",
-                "python3 -c \"import joblib, onnxmltools as o; from onnxmltools.convert.common.data_types import FloatTensorType as F; \
-                 m = joblib.load('FROM'); \
-                 o.utils.save_model(o.convert_lightgbm(m, initial_types=[('features', F([None, m.n_features_in_]))]), 'INTO')\"",
-            ),
-            Self::CatBoost => (
-                "save it in ONNX format with CatBoost (see docs/guides/converting.md)",
-                "",
-            ),
-            Self::Keras | Self::SavedModel | Self::TfLite => (
-                "convert it to ONNX with tf2onnx (see docs/guides/converting.md)",
-                "",
-            ),
-            Self::Network | Self::Training => (
+            Self::ScikitLearn
+            | Self::Skops
+            | Self::XgBoost
+            | Self::PickledXgBoost
+            | Self::LightGbm
+            | Self::PickledLightGbm => {
+                "convert it by passing the file itself to `fieldmark import`, without --no-run, and keep it outside the package \
+                 directory (see docs/guides/converting.md)"
+            }
+            Self::CatBoost => "save it in ONNX format with CatBoost (see docs/guides/converting.md)",
+            Self::Keras | Self::SavedModel | Self::TfLite => {
+                "convert it to ONNX with tf2onnx (see docs/guides/converting.md)"
+            }
+            Self::Network | Self::Training => {
                 "Hugging Face models are imported from a directory with config.json and safetensors weights; pass that \
-                 directory, after saving weights of another format with save_pretrained (see docs/guides/converting.md)",
-                "",
-            ),
-            Self::Weights => (
+                 directory, after saving weights of another format with save_pretrained (see docs/guides/converting.md)"
+            }
+            Self::Weights => {
                 "load the weights in the code that defines the model, and save both in one file with torch.jit.trace (see \
-                 docs/guides/converting.md)",
-                "",
-            ),
-        }
-    }
-
-    fn foreign(self, path: &Path) -> Foreign {
-        let into = path.with_extension("onnx");
-        let (from, into) = (path.display().to_string(), into.display().to_string());
-        // Names with signs that a shell or Python would take for its own are left for the user to write.
-        let is_plain = |c: char| c.is_alphanumeric() || "/._-+@ ".contains(c);
-        let (from, into) = match from.chars().all(is_plain) {
-            true => (from.as_str(), into.as_str()),
-            false => ("MODEL", "MODEL.onnx"),
-        };
-        let (words, command) = self.recipe();
-        let fix = match command {
-            "" => words.to_owned(),
-            _ => format!("{words}:\n  {command}"),
-        };
-        // In one pass, because a path may contain these words.
-        let parts: Vec<String> = fix.split("FROM").map(|part| part.replace("INTO", into)).collect();
-        let fix = parts.join(from);
-        Foreign {
-            what: self.what(),
-            fix,
+                 docs/guides/converting.md)"
+            }
         }
     }
 }
@@ -240,20 +214,20 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let cases: [(&str, &[u8], &str, &str); 13] = [
             ("risk.cbm", b"CBM1....", "CatBoost", "converting.md"),
-            ("risk.txt", b"tree\nversion=v4\n", "LightGBM", "convert_lightgbm"),
+            ("risk.txt", b"tree\nversion=v4\n", "LightGBM", "fieldmark import"),
             (
                 "risk.json",
                 b"{\"learner\":{\"gradient_booster\":{",
                 "XGBoost",
-                "convert_xgboost",
+                "fieldmark import",
             ),
             (
                 "risk.ubj",
                 b"{L\0\0\0\0\0\0\0\x07learner{L\0\0\0\0\0\0\0\x10gradient_booster",
                 "XGBoost",
-                "risk.onnx",
+                "fieldmark import",
             ),
-            ("risk.model", b"binf....", "XGBoost", "model_file="),
+            ("risk.model", b"binf....", "XGBoost", "fieldmark import"),
             ("risk.tflite", b"\x1c\0\0\0TFL3", "Lite", "tf2onnx"),
             ("risk.keras", b"PK\x03\x04", "Keras", "tf2onnx"),
             ("risk.h5", b"\x89HDF\r\n\x1a\n", "Keras", "tf2onnx"),
@@ -261,14 +235,19 @@ mod tests {
                 "risk.pkl",
                 b"\x80\x04\x95\x8c\x1esklearn.linear_model",
                 "scikit-learn",
-                "to_onnx",
+                "fieldmark import",
             ),
-            ("risk.joblib", b"x\x9c compressed", "scikit-learn", "joblib.load("),
+            (
+                "risk.joblib",
+                b"x\x9c compressed",
+                "scikit-learn",
+                "fieldmark import",
+            ),
             (
                 "boosted.pkl",
                 b"\x80\x04\x95\x8c\x0fxgboost.sklearn",
                 "XGBoost",
-                "n_features_in_",
+                "fieldmark import",
             ),
             (
                 "training_args.bin",
@@ -286,6 +265,7 @@ mod tests {
                 found.what.contains(what) && found.fix.contains(fix),
                 "{name}: {found:?}"
             );
+            assert_eq!(saved_format(&path).is_some(), fix == "fieldmark import", "{name}");
             fs::remove_file(&path).unwrap();
         }
         for (name, start) in [

@@ -30,7 +30,7 @@ use pooling::Pooled;
 use rewrite::{Change, Edit, Field, MessageSpan, Source, rewrite};
 use schema::{Graph, Kind, Model, Node, Opset, Pair, Size, Value, field_size};
 
-use super::{Finding, InspectError, Slot, TENSORS_MAX};
+use super::{Categories, Conversion, Finding, InspectError, Slot, TENSORS_MAX};
 
 /// Largest model, in bytes: protobuf's own limit.
 pub(crate) const BYTES_MAX: u64 = (2 << 30) - 1;
@@ -39,6 +39,8 @@ pub(crate) const BYTES_MAX: u64 = (2 << 30) - 1;
 const DECODED_BYTES_MAX: usize = 256 << 20;
 /// Tensors and attributes above this are decoded without their values.
 const VALUES_BYTES_MAX: u64 = 256 << 10;
+/// The same for lists of strings when categories are read: about 500,000 postcodes.
+const CATEGORIES_BYTES_MAX: u64 = 4 << 20;
 /// `TensorProto.DataLocation.EXTERNAL`.
 const EXTERNAL: i32 = 1;
 /// The newest IR version that ONNX Runtime 1.23 loads.
@@ -187,14 +189,57 @@ pub(super) fn inspect(model: impl Read + Seek) -> Result<(Finding, Mend), Inspec
     free_rows(&inputs, &mut outputs);
     let labels = answers::labels(graph, &model.metadata);
     answers::judge(graph, &mut outputs);
-    let finding = Finding {
+    let mut finding = Finding {
         runtime: Runtime::Onnx,
         inputs,
         outputs,
         labels,
         facts: facts(&model, graph),
+        conversion: None,
     };
+    let description = model.metadata.iter().find(|pair| pair.key == Conversion::KEY);
+    // Only `import` needs the description, so one from a later version must not keep a release from loading.
+    if let Some(conversion) =
+        description.and_then(|pair| serde_json::from_str::<Conversion>(&pair.value).ok())
+    {
+        conversion.apply(&mut finding);
+    }
     Ok((finding, mend))
+}
+
+/// The categories that the graph's encoders know.
+pub(super) fn categories(model: impl Read + Seek) -> Result<Categories, InspectError> {
+    let graph = decode_with(model, CATEGORIES_BYTES_MAX)?
+        .0
+        .graph
+        .unwrap_or_default();
+    let inputs: Vec<Slot> = graph
+        .inputs
+        .iter()
+        .filter_map(|input| slot(input).ok())
+        .take(TENSORS_MAX)
+        .collect();
+    Ok(known::categories(&graph, &inputs))
+}
+
+/// The roles that follow from the operators. The outputs of a linear layer count as logits.
+pub(super) fn roles(model: impl Read + Seek) -> Result<super::Roles, InspectError> {
+    let graph = decode(model)?.0.graph.unwrap_or_default();
+    let mut outputs: Vec<Slot> = graph
+        .outputs
+        .iter()
+        .filter_map(|output| slot(output).ok())
+        .take(TENSORS_MAX)
+        .collect();
+    answers::judge(&graph, &mut outputs);
+    let role = |output: Slot| {
+        let is_logits = output.is_linear && !output.name.to_lowercase().contains("probab");
+        Some((
+            output.name,
+            output.role.or(is_logits.then_some(super::Role::Logits))?,
+        ))
+    };
+    Ok(outputs.into_iter().filter_map(role).collect())
 }
 
 /// Frees the first size of outputs where that of every input is free: converters of trees write 1 there, and return a row
@@ -212,8 +257,15 @@ fn free_rows(inputs: &[Slot], outputs: &mut [Slot]) {
 
 /// Decodes a model without its larger tensors, and finds weights in other files.
 fn decode(model: impl Read + Seek) -> Result<(Model, Option<Outside>), InspectError> {
+    decode_with(model, VALUES_BYTES_MAX)
+}
+
+fn decode_with(
+    model: impl Read + Seek,
+    strings_bytes_max: u64,
+) -> Result<(Model, Option<Outside>), InspectError> {
     let mut source = Source::new(model).map_err(rewrite::unread)?;
-    let small = rewrite(&mut source, &mut WithoutValues)?;
+    let small = rewrite(&mut source, &mut WithoutValues { strings_bytes_max })?;
     let mut bytes = Vec::new();
     if small.length() > DECODED_BYTES_MAX as u64 {
         return Err(too_large(small.length()));
@@ -235,7 +287,9 @@ fn too_large(bytes: u64) -> InspectError {
 }
 
 /// Leaves out the values of large tensors and attributes.
-struct WithoutValues;
+struct WithoutValues {
+    strings_bytes_max: u64,
+}
 
 impl Edit for WithoutValues {
     fn field(
@@ -244,7 +298,11 @@ impl Edit for WithoutValues {
         span: &MessageSpan,
         field: &Field,
     ) -> Result<Change, InspectError> {
-        let is_large = span.range.end - span.range.start > VALUES_BYTES_MAX;
+        let bytes_max = match (span.message, field.number) {
+            (Message::Attribute, 9) => self.strings_bytes_max,
+            _ => VALUES_BYTES_MAX,
+        };
+        let is_large = span.range.end - span.range.start > bytes_max;
         let is_value = match span.message {
             Message::Tensor => matches!(field.number, 4..=7 | 9..=11),
             Message::Attribute => matches!(field.number, 4 | 7..=9),
@@ -325,7 +383,8 @@ fn facts(model: &Model, graph: &Graph) -> Vec<String> {
         facts.push(format!("weights: {}", listed.join(", ")));
     }
     let pair = |p: &Pair| format!("{}: {}", plain(&p.key), plain(&p.value));
-    facts.extend(model.metadata.iter().take(16).map(pair));
+    let metadata = model.metadata.iter().filter(|p| p.key != Conversion::KEY);
+    facts.extend(metadata.take(16).map(pair));
     facts
 }
 

@@ -59,6 +59,7 @@ pub(super) fn inspect(source: impl Read + Seek) -> Result<Finding, InspectError>
         outputs: outputs(&signature.returns),
         labels: Vec::new(),
         facts,
+        conversion: None,
     })
 }
 

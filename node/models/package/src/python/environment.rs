@@ -12,8 +12,8 @@
 //! removed by the next one that takes the lock, which the system frees with the process that held it.
 //!
 //! pip runs in the sandbox of `fieldmark-runner-python --build`: it sees the interpreter, the system's libraries,
-//! certificates, name resolution and its own folder, and, other than a model, the network. It is given wheels with
-//! hashes only, so no code of a package runs. What the user configured for pip (index, proxy, certificates) is read
+//! certificates, name resolution and its own folder, and, other than a model, the network. It installs
+//! only wheels, so no code of a package runs. What the user configured for pip (index, proxy, certificates) is read
 //! outside and handed over the socket, because command lines can be read by others.
 
 mod site;
@@ -111,6 +111,8 @@ pub struct Environments {
     folder: PathBuf,
     /// Whether a lock may leave out what its packages ask for.
     is_partial: bool,
+    /// Whether pip resolves the requirements itself, without hashes.
+    is_unlocked: bool,
 }
 
 impl Environments {
@@ -120,6 +122,7 @@ impl Environments {
         Self {
             folder,
             is_partial: false,
+            is_unlocked: false,
         }
     }
 
@@ -132,9 +135,21 @@ impl Environments {
         }
     }
 
+    /// The same for the converter's requirements, whose versions depend on the model.
+    pub(crate) fn without_hashes(self) -> Self {
+        Self {
+            is_unlocked: true,
+            ..self
+        }
+    }
+
     /// Name of the environment of a lock on an interpreter.
     #[must_use]
     pub fn id(lock: &Lock, interpreter: &Interpreter) -> String {
+        Self::id_of(&lock.canonical(), interpreter)
+    }
+
+    pub(crate) fn id_of(requirements: &str, interpreter: &Interpreter) -> String {
         let Interpreter {
             version,
             implementation,
@@ -148,7 +163,7 @@ impl Environments {
         let mut hasher = blake3::Hasher::new();
         hasher.update(FORMAT);
         hasher.update(format!("{implementation}-{minor} {abi} {platform}\n").as_bytes());
-        hasher.update(lock.canonical().as_bytes());
+        hasher.update(requirements.as_bytes());
         hasher.finalize().to_hex().to_string()
     }
 
@@ -163,7 +178,19 @@ impl Environments {
         config: &SupervisorConfig,
         progress: &Progress,
     ) -> Result<PathBuf, PackageError> {
-        let id = Self::id(lock, interpreter);
+        self.install(&lock.canonical(), interpreter, config, progress)
+            .await
+    }
+
+    /// As [`Self::ready`], for the text of a requirements file that Fieldmark wrote itself.
+    pub(crate) async fn install(
+        &self,
+        requirements: &str,
+        interpreter: &Interpreter,
+        config: &SupervisorConfig,
+        progress: &Progress,
+    ) -> Result<PathBuf, PackageError> {
+        let id = Self::id_of(requirements, interpreter);
         let done = self.folder.join(&id);
         if is_folder(&done) {
             return Ok(done);
@@ -174,10 +201,15 @@ impl Environments {
         if is_folder(&done) {
             return Ok(done);
         }
-        let mut site = Site::new(self.folder.join(format!(".{id}")), held, lock)?;
+        let mut site = Site::new(self.folder.join(format!(".{id}")), held, requirements)?;
         let mut order = order(interpreter).await;
         if self.is_partial {
             order.variables.insert("PIP_NO_DEPS".to_owned(), "1".to_owned());
+        }
+        if self.is_unlocked {
+            order
+                .variables
+                .insert("FIELDMARK_UNLOCKED".to_owned(), "1".to_owned());
         }
         let built = build(&mut site, &order, interpreter, config, progress).await;
         site.close().await;

@@ -90,7 +90,7 @@ impl Draft {
             self.notes
                 .push("labels: multi-label (any number can apply to a record)".to_owned());
         }
-        if self.take_tokenizer(&beside) {
+        if self.take_conversion(table) || self.take_tokenizer(&beside) {
             return Ok(());
         }
         self.take_picture(beside.picture.as_ref());

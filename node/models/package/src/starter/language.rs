@@ -66,7 +66,7 @@ pub(super) fn start(start: &Start, path: &Path) -> Result<Started, PackageError>
     for (source, name) in &weights {
         put(source, &folder.join(name))?;
     }
-    finish(&artifact, folder, draft)
+    finish(start, &artifact, folder, draft)
 }
 
 fn only_model(folder: &Path) -> Result<Option<PathBuf>, PackageError> {

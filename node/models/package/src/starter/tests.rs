@@ -101,7 +101,7 @@ fn hostile_names_do_not_leave_their_string() {
         facts: vec!["c\n---\nlicense: mit".into()],
         ..Draft::default()
     };
-    let manifest = fieldmark_protocol::manifest::Manifest::parse(&text::manifest(&draft, false)).unwrap();
+    let manifest = Manifest::parse(&text::manifest(&draft, false)).unwrap();
     assert_eq!(
         (manifest.model.version.as_str(), manifest.model.labels.len()),
         ("1.0.0", 2)

@@ -31,6 +31,17 @@ pub(super) fn manifest(draft: &Draft, with_sample: bool) -> String {
             "# Class labels in output order, if the model is a classifier:\n# labels = [\"no\", \"yes\"]\n",
         );
     }
+    text.extend(
+        draft
+            .positive
+            .iter()
+            .map(|class| format!("positive = {}\n", quoted(class))),
+    );
+    text.extend(
+        draft
+            .threshold
+            .map(|threshold| format!("threshold = {threshold}\n")),
+    );
     if draft.runtime == Runtime::Python {
         text.push_str("# The Python version that the model requires:\n# python = \"3.11\"\n");
     }

@@ -91,7 +91,7 @@ pub(super) fn start(start: &Start, download: &Download) -> Result<Started, Packa
         let target = folder.join(name);
         put(source, &target).map_err(PackageError::write(&target))?;
     }
-    finish(&artifact, folder, draft)
+    finish(start, &artifact, folder, draft)
 }
 
 /// Weights in the hub's cache never change, so they are linked. A training run may overwrite any others in place.

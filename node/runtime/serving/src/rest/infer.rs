@@ -88,7 +88,7 @@ async fn answer(
     let (parsed, held) = off_thread(json.len(), move || (parse_request(&json), held)).await?;
     reader.give_back(held);
     let parsed = parsed.map_err(Failure::invalid)?;
-    let forms = forms(&parsed)?;
+    let (forms, has_null) = (forms(&parsed)?, parsed.has_null);
     let mut request = with_data(parsed, &mut reader, head_bytes.is_some(), lease.model().arena()).await?;
     *tag = shared.tag_request(&mut request, &parts.headers)?;
     tracing::Span::current().record("request_id", request.id.as_str());
@@ -98,6 +98,11 @@ async fn answer(
         .model()
         .answer_tagged(request, arrived, tag.as_ref())
         .await?;
+    // Such a model still names a class, which a client would take for a prediction.
+    if has_null && answer.outputs.iter().flat_map(Tensor::numbers).any(f64::is_nan) {
+        let message = "the model returned NaN for a request with missing values (null); send values, or add an imputer to the model";
+        return Err(Failure::new(crate::Kind::Model, message));
+    }
     let mut held = reader.lend();
     drop(reader);
     let size = answer.outputs.iter().map(|output| output.elements.bytes()).sum();

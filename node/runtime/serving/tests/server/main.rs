@@ -133,6 +133,15 @@ async fn outputs_are_chosen_and_scores_become_classes() {
 }
 
 #[tokio::test]
+async fn null_is_an_error_if_the_model_turns_it_into_nan() {
+    let server = Server::with(models::SQUARE, PoolOptions::default()).await;
+    // JSON has NaN as null.
+    let (status, _, answer) = server.infer(&[[1.5, f32::NAN]]).await;
+    assert_eq!(status, 422, "{answer}");
+    assert!(answer.to_string().contains("missing values (null)"), "{answer}");
+}
+
+#[tokio::test]
 async fn binary_data_goes_both_ways() {
     let server = Server::with(models::SQUARE, PoolOptions::default()).await;
     let head = json!({

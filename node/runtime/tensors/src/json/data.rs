@@ -10,14 +10,28 @@ use serde_json::Value;
 use crate::binary::TEXTS_MAX;
 use crate::{Datatype, Elements, RANK_MAX};
 
-/// Said of NaN, infinities and null where a number is meant.
-pub(super) const FINITE: &str = "JSON numbers must be finite (NaN can only be sent as binary data)";
+/// Said of NaN and infinities where a number is meant.
+pub(super) const FINITE: &str = "JSON numbers must be finite (write a missing value as null)";
 
 /// Said of `[1, [2]]`.
 const MIXED: &str = "mixes arrays and elements at the same depth";
 
 /// Elements that room is made for at first, whatever the shape says: memory grows with what comes.
 const ROOM_MAX: usize = 4096;
+
+/// Refuses `null` in one of a request's inputs, unless that holds columns of a table. `names` are those of all inputs.
+pub(crate) fn check_null(datatype: Datatype, shape: &[i64], names: &[&str]) -> Result<(), &'static str> {
+    let is_one_string = datatype == Datatype::Bytes && matches!(shape, [] | [_] | [_, 1]);
+    if is_one_string && (names.len() == 1 || names.contains(&"text_pair")) {
+        return Err("null is a missing value, but the model's text cannot be missing; send a string");
+    }
+    if shape.iter().skip(1).filter(|size| **size > 1).count() > 1 {
+        return Err(
+            "null is a missing value, which only the rows of a table can have; send a value for every element",
+        );
+    }
+    Ok(())
+}
 
 /// Collects the elements of one tensor.
 pub(crate) struct Collector {
@@ -29,6 +43,7 @@ pub(crate) struct Collector {
     lengths: [Option<usize>; RANK_MAX],
     /// At which depth the elements are.
     leaf: Option<usize>,
+    pub(crate) has_null: bool,
 }
 
 impl Collector {
@@ -46,6 +61,7 @@ impl Collector {
             count: 0,
             lengths: [None; RANK_MAX],
             leaf: None,
+            has_null: false,
         }
     }
 
@@ -130,6 +146,25 @@ impl Collector {
 
     fn refuse<E: Error>(&self, found: impl fmt::Display) -> E {
         E::custom(format_args!("{found} is not a valid {}", self.datatype))
+    }
+
+    /// Adds a missing value, as a model gets it for an empty cell of a table.
+    fn null<E: Error>(&mut self) -> Result<(), E> {
+        self.has_null = true;
+        match self.datatype {
+            Datatype::Fp16 => self.dense.extend(f16::NAN.to_le_bytes()),
+            Datatype::Bf16 => self.dense.extend(bf16::NAN.to_le_bytes()),
+            Datatype::Fp32 => self.dense.extend(f32::NAN.to_le_bytes()),
+            Datatype::Fp64 => self.dense.extend(f64::NAN.to_le_bytes()),
+            Datatype::Bytes => return self.text(""),
+            datatype => {
+                return Err(E::custom(format_args!(
+                    "null is not a valid {datatype}, because that type has no missing value; send a value, or export the model \
+                     with a floating-point input"
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn bool<E: Error>(&mut self, value: bool) -> Result<(), E> {
@@ -312,12 +347,9 @@ impl<'de> Visitor<'de> for Item<'_> {
         self.collector.signed(value)
     }
 
-    /// `null` stands for a number that JSON has not.
     fn visit_unit<E: Error>(self) -> Result<(), E> {
-        if self.collector.is_float() {
-            return Err(E::custom(format_args!("null: {FINITE}")));
-        }
-        Err(self.collector.refuse("null"))
+        self.collector.at(self.depth, 1)?;
+        self.collector.null()
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<(), E> {

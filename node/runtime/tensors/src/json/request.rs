@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, Visitor};
 
 use super::apart::{self, Apart};
-use super::data::{Collector, FINITE, Level};
+use super::data::{Collector, FINITE, Level, check_null};
 use super::members::{List, Listed, Member, Name, once};
 use crate::binary::TEXTS_MAX;
 use crate::{Datatype, Elements, Parameters, element_count};
@@ -26,6 +26,8 @@ pub struct InferRequest {
     pub parameters: Parameters,
     /// The inputs, in the order given.
     pub inputs: Vec<InputTensor>,
+    /// Whether an input has a missing value that was written as `null`.
+    pub has_null: bool,
     /// The outputs wanted; empty for all.
     pub outputs: Vec<RequestedOutput>,
 }
@@ -224,11 +226,17 @@ impl<'de> Visitor<'de> for Whole<'_> {
                 _ => drop(map.next_value::<IgnoredAny>()?),
             }
         }
-        let inputs = inputs.ok_or_else(|| A::Error::missing_field("inputs"))?;
+        let inputs: Vec<(InputTensor, bool)> = inputs.ok_or_else(|| A::Error::missing_field("inputs"))?;
+        let names: Vec<&str> = inputs.iter().map(|(input, _)| input.name.as_str()).collect();
+        for (input, _) in inputs.iter().filter(|(_, has_null)| *has_null) {
+            check_null(input.datatype, &input.shape, &names)
+                .map_err(|why| A::Error::custom(format_args!("input '{:.80}': {why}", input.name)))?;
+        }
         Ok(InferRequest {
             id: id.unwrap_or_default(),
             parameters: parameters.unwrap_or_default(),
-            inputs,
+            has_null: inputs.iter().any(|(_, has_null)| *has_null),
+            inputs: inputs.into_iter().map(|(input, _)| input).collect(),
             outputs: outputs.unwrap_or_default(),
         })
     }
@@ -241,8 +249,9 @@ struct Input<'a> {
 }
 
 impl<'de> DeserializeSeed<'de> for Input<'_> {
-    type Value = InputTensor;
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<InputTensor, D::Error> {
+    /// The input, and whether its data contains `null`.
+    type Value = (InputTensor, bool);
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         deserializer.deserialize_map(self)
     }
 }
@@ -265,13 +274,13 @@ impl<'de> DeserializeSeed<'de> for Named {
 }
 
 impl<'de> Visitor<'de> for Input<'_> {
-    type Value = InputTensor;
+    type Value = (InputTensor, bool);
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an input: an object with 'name', 'datatype', 'shape' and 'data'")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<InputTensor, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         let (mut name, mut datatype, mut shape, mut parameters) = (None, None, None, None);
         let mut given = None;
         while let Some(member) = map.next_key::<Member>()? {
@@ -295,13 +304,15 @@ impl<'de> Visitor<'de> for Input<'_> {
         let name = name.ok_or_else(|| missing("name"))?;
         let datatype = datatype.ok_or_else(|| missing("datatype"))?;
         let shape = shape.ok_or_else(|| missing("shape"))?;
+        let has_null = matches!(&given, Some(Given::Collected(collector)) if collector.has_null);
         let source = self.source(&name, (datatype, &shape), given, &parameters.unwrap_or_default())?;
-        Ok(InputTensor {
+        let input = InputTensor {
             name,
             datatype,
             shape,
             source,
-        })
+        };
+        Ok((input, has_null))
     }
 }
 

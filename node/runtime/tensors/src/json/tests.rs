@@ -91,11 +91,8 @@ fn elements_that_do_not_fit_their_datatype_are_named() {
         ("FP32", json!([1e300]), "is not a valid FP32"),
         ("FP16", json!([70000]), "is not a valid FP16"),
         ("FP32", json!(["1"]), "\"1\" is not a valid FP32"),
-        (
-            "FP32",
-            json!([null]),
-            "JSON numbers must be finite (NaN can only be sent as binary data)",
-        ),
+        ("BYTES", json!([null]), "text cannot be missing"),
+        ("BOOL", json!([null]), "that type has no missing value"),
         ("INT64", json!([null]), "null is not a valid INT64"),
         ("FP32", json!([1, []]), "mixes arrays and elements"),
         ("FP32", json!([{}]), "an element of FP32"),
@@ -111,7 +108,7 @@ fn elements_that_do_not_fit_their_datatype_are_named() {
             let body =
                 format!(r#"{{"inputs":[{{"name":"x","datatype":"FP32","shape":[3],"data":{data}}}]}}"#);
             let said = parse_request(body.as_bytes()).unwrap_err().to_string();
-            let expected = "JSON numbers must be finite (NaN can only be sent as binary data)";
+            let expected = "JSON numbers must be finite (write a missing value as null)";
             assert!(
                 said.contains(&format!("{word} at line")) && said.ends_with(expected),
                 "{said}"
@@ -297,11 +294,11 @@ fn numbers_of_long_requests_are_rounded_as_the_decimal_says() {
 fn what_is_no_number_is_refused_in_long_requests_too() {
     for data in [
         "[01]", "[1.]", "[.5]", "[-]", "[+1]", "[1e]", "[1e999]", "[1,]", "[,1]", "[1 2]", "[[1],2]", "[1",
-        "1]", "[0x1]", "[1]]", "[]", "[null]", "[NaN]", "[1,1]", "[[[1]]]", "{}", "[{}]", "3",
+        "1]", "[0x1]", "[1]]", "[]", "[nul]", "[NaN]", "[1,1]", "[[[1]]]", "{}", "[{}]", "3",
     ] {
         assert!(long("FP32", &json!([1]), data).is_err(), "{data}");
     }
-    for data in ["[1.0]", "[-0]", "[256]", "[-1]", "[1e0]"] {
+    for data in ["[1.0]", "[-0]", "[256]", "[-1]", "[1e0]", "[null]"] {
         assert!(long("UINT8", &json!([1]), data).is_err(), "{data}");
     }
     // An array elsewhere is not data, whatever it is called.
@@ -351,4 +348,23 @@ proptest! {
         let long = format!("{}{body}", " ".repeat(600));
         prop_assert_eq!(parse_request(body.as_bytes()).ok(), parse_request(long.as_bytes()).ok());
     }
+}
+
+#[test]
+fn null_is_a_missing_value_in_a_table() {
+    for datatype in [Datatype::Fp16, Datatype::Bf16, Datatype::Fp32, Datatype::Fp64] {
+        let elements = one(datatype.name(), json!([1, 2]), json!([[null, 2]])).unwrap();
+        let numbers = crate::numbers(datatype, &elements.to_bytes());
+        assert!(numbers[0].is_nan() && numbers[1] == 2.0, "{datatype}");
+        assert_eq!(long(datatype.name(), &json!([1, 2]), "[null, 2]"), Ok(elements));
+    }
+    let column = |name, cell| json!({ "name": name, "datatype": "BYTES", "shape": [1, 1], "data": [cell] });
+    let parsed = request(json!([
+        column("job", Value::Null),
+        column("region", json!("north"))
+    ]))
+    .unwrap();
+    assert!(
+        matches!(&parsed.inputs[0].source, Source::Json(Elements::Texts(texts)) if *texts == [Bytes::new()])
+    );
 }

@@ -2,7 +2,7 @@
 //!
 //! What is not certain is left open: a wrong role makes a wrong score, none is found out from the values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_protocol::manifest::Role;
 
@@ -204,9 +204,52 @@ pub(super) fn judge(graph: &Graph, outputs: &mut [Slot]) {
             .shape
             .as_ref()
             .is_some_and(|shape| shape.len() < 2 || shape.get(1..) == Some(&[1]));
-        output.role = role(&producers, node, at, one).or(output.role);
         output.is_linear = LINEAR.contains(&node.operator.as_str());
+        if is_second_margin(graph, &producers, node) {
+            output.role = Some(Role::DecisionValues);
+            continue;
+        }
+        output.role = role(&producers, node, at, one).or(output.role).or_else(|| {
+            if derives_from_margins(&producers, &output.name) {
+                return (!one).then_some(Role::Unscored);
+            }
+            // skl2onnx gives this name to the margins of a linear classifier too.
+            let is_product =
+                |name: &String| origin(&producers, name).is_some_and(|(node, _)| node.operator == "MatMul");
+            let is_affine = node.operator == "Add" && node.inputs.iter().any(is_product);
+            (is_affine && !one && output.name == "probabilities").then_some(Role::DecisionValues)
+        });
     }
+}
+
+/// Whether a node selects the second of two decision values, as in a binary `LinearSVC`.
+fn is_second_margin(graph: &Graph, producers: &Producers<'_>, node: &Node) -> bool {
+    let ("ArrayFeatureExtractor", [values, index]) = (node.operator.as_str(), node.inputs.as_slice()) else {
+        return false;
+    };
+    origin(producers, values).is_some_and(|(source, at)| {
+        source.labels().len() == 2 && role(producers, source, at, false) == Some(Role::DecisionValues)
+    }) && graph
+        .initializers
+        .iter()
+        .any(|weights| weights.name == *index && integers(weights) == [1])
+}
+
+/// Whether a value is computed from a classifier's margins without calibration. Their sign and order depend on the converter.
+fn derives_from_margins(producers: &Producers<'_>, name: &str) -> bool {
+    let (mut open, mut visited) = (vec![name], BTreeSet::new());
+    while let Some(name) = open.pop() {
+        let Some((node, at)) = producers.get(name).filter(|_| visited.insert(name)) else {
+            continue;
+        };
+        match (node.operator.as_str(), role(producers, node, *at, false)) {
+            (_, Some(Role::DecisionValues | Role::Unscored)) => return true,
+            ("Sigmoid" | "Exp" | "ArgMin", _) => {}
+            ("ArrayFeatureExtractor", _) | (_, None) => open.extend(node.inputs.iter().map(String::as_str)),
+            _ => {}
+        }
+    }
+    false
 }
 
 fn role(producers: &Producers<'_>, node: &Node, at: usize, is_one: bool) -> Option<Role> {
@@ -214,9 +257,14 @@ fn role(producers: &Producers<'_>, node: &Node, at: usize, is_one: bool) -> Opti
     match node.operator.as_str() {
         name if CLASSIFIERS.contains(&name) && at == 0 => Some(Role::Class),
         "TreeEnsembleClassifier" => Some(Role::Probabilities),
-        "LinearClassifier" => {
-            matches!(text("post_transform"), b"SOFTMAX" | b"LOGISTIC").then_some(Role::Probabilities)
-        }
+        "LinearClassifier" => match text("post_transform") {
+            b"SOFTMAX" | b"LOGISTIC" => Some(Role::Probabilities),
+            b"NONE" | b"" => Some(Role::DecisionValues),
+            _ => None,
+        },
+        "SVMClassifier" if node.attribute("prob_a").is_some() => Some(Role::Probabilities),
+        // One margin for each pair of classes.
+        "SVMClassifier" => Some(Role::Unscored),
         "ArgMax" => Some(Role::Index),
         "ArrayFeatureExtractor" | "LabelEncoder" => Some(Role::Class),
         "Softmax" => Some(Role::Probabilities),

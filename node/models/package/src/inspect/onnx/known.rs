@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::answers::{Producers, integers, producers};
 use super::schema::{Graph, Node, Weights};
-use crate::inspect::Slot;
+use crate::inspect::{Categories, Slot};
 
 /// Operators that take columns as they are, with the first input's.
 const FORMS: [&str; 5] = ["Identity", "Cast", "Reshape", "StringNormalizer", "Imputer"];
@@ -18,55 +18,98 @@ const STEPS_MAX: usize = 16;
 
 /// Notes for each input which value a column of it may have.
 pub(super) fn note(graph: &Graph, inputs: &mut [Slot]) {
+    for ((name, column), node) in encoders(graph, inputs) {
+        if let Some((input, value)) = inputs
+            .iter_mut()
+            .find(|input| input.name == name)
+            .zip(known(node).next())
+        {
+            input.known.entry(column).or_insert(value);
+        }
+    }
+}
+
+/// The categories of all encoders.
+pub(super) fn categories(graph: &Graph, inputs: &[Slot]) -> Categories {
+    let mut all = Categories::new();
+    for (column, node) in encoders(graph, inputs) {
+        let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        all.entry(column).or_default().extend(known(node).map(text));
+    }
+    // An imputer alone looks up only the empty string.
+    all.retain(|_, known| known.iter().any(|category| !category.is_empty()));
+    all
+}
+
+/// The encoders, each with the input and the column that it reads.
+fn encoders<'g>(graph: &'g Graph, inputs: &[Slot]) -> Vec<((String, usize), &'g Node)> {
     let producers = producers(graph);
     let weights = graph
         .initializers
         .iter()
         .map(|weights| (weights.name.as_str(), weights));
     let weights: BTreeMap<&str, &Weights> = weights.collect();
-    let encoders = graph
-        .nodes
-        .iter()
-        .filter_map(|node| Some((node, first_known(node)?)));
-    for (node, value) in encoders.take(ENCODERS_MAX) {
-        let Some((name, column)) = node
-            .inputs
-            .first()
-            .and_then(|name| source(&weights, &producers, inputs, name))
-        else {
-            continue;
-        };
-        if let Some(input) = inputs.iter_mut().find(|input| input.name == name) {
-            input.known.entry(column).or_insert(value);
-        }
-    }
+    let widths = widths(graph, &weights, inputs);
+    let encoders = graph.nodes.iter().filter(|node| known(node).next().is_some());
+    let traced = |node: &'g Node| {
+        Some((
+            source((&weights, &widths), &producers, inputs, node.inputs.first()?)?,
+            node,
+        ))
+    };
+    encoders.take(ENCODERS_MAX).filter_map(traced).collect()
 }
 
-/// A value that an encoder takes.
-fn first_known(node: &Node) -> Option<Value> {
-    let words = ["cats_strings", "keys_strings"]
-        .into_iter()
-        .find_map(|name| node.attribute(name)?.texts.first());
-    if let Some(word) = words {
-        return Some(String::from_utf8_lossy(word).into_owned().into());
+/// The values that an encoder accepts.
+fn known(node: &Node) -> impl Iterator<Item = Value> {
+    let names = ["cats_strings", "keys_strings", "cats_int64s", "keys_int64s"];
+    let found = names.into_iter().find_map(|name| node.attribute(name));
+    found.into_iter().flat_map(|known| {
+        let texts = known
+            .texts
+            .iter()
+            .map(|text| Value::from(String::from_utf8_lossy(text)));
+        texts.chain(known.integers.iter().copied().map(Value::from))
+    })
+}
+
+/// The number of columns of the inputs, and of the tensors that only select or join them. Nodes are in topological order.
+fn widths<'g>(
+    graph: &'g Graph,
+    weights: &BTreeMap<&str, &Weights>,
+    inputs: &'g [Slot],
+) -> BTreeMap<&'g str, usize> {
+    let of_input = |input: &'g Slot| {
+        Some((
+            input.name.as_str(),
+            usize::try_from(*input.shape.as_ref()?.get(1)?).ok()?,
+        ))
+    };
+    let mut widths: BTreeMap<&str, usize> = inputs.iter().filter_map(of_input).collect();
+    for node in &graph.nodes {
+        let of = |name: &String| widths.get(name.as_str()).copied().unwrap_or(1);
+        let width = match node.operator.as_str() {
+            "Concat" => Some(node.inputs.iter().map(of).fold(0, usize::saturating_add)),
+            "Gather" | "ArrayFeatureExtractor" => {
+                let indices = node.inputs.get(1).and_then(|name| weights.get(name.as_str()));
+                indices.and_then(|indices| usize::try_from(*indices.sizes.last()?).ok())
+            }
+            "Where" => node.inputs.last().map(of),
+            operator if operator == "Scaler" || FORMS.contains(&operator) => node.inputs.first().map(of),
+            _ => None,
+        };
+        widths.extend(node.outputs.first().map(String::as_str).zip(width));
     }
-    let numbers = ["cats_int64s", "keys_int64s"].into_iter();
-    numbers
-        .filter_map(|name| node.attribute(name))
-        .find_map(|known| Some((*known.integers.first()?).into()))
+    widths
 }
 
 /// The input and its column that a value comes from.
 fn source(
-    weights: &BTreeMap<&str, &Weights>,
+    (weights, widths): (&BTreeMap<&str, &Weights>, &BTreeMap<&str, usize>),
     producers: &Producers<'_>,
     inputs: &[Slot],
     name: &str,
 ) -> Option<(String, usize)> {
-    let width = |name: &str| {
-        let shape = inputs.iter().find(|input| input.name == name)?.shape.as_ref()?;
-        usize::try_from(*shape.get(1)?).ok()
-    };
     let (mut name, mut column) = (name.to_owned(), 0);
     for _ in 0..STEPS_MAX {
         if inputs.iter().any(|input| input.name == name) {
@@ -80,11 +123,13 @@ fn source(
                 node.inputs.first()?
             }
             "Concat" => node.inputs.iter().find(|part| {
-                let width = width(part).unwrap_or(1);
+                let width = widths.get(part.as_str()).copied().unwrap_or(1);
                 let is_here = column < width;
                 column -= if is_here { 0 } else { width };
                 is_here
             })?,
+            // An imputer keeps the last input where no value is missing.
+            "Where" => node.inputs.last()?,
             operator if FORMS.contains(&operator) => node.inputs.first()?,
             _ => return None,
         };

@@ -324,3 +324,49 @@ fn what_no_protocol_carries_is_refused_by_name() {
     assert!(inspect(b"").is_err());
     assert!(inspect(b"\x0a\xff").is_err());
 }
+
+#[test]
+fn categories_are_traced_through_an_imputer_to_their_input() {
+    let node = |operator: &str, inputs: &[&str], output: &str, known: &[&str]| Node {
+        operator: operator.into(),
+        inputs: inputs.iter().map(ToString::to_string).collect(),
+        outputs: vec![output.into()],
+        attributes: vec![Attribute {
+            name: "keys_strings".into(),
+            texts: known.iter().map(|text| text.as_bytes().to_vec()).collect(),
+            ..Attribute::default()
+        }],
+        ..Node::default()
+    };
+    let graph = Graph {
+        nodes: vec![
+            node("Concat", &["a", "b"], "both", &[]),
+            node("LabelEncoder", &["a"], "unused", &[""]),
+            node("LabelEncoder", &["zip"], "missing", &[""]),
+            node("Where", &["missing", "fill", "zip"], "filled", &[]),
+            node("Concat", &["both", "filled"], "all", &[]),
+            node("Gather", &["all", "two"], "third", &[]),
+            node("LabelEncoder", &["third"], "y", &["01067", "10115"]),
+        ],
+        initializers: vec![Weights {
+            name: "two".into(),
+            datatype: 7,
+            integers: vec![2],
+            ..Weights::default()
+        }],
+        inputs: ["a", "b", "zip"]
+            .map(|name| tensor(name, 8, &[(0, "batch"), (1, "")]))
+            .into(),
+        outputs: Vec::new(),
+    };
+    let bytes = Model {
+        graph: Some(graph),
+        ..model()
+    }
+    .encode_to_vec();
+    let known = BTreeSet::from(["", "01067", "10115"].map(str::to_owned));
+    assert_eq!(
+        categories(Cursor::new(bytes)).unwrap(),
+        Categories::from([(("zip".to_owned(), 0), known)])
+    );
+}

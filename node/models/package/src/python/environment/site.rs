@@ -11,7 +11,6 @@ use std::time::Duration;
 use tokio::process::Child;
 
 use super::EnvironmentError;
-use crate::python::Lock;
 use crate::{PackageError, folder};
 
 /// Longest wait for a builder to be gone once its life line is cut.
@@ -29,9 +28,9 @@ pub(super) struct Site {
 
 impl Site {
     /// Makes `folder` anew, with what the builder needs. `held` is the lock on it.
-    pub(super) fn new(folder: PathBuf, held: File, lock: &Lock) -> Result<Self, PackageError> {
+    pub(super) fn new(folder: PathBuf, held: File, requirements: &str) -> Result<Self, PackageError> {
         folder::remove(&folder)?;
-        prepare(&folder, lock)?;
+        prepare(&folder, requirements)?;
         Ok(Self {
             folder,
             held: Some(held),
@@ -98,7 +97,7 @@ async fn end(child: &mut Child) {
     }
 }
 
-fn prepare(site: &Path, lock: &Lock) -> Result<(), PackageError> {
+fn prepare(site: &Path, requirements: &str) -> Result<(), PackageError> {
     let mut private = DirBuilder::new();
     private.mode(0o700);
     private.create(site).map_err(PackageError::io(site))?;
@@ -110,7 +109,7 @@ fn prepare(site: &Path, lock: &Lock) -> Result<(), PackageError> {
         fs::set_permissions(&folder, Permissions::from_mode(mode)).map_err(PackageError::io(&folder))?;
     }
     let path = building.join("requirements.txt");
-    fs::write(&path, lock.canonical()).map_err(PackageError::io(&path))?;
+    fs::write(&path, requirements).map_err(PackageError::io(&path))?;
     fs::set_permissions(&path, Permissions::from_mode(0o644)).map_err(PackageError::io(&path))
 }
 
@@ -120,10 +119,9 @@ mod tests {
 
     /// A site below `home`, and the path of its lock.
     fn site(home: &Path) -> (Site, PathBuf) {
-        let lock = Lock::parse(&format!("six==1.0 --hash=sha256:{}\n", "a".repeat(64))).unwrap();
         let path = home.join("lock");
         let held = folder::lock(&path).unwrap();
-        (Site::new(home.join(".id"), held, &lock).unwrap(), path)
+        (Site::new(home.join(".id"), held, "six==1.0").unwrap(), path)
     }
 
     #[test]

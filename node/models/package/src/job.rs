@@ -16,13 +16,12 @@ use std::path::{Path, PathBuf, absolute};
 use std::process::Stdio;
 use std::time::Duration;
 
-use fieldmark_package::{RunnerBuilder, place};
 use fieldmark_supervisor::{FileAccess, Runtime};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Command;
 
-use crate::ConvertError;
+use crate::{RunnerBuilder, place};
 
 /// Longest run of a tool.
 const RUN_MAX: Duration = Duration::from_hours(4);
@@ -35,6 +34,29 @@ const WORDS_BYTES: usize = 8 << 10;
 /// Longest cause that is repeated.
 const CAUSE_CHARACTERS_MAX: usize = 400;
 
+/// A run that failed.
+#[derive(Debug, thiserror::Error)]
+pub enum JobError {
+    /// A file cannot be read or written.
+    #[error("{}: cannot read or write", path.display())]
+    Io { path: PathBuf, source: std::io::Error },
+    /// The runner is not installed.
+    #[error("{program} not found: {fix}")]
+    Missing { program: &'static str, fix: String },
+    /// The tool did not start, or failed. The cause has no control characters.
+    #[error("{tool}: {cause}")]
+    Tool { tool: &'static str, cause: String },
+}
+
+impl JobError {
+    fn io(path: &Path) -> impl Fn(std::io::Error) -> Self {
+        move |source| Self::Io {
+            path: path.to_owned(),
+            source,
+        }
+    }
+}
+
 /// A private folder, which is removed with all that is in it when this is dropped.
 #[derive(Debug)]
 pub struct Scratch {
@@ -43,8 +65,12 @@ pub struct Scratch {
 }
 
 impl Scratch {
-    pub(crate) fn new(home: &Path) -> Result<Self, ConvertError> {
-        let all = absolute(home.join("converting")).map_err(ConvertError::io(home))?;
+    /// Creates one below `home`.
+    ///
+    /// # Errors
+    /// [`JobError::Io`].
+    pub fn new(home: &Path) -> Result<Self, JobError> {
+        let all = absolute(home.join("converting")).map_err(JobError::io(home))?;
         let locked = |folder: &Path| {
             let file = File::open(folder)?;
             file.lock().map(|()| file)
@@ -65,7 +91,7 @@ impl Scratch {
             let held = locked(folder.path())?;
             Ok(Self { folder, _held: held })
         };
-        made().map_err(ConvertError::io(&all))
+        made().map_err(JobError::io(&all))
     }
 
     /// Where it is.
@@ -77,14 +103,19 @@ impl Scratch {
 
 /// The files of one run.
 #[derive(Debug)]
-pub(crate) struct Job<'b> {
-    pub(crate) builder: &'b RunnerBuilder,
+pub struct Job<'b> {
+    /// The runners and their limits.
+    pub builder: &'b RunnerBuilder,
     scratch: Scratch,
     given_bytes: u64,
 }
 
 impl<'b> Job<'b> {
-    pub(crate) fn new(builder: &'b RunnerBuilder) -> Result<Self, ConvertError> {
+    /// Creates its directories.
+    ///
+    /// # Errors
+    /// [`JobError::Io`].
+    pub fn new(builder: &'b RunnerBuilder) -> Result<Self, JobError> {
         let scratch = Scratch::new(&builder.home)?;
         let made = || {
             // Started as root, the tool is another user.
@@ -96,7 +127,7 @@ impl<'b> Job<'b> {
             }
             Ok(())
         };
-        made().map_err(ConvertError::io(scratch.path()))?;
+        made().map_err(JobError::io(scratch.path()))?;
         Ok(Self {
             builder,
             scratch,
@@ -104,7 +135,7 @@ impl<'b> Job<'b> {
         })
     }
 
-    fn given(&self) -> PathBuf {
+    pub(crate) fn given(&self) -> PathBuf {
         self.scratch.path().join("given")
     }
 
@@ -113,47 +144,60 @@ impl<'b> Job<'b> {
     }
 
     /// Lets the tool read a file under a name.
-    pub(crate) fn give(&mut self, file: &Path, name: &str) -> Result<(), ConvertError> {
+    ///
+    /// # Errors
+    /// [`JobError::Io`].
+    pub fn give(&mut self, file: &Path, name: &str) -> Result<(), JobError> {
         let shared = place::share(file, &self.given().join(name)).and_then(|()| fs::metadata(file));
-        let bytes = shared.map_err(ConvertError::io(file))?.len();
+        let bytes = shared.map_err(JobError::io(file))?.len();
         self.given_bytes = self.given_bytes.saturating_add(bytes);
         Ok(())
     }
 
     /// Lets it read these bytes.
-    pub(crate) fn write(&self, name: &str, bytes: &[u8]) -> Result<(), ConvertError> {
+    ///
+    /// # Errors
+    /// [`JobError::Io`].
+    pub fn write(&self, name: &str, bytes: &[u8]) -> Result<(), JobError> {
         let path = self.given().join(name);
         fs::write(&path, bytes)
             .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(0o644)))
-            .map_err(ConvertError::io(&path))
+            .map_err(JobError::io(&path))
     }
 
     /// The size of a file that the tool wrote, as a fraction of all files that it was given.
-    pub(crate) fn relative_size(&self, name: &str) -> Option<f64> {
+    #[must_use]
+    pub fn relative_size(&self, name: &str) -> Option<f64> {
         let written = fs::symlink_metadata(self.work().join(name)).ok()?;
         Some(written.len() as f64 / self.given_bytes as f64)
     }
 
     /// Copies what the tool, which is gone, has written. A link is not followed.
-    pub(crate) fn take(&self, name: &str, to: &Path) -> Result<(), ConvertError> {
+    ///
+    /// # Errors
+    /// If the tool did not write the file, or it cannot be copied.
+    pub fn take(&self, name: &str, to: &Path) -> Result<(), JobError> {
         let made = self.work().join(name);
         if !fs::symlink_metadata(&made).is_ok_and(|found| found.is_file()) {
-            return Err(ConvertError::Tool {
+            return Err(JobError::Tool {
                 tool: "the tool",
                 cause: format!("exited without writing {name}"),
             });
         }
-        place::copy(&made, to).map_err(ConvertError::io(to))
+        place::copy(&made, to).map_err(JobError::io(to))
     }
 
     /// Has the runner of a runtime become the tool, and waits for its end.
-    pub(crate) async fn run(
+    ///
+    /// # Errors
+    /// If the isolation level does not allow it, or the tool fails.
+    pub async fn run(
         &self,
         tool: &'static str,
         runtime: &Runtime,
         arguments: &[OsString],
-    ) -> Result<(), ConvertError> {
-        let failed = |cause: String| ConvertError::Tool { tool, cause };
+    ) -> Result<(), JobError> {
+        let failed = |cause: String| JobError::Tool { tool, cause };
         let unstarted = |error: std::io::Error| failed(format!("failed to start: {error}"));
         let isolation = self.builder.config.isolation_argument(FileAccess::ByName);
         let isolation = isolation.map_err(|cause| failed(format!("not started: {cause}")))?;
@@ -178,10 +222,10 @@ impl<'b> Job<'b> {
         }
     }
 
-    fn command(&self, runtime: &Runtime, isolation: &str) -> Result<Command, ConvertError> {
+    fn command(&self, runtime: &Runtime, isolation: &str) -> Result<Command, JobError> {
         let config = &self.builder.config;
         let program = runtime.facts().map_or("", |facts| facts.runner);
-        let runner = config.runners.get(program).ok_or_else(|| ConvertError::Missing {
+        let runner = config.runners.get(program).ok_or_else(|| JobError::Missing {
             program,
             fix: "install it next to fieldmark".to_owned(),
         })?;
@@ -205,7 +249,8 @@ impl<'b> Job<'b> {
 }
 
 /// `--NAME=PATH`
-pub(crate) fn option(name: &str, path: &Path) -> OsString {
+#[must_use]
+pub fn option(name: &str, path: &Path) -> OsString {
     let mut option = OsString::from(format!("--{name}="));
     option.push(path);
     option
@@ -242,10 +287,10 @@ fn cause(report: &str, words: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use fieldmark_package::python::Interpreter;
     use fieldmark_supervisor::SupervisorConfig;
 
     use super::*;
+    use crate::python::Interpreter;
 
     #[test]
     fn what_a_killed_command_left_is_removed_and_what_is_in_use_stays() {

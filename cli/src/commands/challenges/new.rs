@@ -1,0 +1,190 @@
+//! `challenge new`: a challenge file with a data contract that is drafted from the models.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use fieldmark_api::challenges::ChallengeSpec;
+use fieldmark_api::contract::ColumnSpec;
+use fieldmark_node_core::spec_file::{Spec as _, SpecFile};
+use fieldmark_node_data::boolean;
+use fieldmark_prediction::{Decoder, Signature, binary_names};
+use serde_json::json;
+use toml::Value;
+
+use crate::args::Global;
+use crate::args::challenges::New;
+use crate::commands::contract;
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// Settings that the operator reviews with `challenge plan`.
+const SETTINGS: &str = "
+epsilon = 4.0                    # privacy cost per record
+delta = 1e-6
+records_max = 5000               # most records in one report
+window_seconds = 604800          # one week
+min_batch = 2                    # fewest reports for a result
+# eligible = [\"acme\", \"globex\"]  # who may contribute; default: anyone
+
+# The data contract. Describe the label, the classes and the columns, so that all contributors mean the same by them.
+# A numeric column can also have a `unit`, a `min` and a `max`.
+
+[label]
+name = \"label\"
+description = \"\"
+";
+/// Most categories of a column that are listed, because a contract's size is limited.
+const CATEGORIES_MAX: usize = 250;
+
+/// `challenge new`
+pub(super) fn new(global: &Global, args: &New, out: &Output) -> anyhow::Result<()> {
+    let models = contract::signatures(global, &args.models, out)?;
+    let (mut columns, mut notes) = (contract::columns_of(&models), Vec::new());
+    for column in columns
+        .iter_mut()
+        .filter(|column| column.categories.len() > CATEGORIES_MAX)
+    {
+        let count = std::mem::take(&mut column.categories).len();
+        notes.push(format!(
+            "column '{}' has {count} categories, which are not listed",
+            column.name
+        ));
+    }
+    if columns.is_empty() {
+        notes.push(
+            "the models name no columns; for a table, add a [[column]] for each, in the order of their input"
+                .to_owned(),
+        );
+    }
+    let classes = classes(args, &models, &mut notes)?;
+    let text = file(args, &classes, &columns)?;
+    check(&text)?;
+    let path = args
+        .out
+        .clone()
+        .unwrap_or_else(|| PathBuf::from(format!("{}.toml", args.name)));
+    std::fs::File::create_new(&path)
+        .and_then(|mut file| file.write_all(text.as_bytes()))
+        .with_context(|| format!("cannot create {}; choose another file with --out", path.display()))?;
+    super::tell(&notes, out);
+    out.result(&json!({ "file": path, "classes": classes, "columns": columns, "notes": notes }), || {
+        let (path, committee) = (path.display(), if args.committee.is_empty() { "the committee and " } else { "" });
+        format!(
+            "wrote {path}, with a data contract of {} and {} classes. Fill in {committee}the descriptions, then run:\n  \
+             fieldmark challenge plan {path}\n  fieldmark challenge create {path}",
+            crate::text::plural(columns.len(), "column"),
+            classes.len()
+        )
+    })
+}
+
+/// The classes that all models predict.
+fn classes(args: &New, models: &[Signature], notes: &mut Vec<String>) -> Result<Vec<String>, Failure> {
+    let mut own = Vec::new();
+    for model in models.iter().filter(|_| args.target_range.is_none()) {
+        match Decoder::of(model) {
+            Decoder::Class(classifier) => own.push((model, classifier.classes)),
+            Decoder::Value(_) => {
+                let message = format!(
+                    "{} predicts a number; state its range with --target-range LOW..HIGH",
+                    model.title
+                );
+                return Err(Failure::usage(message));
+            }
+            _ => {}
+        }
+    }
+    let are_numbered = |classes: &&Vec<String>| classes.iter().all(|class| boolean(class).is_some());
+    let classes = match (
+        own.iter().map(|(_, classes)| classes).min_by_key(are_numbered),
+        &args.positive,
+    ) {
+        _ if !args.classes.is_empty() => args.classes.clone(),
+        (Some(classes), Some(positive)) if are_numbered(&classes) && boolean(positive).is_none() => {
+            notes.push(format!(
+                "no model names the negative class, so it is 'not-{positive}'; name both with --classes"
+            ));
+            vec![format!("not-{positive}"), positive.clone()]
+        }
+        (classes, _) => classes.cloned().unwrap_or_default(),
+    };
+    if let Some(positive) = args
+        .positive
+        .as_ref()
+        .filter(|positive| !classes.contains(positive))
+    {
+        return Err(Failure::usage(format!(
+            "--positive '{positive}' is not one of the classes {classes:?}"
+        )));
+    }
+    for (Signature { title, labels, .. }, own) in own {
+        if let Some(names) = args
+            .positive
+            .as_ref()
+            .and_then(|positive| binary_names(labels, &classes, positive))
+        {
+            notes.push(format!("the classes {own:?} of {title} stand for {names:?}"));
+        } else if own.len() != classes.len() || !own.iter().all(|class| classes.contains(class)) {
+            return Err(Failure::usage(format!(
+                "{title} has the classes {own:?}, but the challenge has {classes:?}; they must be the same, except that a model with \
+                 the labels 0 and 1 predicts the --positive class as 1"
+            )));
+        }
+    }
+    Ok(classes)
+}
+
+fn file(args: &New, classes: &[String], columns: &[ColumnSpec]) -> anyhow::Result<String> {
+    let rows = args
+        .public_rows
+        .as_deref()
+        .map(crate::commands::absolute)
+        .transpose()?;
+    let keys: [(&str, Option<Value>); 9] = [
+        ("name", Some(args.name.clone().into())),
+        ("scenario", Some("".into())),
+        ("models", Some(args.models.clone().into())),
+        ("committee", Some(args.committee.clone().into())),
+        ("metric", args.metric.clone().map(Value::from)),
+        ("positive", args.positive.clone().map(Value::from)),
+        ("threshold", args.threshold.map(Value::from)),
+        (
+            "target_range",
+            args.target_range.map(|range| range.to_vec().into()),
+        ),
+        ("public_rows", rows.map(|path| path.display().to_string().into())),
+    ];
+    let mut text: String = keys
+        .into_iter()
+        .filter_map(|(key, value)| Some(format!("{key} = {}\n", value?)))
+        .collect();
+    text += SETTINGS;
+    for class in classes {
+        text += &format!(
+            "\n[[class]]\nname = {}\ndescription = \"\"\n",
+            Value::from(class.as_str())
+        );
+    }
+    for column in columns {
+        text += &format!("\n[[column]]\n{}", toml::to_string(column)?);
+    }
+    Ok(text)
+}
+
+/// Refuses what `challenge create` would refuse, except for a committee that is left to fill in.
+fn check(text: &str) -> Result<(), Failure> {
+    let refused = |mistakes: Vec<String>| {
+        Failure::usage(format!("cannot draft the challenge: {}", mistakes.join("; ")))
+    };
+    let mut spec = SpecFile::<ChallengeSpec>::read(text.as_bytes())
+        .map_err(refused)?
+        .spec;
+    if spec.committee.is_empty() {
+        spec.committee = ChallengeSpec::example().committee;
+    }
+    match spec.mistakes().as_slice() {
+        [] => Ok(()),
+        mistakes => Err(refused(mistakes.iter().map(ToString::to_string).collect())),
+    }
+}

@@ -1,0 +1,219 @@
+//! Data contracts in the terminal, and the comparison of data with a task for `data check --for`, dry runs and joins.
+
+use std::io::IsTerminal as _;
+use std::path::Path;
+
+use anyhow::Context as _;
+use fieldmark_api::challenges::{ChallengeDetail, Mode};
+use fieldmark_api::contract::{ColumnSpec, DataContract};
+use fieldmark_api::datasets::Dataset;
+use fieldmark_node::evaluate::conformance::{Findings, note};
+use fieldmark_node_core::contributor;
+use fieldmark_node_data::{ReadOptions, Report, TargetKind, alike, boolean, column_names};
+use fieldmark_pipeline::SignedPrompt;
+use fieldmark_pipeline::models::Models;
+use fieldmark_prediction::{Signature, class_of_column};
+use fieldmark_protocol::task::{ColumnKind, Task};
+use fieldmark_results::traffic::ServedModel;
+
+use super::challenges::run_time;
+use super::{campaigns, host};
+use crate::args::Global;
+use crate::args::models::RunnerArgs;
+use crate::client::{Client, encoded};
+use crate::failure::{Exit, Failure, classify};
+use crate::output::{Output, causes};
+use crate::text;
+
+/// A contract as tables.
+pub(super) fn describe(contract: &DataContract) -> String {
+    let mut parts = vec![text::table(
+        &["label", "name", "description"],
+        &contract.label_rows(),
+    )];
+    let rows = Vec::from_iter(contract.columns.iter().map(ColumnSpec::row));
+    parts.extend(
+        (!rows.is_empty()).then(|| text::table(&["column", "type", "unit", "description", "values"], &rows)),
+    );
+    format!("Data contract\n{}", parts.join("\n\n"))
+}
+
+/// The task of a challenge or series, or else of a campaign.
+pub(super) fn task_named(client: &Client, name: &str) -> anyhow::Result<Task> {
+    // A campaign is looked up first, because the client waits for a name that its node does not know yet.
+    let known = client.get::<fieldmark_api::campaigns::Campaigns>("campaigns")?;
+    let of_campaign =
+        || -> anyhow::Result<Task> { Ok(campaigns::signed(&campaigns::find(client, name)?)?.round) };
+    if known
+        .campaigns
+        .iter()
+        .any(|campaign| campaign.name == name && !campaign.has_ended())
+    {
+        return of_campaign();
+    }
+    match client.get::<ChallengeDetail>(&format!("challenges/{}?to_join=true", encoded(name))) {
+        Err(error) if classify(&error).0 == Exit::NotFound => of_campaign().map_err(|_| error),
+        found => Task::decode(&hex::decode(&found?.task_payload)?)
+            .context("the running node is older than this command; restart it"),
+    }
+}
+
+/// How a file is read for a task, as far as `options` leave that open.
+pub(super) fn reading(task: &Task, path: &Path, mut options: ReadOptions) -> anyhow::Result<ReadOptions> {
+    let extra = &task.statistics.extra;
+    let prompt = extra.prompt.as_ref().map(SignedPrompt::parse).transpose()?;
+    let answer = prompt.as_ref().and_then(SignedPrompt::answer_column);
+    options.target = match &prompt {
+        _ if options.target != TargetKind::Class => options.target,
+        _ if extra.supplied.is_some() => TargetKind::None,
+        Some(_) if answer.is_none() => TargetKind::None,
+        Some(prompt) if prompt.labels().is_empty() => TargetKind::Text,
+        _ => TargetKind::parse(contributor::target(extra)).unwrap_or_default(),
+    };
+    options.label = options.label.or(answer.map(str::to_owned));
+    if let Some(contract) = &extra.contract {
+        let (names, classes) = (column_names(path, &options), contract.class_names());
+        let is_input = |name: &&String| contract.columns.iter().any(|column| alike(&column.name, name));
+        let stated = names
+            .iter()
+            .find(|name| !name.is_empty() && alike(name, &contract.label_column));
+        let mut flags = names
+            .iter()
+            .filter(|name| !is_input(name) && class_of_column(name, &classes).is_some());
+        let flag = flags.next().filter(|_| flags.next().is_none());
+        options.label = options.label.or(stated.or(flag).cloned());
+        // A single column may be the text input.
+        if contract.columns.len() > 1 {
+            options.features = names.iter().filter(is_input).cloned().collect();
+        }
+    }
+    Ok(options)
+}
+
+/// What published models take and return. Downloads them, unless they are large.
+pub(super) fn signatures(global: &Global, names: &[String], out: &Output) -> anyhow::Result<Vec<Signature>> {
+    run_time::fetch(&Client::connect(global)?, names, out)?;
+    let spinner = out.spinner("reading the models");
+    let models = Models::find(&host::new(global, &RunnerArgs::default(), out), names, &spinner);
+    spinner.finish_and_clear();
+    Ok(models?.signatures().into_iter().cloned().collect())
+}
+
+/// The columns that any of the models reads, with the categories that any of them knows.
+pub(super) fn columns_of(models: &[Signature]) -> Vec<ColumnSpec> {
+    let mut columns: Vec<ColumnSpec> = Vec::new();
+    for column in models
+        .iter()
+        .flat_map(|model| ColumnSpec::of_inputs(&model.inputs))
+    {
+        if !columns.iter().any(|known| alike(&known.name, &column.name)) {
+            columns.push(column);
+        }
+    }
+    for input in models.iter().flat_map(Signature::table_columns) {
+        let column = columns.iter_mut().find(|column| alike(&column.name, &input.name));
+        if let Some(column) = column.filter(|_| !input.categories.is_empty()) {
+            ColumnKind::Category.name().clone_into(&mut column.r#type);
+            column.categories.extend(input.categories);
+            column.categories.sort();
+            column.categories.dedup();
+        }
+    }
+    columns
+}
+
+/// A warning if a served model has the classes 0 and 1, but gets named labels. No positive class is known when labels are stored.
+pub(super) fn unnamed_classes<'l>(
+    model: &ServedModel,
+    mut labels: impl Iterator<Item = &'l String>,
+) -> Option<String> {
+    let is_numbered = model.labels.len() == 2 && model.labels.iter().all(|class| boolean(class).is_some());
+    let label = is_numbered.then(|| labels.find(|label| !label.is_empty() && boolean(label).is_none()))??;
+    Some(format!(
+        "{} has the classes {}, so labels such as '{label}' do not match its predictions; name its classes in its manifest, or \
+         import its labels with --model and a --label-map to these classes",
+        model.title(),
+        text::joined(&model.labels)
+    ))
+}
+
+/// A comparison of data with a task.
+pub(super) struct Check<'a> {
+    task: &'a Task,
+    mode: Mode,
+    models: Vec<Signature>,
+    /// Why the models were not compared.
+    skipped: Option<String>,
+}
+
+impl<'a> Check<'a> {
+    /// With the task's contract alone.
+    pub(super) fn new(task: &'a Task, mode: Mode) -> Self {
+        Self {
+            task,
+            mode,
+            models: Vec::new(),
+            skipped: None,
+        }
+    }
+
+    /// With the task's models too.
+    pub(super) fn with_models(mut self, global: &Global, out: &Output) -> Self {
+        let statistics = &self.task.statistics;
+        if statistics.extra.compares_labels() {
+            match signatures(
+                global,
+                &Vec::from_iter(statistics.releases.iter().map(ToString::to_string)),
+                out,
+            ) {
+                Ok(models) => self.models = models,
+                Err(error) => {
+                    self.skipped = Some(format!(
+                        "the data was not compared with the models: {}",
+                        causes(&error)
+                    ))
+                }
+            }
+        }
+        self
+    }
+
+    /// Of a registered dataset.
+    pub(super) fn dataset(&self, data: &Dataset) -> Findings {
+        let models = Vec::from_iter(&self.models);
+        let mut found = Findings::of((self.task, self.mode), &models, data);
+        found.warnings.extend(self.skipped.clone());
+        if let Err(error) = found.check_values(self.task, &models, data) {
+            found
+                .warnings
+                .push(format!("the values were not checked: {error}"));
+        }
+        found
+    }
+
+    /// Of a file that has been validated.
+    pub(super) fn file(&self, path: &Path, report: &Report) -> Findings {
+        let path = path.display().to_string();
+        let data = note(&path, &report.summary, &report.profile, &report.reading);
+        self.dataset(&Dataset { path, ..data })
+    }
+}
+
+/// Prints the findings before a join. Errors refuse it. Warnings about values never do, but a user at a terminal is asked.
+pub(super) fn confirm(found: &Findings, is_confirmed: bool, out: &Output) -> anyhow::Result<()> {
+    found.notes.iter().for_each(|note| out.note(&text::plain(note)));
+    found.warnings.iter().for_each(|warning| out.warning(warning));
+    if !found.errors.is_empty() {
+        return Err(Failure::new(Exit::Failed, "refused", found.errors.join("\n  ")).into());
+    }
+    if is_confirmed || found.warnings.is_empty() || !out.is_watched() || !std::io::stdin().is_terminal() {
+        return Ok(());
+    }
+    out.note("Join anyway? [y/N]");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::new(Exit::Failed, "refused", "not joined; nothing was charged or sent").into()),
+    }
+}

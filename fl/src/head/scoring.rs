@@ -1,0 +1,66 @@
+//! Scores heads by the metric of their campaign's comparison.
+
+use fieldmark_protocol::task::Extra;
+
+use super::Label;
+use super::model::largest;
+use crate::registry::{ACCURACY, Definition, Observation, Ranked, Setting};
+
+/// A campaign's metric and threshold.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Scoring {
+    pub metric: &'static Definition,
+    pub setting: Setting,
+    /// The probability from which the positive class is predicted.
+    threshold: Option<f64>,
+}
+
+impl Scoring {
+    /// `None` if the comparison has neither a ranking metric nor a threshold.
+    #[must_use]
+    pub fn of(extra: &Extra) -> Option<Self> {
+        let threshold = (extra.threshold_micro > 0).then(|| f64::from(extra.threshold_micro) / 1e6);
+        let setting = Setting {
+            classes: u16::try_from(extra.classes.len()).ok()?,
+            positive: extra.positive,
+            ..Setting::default()
+        };
+        let ranked = Ranked::of(extra).or(threshold.map(|_| Ranked::new(ACCURACY.name, setting)))?;
+        Some(Self {
+            metric: ranked.metric().ok()?,
+            setting: ranked.setting,
+            threshold,
+        })
+    }
+
+    /// The observation for a head's logits, or for the number that it predicts.
+    #[must_use]
+    pub fn observe(&self, outputs: &[f32], label: Label) -> Observation {
+        let truth = match label {
+            Label::Class(class) => u16::try_from(class).unwrap_or(u16::MAX),
+            Label::Value(target) => {
+                let predicted = outputs.first().copied().map_or(0.0, f64::from);
+                return Observation::Value { target, predicted };
+            }
+        };
+        let positive = self.setting.positive;
+        let decided = |(class, logit): (u16, &f32)| match self.threshold.filter(|_| Some(class) == positive) {
+            Some(least)
+                if f64::from(Observation::log_odds(outputs, class)) >= libm::log(least / (1.0 - least)) =>
+            {
+                f32::INFINITY
+            }
+            Some(_) => f32::NEG_INFINITY,
+            None => *logit,
+        };
+        let predicted = u16::try_from(largest((0..).zip(outputs).map(decided))).ok();
+        Observation::of_logits(outputs, truth, predicted, positive)
+    }
+
+    /// The metric's best value, or 0 if it has none.
+    pub(super) fn best(&self) -> f64 {
+        let (least, most) = self.metric.range;
+        let best = if self.metric.sign() > 0.0 { most } else { least };
+        if best.is_finite() { best } else { 0.0 }
+    }
+}

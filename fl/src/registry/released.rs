@@ -1,0 +1,133 @@
+//! The ranking metric of a private task, read from its released vector.
+//!
+//! The vector has separate sums for each model and slice, and says nothing about how they are correlated. Intervals of a mean over
+//! slices and of a difference between models therefore assume the worst correlation, and are marked conservative.
+
+use super::layout::{Layout, Shape};
+use super::uncertainty::Reading;
+use super::{ALL, Definition, Histogram};
+use crate::interval::{Interval, Micro, NotEstimable, Release, Score, Weights};
+use crate::rank::Comparison;
+use crate::schema::{EntryKind, pairs_of};
+
+/// One metric of a released vector.
+#[derive(Clone, Copy, Debug)]
+pub struct Reader<'r> {
+    release: &'r Release,
+    layout: Layout,
+}
+
+impl<'r> Reader<'r> {
+    /// The ranking metric; `None` if the task ranks by its mean score.
+    pub fn of(release: &'r Release) -> Option<Self> {
+        let layout = release.schema().params().statistics.extra.ranked?.layout()?;
+        Some(Self { release, layout })
+    }
+
+    /// The metric that this reader computes.
+    pub fn metric(&self) -> &'static Definition {
+        self.layout.metric
+    }
+
+    /// Every metric that follows from the same sums, including this one.
+    pub fn related(self) -> impl Iterator<Item = Self> {
+        let setting = self.layout.setting;
+        ALL.iter().filter_map(move |metric| {
+            let layout = Layout::new(metric, setting);
+            (metric.check(&setting).is_ok() && layout.shape == self.layout.shape)
+                .then_some(Self { layout, ..self })
+        })
+    }
+
+    /// The sums in records, and the standard deviation of the noise in each.
+    fn sums(&self, model: u16, slice: u16) -> Option<(Vec<f64>, f64)> {
+        let steps = f64::from(self.layout.steps());
+        let count = |cell| self.release.count(EntryKind::Ranked { model, slice, cell });
+        let sums = (0..).map_while(count).map(|sum| sum.value / steps);
+        Some((sums.collect(), libm::sqrt(count(0)?.variance) / steps))
+    }
+
+    /// Of one slice, or else the weighted mean of all.
+    fn reading(&self, model: u16, slice: Option<u16>, z: f64) -> Option<Reading> {
+        if let Some(slice) = slice {
+            let (sums, deviation) = self.sums(model, slice)?;
+            return Reading::new(&self.layout, &sums, deviation, z);
+        }
+        let equal = Weights::equals(self.release.schema().slices());
+        let shares = (0..).zip(self.release.weights().unwrap_or(&equal).shares());
+        shares
+            .filter(|(_, share)| *share > 0.0)
+            .try_fold(Reading::default(), |mean, (slice, share)| {
+                Some(mean.plus(share, self.reading(model, Some(slice), z)?))
+            })
+    }
+
+    /// The value on one slice, or the mean over slices, with intervals of `z` standard deviations. Both include the binning error.
+    pub fn score(&self, model: u16, slice: Option<u16>, z: f64) -> Score {
+        let Some(reading) = self.reading(model, slice, z) else {
+            return Score::NotEstimable {
+                reason: NotEstimable::TooFewRecords,
+            };
+        };
+        let (least, most) = self.metric().range;
+        let round = |value: f64| Micro::from_f64(value.clamp(least, most));
+        let rounded = |[low, high]: [f64; 2]| Interval {
+            low: round(low),
+            high: round(high),
+        };
+        // If noise has pushed the value out of its range, the interval starts from the nearest possible value.
+        let inside = Reading {
+            value: reading.value.clamp(least, most),
+            ..reading
+        };
+        let [low, high] = inside.interval();
+        let is_mean = slice.is_none() && self.release.schema().slices() > 1;
+        Score::Estimated {
+            value: round(reading.value),
+            noise: rounded(
+                Reading {
+                    sampling: [0.0; 2],
+                    ..inside
+                }
+                .interval(),
+            ),
+            full: rounded([low, high]),
+            conservative: is_mean || !matches!(self.layout.shape, Shape::Binary(_)),
+            bound: low <= least || high >= most,
+        }
+    }
+
+    /// How far the exact value can be from the binned one; `None` for a metric without bins.
+    pub fn binning_error(&self, model: u16, slice: Option<u16>) -> Option<Micro> {
+        self.metric()
+            .is_binned()
+            .then(|| Some(Micro::from_f64(self.reading(model, slice, 0.0)?.bias)))?
+    }
+
+    /// The histogram of a model's scores on one slice; `None` for a metric without bins.
+    pub fn histogram(&self, model: u16, slice: u16) -> Option<Histogram> {
+        let (counts, deviation) = self.sums(model, slice)?;
+        self.metric()
+            .is_binned()
+            .then_some(Histogram { counts, deviation })
+    }
+
+    /// The first model's value minus the second's, for each pair that can be estimated.
+    pub(crate) fn comparisons(&self, z: f64) -> Vec<Comparison> {
+        let models = self.release.schema().params().models;
+        let readings: Vec<_> = (0..models).map(|model| self.reading(model, None, z)).collect();
+        let of = |model: u16| *readings.get(usize::from(model))?;
+        let compare = |(first, second)| {
+            let difference = of(first)?.plus(-1.0, of(second)?);
+            let [low, high] = difference.interval().map(Micro::from_f64);
+            Some(Comparison {
+                first,
+                second,
+                difference: Micro::from_f64(difference.value),
+                interval: Interval { low, high },
+                conservative: true,
+            })
+        };
+        pairs_of(models).filter_map(compare).collect()
+    }
+}

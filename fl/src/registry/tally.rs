@@ -1,0 +1,322 @@
+//! Metrics of several models on the same local records, without noise, clipping or bins.
+//!
+//! Sums are kept for a fixed number of groups of records. Leaving out one group at a time (the jackknife) gives the variance of
+//! any metric and its correlation between models, in constant memory and also if a record has several rows. The interval of a
+//! difference combines the two models' intervals with that correlation (Newcombe 1998).
+
+use super::exact::Scores;
+use super::layout::{Layout, Shape};
+use super::uncertainty::{Reading, score_interval};
+use super::{Curves, Definition, Formula, Observation, Setting, Term};
+use crate::normal::Z95;
+use crate::paired::{Difference, Estimate, rank_sets, records_needed};
+use libm::sqrt;
+
+/// Fewest and most groups. With 1,024, a standard error is accurate to 2%.
+const GROUPS: (usize, usize) = (64, 1024);
+/// Models with many classes get fewer groups, to stay near this many sums.
+const SUMS_MAX: usize = 1 << 19;
+
+/// The sums of several metrics and models.
+#[derive(Clone, Debug)]
+pub struct Tally {
+    setting: Setting,
+    /// One layout for each shape, with its sums by model, group and cell.
+    sums: Vec<(Layout, Vec<f64>)>,
+    /// By model; empty unless a metric needs them.
+    pub(super) scores: Vec<Scores>,
+    models: usize,
+    groups: usize,
+    group: usize,
+    records: u32,
+    rows: u64,
+    starts_record: bool,
+    /// The first target, which is subtracted from all so that their variance is accurate.
+    origin: Option<f64>,
+}
+
+/// Sums of one group. Local means are unbounded, so they are kept as a count, a sum and a sum of squares.
+fn width(layout: &Layout) -> usize {
+    match layout.shape {
+        Shape::Means(_) => 3 * layout.tables(),
+        _ => layout.cells().max(1),
+    }
+}
+
+fn value(layout: &Layout, sums: &[f64]) -> Option<f64> {
+    let Formula::Means(terms, value) = layout.metric.formula else {
+        return layout.value(sums, 0.0);
+    };
+    let term = |(term, [count, sum, squares]): (&Term, &[f64; 3])| match term {
+        Term::Mean { .. } => sum / count,
+        Term::TargetVariance => (squares - sum * sum / count) / count,
+    };
+    value(&terms.iter().zip(sums.as_chunks().0).map(term).collect::<Vec<_>>())
+        .filter(|value| value.is_finite())
+}
+
+impl Tally {
+    /// A tally without records. Metrics that do not apply to the setting are left out.
+    pub fn new(
+        setting: Setting,
+        metrics: impl IntoIterator<Item = &'static Definition>,
+        models: usize,
+    ) -> Self {
+        let groups = (SUMS_MAX / (4 * usize::from(setting.classes) + 1)).clamp(GROUPS.0, GROUPS.1);
+        let (mut sums, mut scores) = (Vec::<(Layout, _)>::new(), Vec::new());
+        for metric in metrics
+            .into_iter()
+            .filter(|metric| metric.check(&setting).is_ok())
+        {
+            let layout = Layout::new(metric, setting);
+            if metric.is_binned() {
+                scores.resize(models, Scores::default());
+            } else if sums.iter().all(|(other, _)| other.shape != layout.shape) {
+                sums.push((layout, vec![0.0; models * groups * width(&layout)]));
+            }
+        }
+        Self {
+            setting,
+            sums,
+            scores,
+            models,
+            groups,
+            group: 0,
+            records: 0,
+            rows: 0,
+            starts_record: true,
+            origin: None,
+        }
+    }
+
+    /// Begins the next record. Rows of one record are not treated as independent.
+    pub fn begin_record(&mut self) {
+        self.starts_record = true;
+    }
+
+    /// Adds a row to the current record, with one observation for each model.
+    pub fn add(&mut self, row: &[Observation]) {
+        if std::mem::take(&mut self.starts_record) {
+            // Each pass over the groups starts elsewhere, so that periodic data is spread evenly.
+            let pass = (u64::from(self.records) / self.groups as u64).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+            let start = (pass ^ pass >> 29).wrapping_mul(0xBF58_476D_1CE4_E5B9) >> 48;
+            self.group = (self.records as usize + usize::try_from(start).unwrap_or(0)) % self.groups;
+            self.records = self.records.saturating_add(1);
+        }
+        self.rows += 1;
+        for (model, seen) in row.iter().enumerate() {
+            if let (Some(scores), Some(class)) = (self.scores.get_mut(model), seen.class()) {
+                scores.push(
+                    class.score,
+                    self.records - 1,
+                    Some(class.truth) == self.setting.positive,
+                );
+            }
+            for (layout, sums) in &mut self.sums {
+                let start = (model * self.groups + self.group) * width(layout);
+                let sums = sums.get_mut(start..start + width(layout)).unwrap_or_default();
+                if layout.terms().is_empty() {
+                    layout.place(seen, |cell, mass| {
+                        sums.get_mut(cell).into_iter().for_each(|sum| *sum += mass)
+                    });
+                }
+                for (term, [count, sum, squares]) in layout.terms().iter().zip(sums.as_chunks_mut().0) {
+                    let value = match term {
+                        Term::Mean { of, .. } => of(seen),
+                        Term::TargetVariance => seen
+                            .target()
+                            .map(|target| target - *self.origin.get_or_insert(target)),
+                    };
+                    if let Some(value) = value {
+                        (*count, *sum, *squares) = (*count + 1.0, *sum + value, *squares + value * value);
+                    }
+                }
+            }
+        }
+    }
+
+    /// A model's curves; `None` unless scores were kept and both classes occur.
+    pub fn curves(&mut self, model: usize) -> Option<Curves> {
+        self.scores.get_mut(model)?.curves()
+    }
+
+    /// All models by one of the tally's metrics. For AUROC and average precision, the result holds 4 bytes per record and model.
+    pub fn compare(&mut self, metric: &'static Definition) -> Comparison {
+        let layout = Layout::new(metric, self.setting);
+        let applies = metric.check(&self.setting).is_ok();
+        let models = (0..self.models)
+            .map(|model| applies.then(|| self.estimated(&layout, model))?)
+            .collect();
+        Comparison {
+            layout,
+            models,
+            records: self.records.into(),
+            rows: self.rows as f64,
+        }
+    }
+
+    fn estimated(&mut self, layout: &Layout, model: usize) -> Option<Estimated> {
+        if let Formula::Curve(area) = layout.metric.formula {
+            let scores = self.scores.get_mut(model)?;
+            let all = scores.sort()?;
+            let (value, errors) = scores.area(area, all, self.records);
+            return Some(Estimated::new(value, errors, all.to_vec()));
+        }
+        let (_, sums) = self.sums.iter().find(|(other, _)| other.shape == layout.shape)?;
+        let groups = sums
+            .chunks(width(layout))
+            .skip(model * self.groups)
+            .take(self.groups.min(self.records as usize));
+        let mut totals = vec![0.0; width(layout)];
+        for group in groups.clone() {
+            totals
+                .iter_mut()
+                .zip(group)
+                .for_each(|(total, sum)| *total += sum);
+        }
+        let whole = value(layout, &totals)?;
+        let without = |group: &[f64]| {
+            let rest: Vec<f64> = totals.iter().zip(group).map(|(total, sum)| total - sum).collect();
+            value(layout, &rest).map_or(0.0, |value| whole - value)
+        };
+        let changes: Vec<f64> = groups.map(without).collect();
+        let count = changes.len() as f64;
+        let (mean, scale) = (changes.iter().sum::<f64>() / count, sqrt((count - 1.0) / count));
+        #[expect(
+            clippy::cast_possible_truncation,
+            reason = "single precision suffices for a variance"
+        )]
+        let errors = changes
+            .iter()
+            .map(|change| (scale * (change - mean)) as f32)
+            .collect();
+        Some(Estimated::new(whole, errors, totals))
+    }
+}
+
+/// One model's value.
+#[derive(Clone, Debug)]
+struct Estimated {
+    value: f64,
+    /// The part of its sampling error that is due to each record or group.
+    errors: Vec<f32>,
+    deviation: f64,
+    /// Its sums; for an area, the sizes of both classes.
+    totals: Vec<f64>,
+}
+
+impl Estimated {
+    fn new(value: f64, errors: Vec<f32>, totals: Vec<f64>) -> Self {
+        Self {
+            value,
+            deviation: sqrt(dot(&errors, &errors)),
+            errors,
+            totals,
+        }
+    }
+}
+
+fn dot(one: &[f32], other: &[f32]) -> f64 {
+    one.iter()
+        .zip(other)
+        .map(|(a, b)| f64::from(*a) * f64::from(*b))
+        .sum()
+}
+
+/// Several models by one metric.
+#[derive(Clone, Debug)]
+pub struct Comparison {
+    layout: Layout,
+    models: Vec<Option<Estimated>>,
+    records: f64,
+    rows: f64,
+}
+
+impl Comparison {
+    /// A model's value with its 95% interval; `None` if it is undefined, as AUROC is for one class.
+    pub fn estimate(&self, model: usize) -> Option<Estimate> {
+        let (model, (least, most)) = (self.models.get(model)?.as_ref()?, self.layout.metric.range);
+        let [down, up] = self.distances(model, Z95);
+        let [value, low, high] = [0.0, -down, up].map(|by| (model.value + by).clamp(least, most));
+        Some(Estimate { value, low, high })
+    }
+
+    /// From the value to the ends of its interval.
+    fn distances(&self, model: &Estimated, z: f64) -> [f64; 2] {
+        let (range, varies) = (self.layout.metric.range, model.deviation > 1e-9);
+        let is_table =
+            matches!(self.layout.shape, Shape::Binary(_)) && (self.rows == self.records || !varies);
+        if is_table || self.is_conservative() {
+            let sums: Vec<f64> = model
+                .totals
+                .iter()
+                .map(|sum| sum * self.records / self.rows)
+                .collect();
+            if let Some(reading) = Reading::new(&self.layout, &sums, 0.0, z) {
+                return reading.sampling;
+            }
+        }
+        let independent = match self.layout.metric.formula {
+            Formula::Curve(area) if area.is_symmetric && varies => return [z * model.deviation; 2],
+            Formula::Curve(_) => model.totals.iter().copied().fold(self.records, f64::min),
+            _ => self.records,
+        };
+        // If the records show no variation, the largest that the range allows is assumed.
+        let at = if varies || !(range.1 - range.0).is_finite() {
+            (model.value, model.deviation)
+        } else {
+            (
+                f64::midpoint(range.0, range.1),
+                (range.1 - range.0) / (2.0 * sqrt(independent)),
+            )
+        };
+        score_interval(model.value, at, range, z)
+    }
+
+    /// Whether differences assume the worst correlation, because the metric is not smooth enough for a paired interval.
+    pub fn is_conservative(&self) -> bool {
+        self.layout.shape == Shape::Calibration
+    }
+
+    /// How much better the first model is than the second, in the metric's direction.
+    pub fn difference(&self, first: usize, second: usize) -> Option<Difference> {
+        self.difference_at(first, second, Z95)
+    }
+
+    fn difference_at(&self, first: usize, second: usize, z: f64) -> Option<Difference> {
+        let (first, second) = if self.layout.metric.sign() > 0.0 {
+            (first, second)
+        } else {
+            (second, first)
+        };
+        let (one, other) = (
+            self.models.get(first)?.as_ref()?,
+            self.models.get(second)?.as_ref()?,
+        );
+        let correlation = match one.deviation.min(other.deviation) {
+            _ if self.is_conservative() => -1.0,
+            ..=1e-12 => 0.0,
+            _ => dot(&one.errors, &other.errors) / (one.deviation * other.deviation),
+        };
+        let combined = |a: f64, b: f64| sqrt((a * a + b * b - 2.0 * correlation * a * b).max(0.0));
+        let ([one_down, one_up], [other_down, other_up]) = (self.distances(one, z), self.distances(other, z));
+        let (value, standard_error) = (one.value - other.value, combined(one.deviation, other.deviation));
+        // One record shows no variation at all.
+        (self.records > 1.0).then(|| Difference {
+            estimate: Estimate {
+                value,
+                low: value - combined(one_down, other_up),
+                high: value + combined(one_up, other_down),
+            },
+            records_needed: records_needed(self.records, value, standard_error),
+            standard_error,
+        })
+    }
+
+    /// The best and the worst rank that each model can have, counted from 1.
+    pub fn ranks(&self) -> Vec<[usize; 2]> {
+        rank_sets(self.models.len(), |first, second, z| {
+            self.difference_at(first, second, z)
+        })
+    }
+}

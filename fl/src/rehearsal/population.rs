@@ -1,0 +1,273 @@
+//! Assumed records and predictions, from which a plan gets the sums of any ranking metric.
+//!
+//! A model's assumed rate is its quality. For a classifier that is its AUROC: scores are normal in both classes, it predicts the
+//! positive class as often as that occurs, and it overstates the log-odds more the worse it is. Without a positive class, more than
+//! two classes are equally frequent, and each is confused with the next. For a regression it is R², with normal errors.
+//!
+//! The population is a weighted grid, so expected sums and drawn ones have exactly the same distribution.
+
+use super::draw::uniform;
+use super::{RATE_MARGIN, Rehearsed, Site};
+use crate::normal::{cdf, upper_quantile};
+use crate::registry::{Kind, Layout, Observation, Setting, default_edges, quantile_edges};
+use crate::schema::EntryKind;
+use libm::{exp, log, sqrt};
+use rand_chacha::ChaCha8Rng;
+use std::collections::BTreeMap;
+
+/// Points of the grid. Each stratum, which is a class or a value of the target, has every n-th.
+const POINTS: usize = 1024;
+/// The grid spans this many standard deviations.
+const SPAN: f64 = 9.0;
+/// The number of values of a regression's target, and their standard deviation as a fraction of its range.
+const TARGETS: (u16, f64) = (8, 0.15);
+
+pub(super) struct Population<'r> {
+    rehearsed: &'r Rehearsed,
+    layout: Layout,
+    setting: Setting,
+    /// The fraction of records in each stratum, and the cumulative distribution over its points.
+    strata: Vec<(f64, Vec<f64>)>,
+    /// The stratum of the positive class.
+    rare: Option<u16>,
+    edges: Vec<i32>,
+    /// By quality, what each point adds to the cells.
+    tables: BTreeMap<u64, Vec<u64>>,
+}
+
+/// A model's standard normal error at a point.
+fn error(point: usize) -> f64 {
+    SPAN * ((point as f64 + 0.5) / POINTS as f64 - 0.5)
+}
+
+fn quantile(level: f64) -> f64 {
+    upper_quantile(level.min(1.0 - level)).copysign(level - 0.5)
+}
+
+impl<'r> Population<'r> {
+    /// `None` if the challenge ranks by its mean score.
+    pub(super) fn of(rehearsed: &'r Rehearsed) -> Option<Self> {
+        let ranked = rehearsed.schema.params().statistics.extra.ranked?;
+        let (setting, assumed) = (ranked.setting, rehearsed.assumed);
+        let (count, rare) = match setting.kind {
+            Kind::Class => (
+                setting.classes,
+                setting.positive.or((setting.classes == 2).then_some(1)),
+            ),
+            Kind::Labels => (2, Some(1)),
+            Kind::Value | Kind::Ratio => (TARGETS.0, None),
+        };
+        let stratum = |own: u16| {
+            let share = match rare {
+                Some(rare) if rare == own => assumed.prevalence,
+                Some(_) => (1.0 - assumed.prevalence) / f64::from(count - 1),
+                None => 1.0 / f64::from(count),
+            };
+            let (mut total, mut cumulative) = (0.0, Vec::new());
+            for point in (usize::from(own)..POINTS).step_by(count.into()) {
+                total += exp(-error(point) * error(point) / 2.0);
+                cumulative.push(total);
+            }
+            (share, cumulative.iter().map(|sum| sum / total).collect())
+        };
+        let mut population = Self {
+            rehearsed,
+            layout: ranked.layout()?,
+            setting,
+            strata: (0..count).map(stratum).collect(),
+            rare,
+            edges: default_edges(setting.bins),
+            tables: BTreeMap::new(),
+        };
+        if assumed.has_quantile_edges {
+            let seen = population.observations(assumed.score);
+            // A Fibonacci lattice stands in for public records.
+            let level = |at: u32| (f64::from(at % 987) + 0.5) / 987.0;
+            let scores =
+                (0..987).filter_map(
+                    |at| match seen.get(population.point(level(at), level(at * 610)))? {
+                        Observation::Class(class) => Some(class.score),
+                        _ => None,
+                    },
+                );
+            population.edges = quantile_edges(scores.collect(), setting.bins).unwrap_or_default();
+        }
+        Some(population)
+    }
+
+    /// The point for two uniform numbers: the record's and the model's.
+    fn point(&self, mut record: f64, luck: f64) -> usize {
+        let found = self.strata.iter().enumerate().find(|(_, (share, _))| {
+            record -= share;
+            record < 0.0
+        });
+        found.map_or(0, |(at, (_, cumulative))| {
+            at + self.strata.len() * cumulative.partition_point(|sum| *sum < luck)
+        })
+    }
+
+    /// The predictions of a model of this quality at all points.
+    #[expect(clippy::cast_possible_truncation, reason = "logits have single precision")]
+    fn observations(&self, quality: f64) -> Vec<Observation> {
+        let Setting {
+            kind,
+            classes,
+            positive,
+            range_micro,
+            ..
+        } = self.setting;
+        let strata = (0..).take(self.strata.len()).cycle();
+        let points = strata.zip((0..POINTS).map(error));
+        if let Some((low, high)) = range_micro.map(|(low, high)| (low as f64 / 1e6, high as f64 / 1e6)) {
+            let deviation = TARGETS.1 * (high - low);
+            let observe = |(stratum, error): (u16, f64)| {
+                let place = (f64::from(stratum) + 0.5) / f64::from(TARGETS.0) - 0.5;
+                let target = low.midpoint(high) + deviation * sqrt(12.0) * place;
+                Observation::Value {
+                    target,
+                    predicted: target + deviation * sqrt(1.0 - quality) * error,
+                }
+            };
+            return points.map(observe).collect();
+        }
+        let distance = sqrt(2.0) * quantile(quality.clamp(RATE_MARGIN, 1.0 - RATE_MARGIN));
+        let prevalence = self.rare.map_or(0.5, |_| self.rehearsed.assumed.prevalence);
+        let threshold = (1..30).fold(0.0, |at: f64, step| {
+            let flagged =
+                prevalence * cdf(distance / 2.0 - at) + (1.0 - prevalence) * cdf(-distance / 2.0 - at);
+            at + libm::ldexp(SPAN, -step).copysign(flagged - prevalence)
+        });
+        let offset = log(prevalence / (1.0 - prevalence)) + 1.0 - quality;
+        let observe = |(truth, error): (u16, f64)| {
+            let scored = self.rare.unwrap_or(truth);
+            let evidence = error + distance * (f64::from(truth == scored) - 0.5);
+            if kind == Kind::Labels {
+                let all = |applies: bool| (0..usize::from(classes)).filter(|_| applies).collect();
+                return Observation::Labels {
+                    truth: all(truth == scored),
+                    predicted: all(evidence > threshold),
+                };
+            }
+            let rival = if truth == scored {
+                (truth + 1) % classes
+            } else {
+                truth
+            };
+            let logit = |class| match class {
+                _ if class == scored => (distance.abs() * evidence + offset) as f32,
+                _ if class == rival => 0.0,
+                _ => f32::NEG_INFINITY,
+            };
+            let predicted = if evidence > threshold { scored } else { rival };
+            Observation::of_logits(
+                &Vec::from_iter((0..classes).map(logit)),
+                truth,
+                Some(predicted),
+                positive,
+            )
+        };
+        points.map(observe).collect()
+    }
+
+    /// The vector, without weights, of a site that has `count(model × slices + slice, point)` records at each point. Only the sums of
+    /// the ranking metric are set.
+    fn sums(&mut self, site: &Site, count: impl Fn(usize, usize) -> f64) -> Vec<f64> {
+        let (rehearsed, cells) = (self.rehearsed, self.layout.cells());
+        let schema = &rehearsed.schema;
+        let mut vector = vec![0.0; schema.len()];
+        let start = schema.position(EntryKind::Ranked {
+            model: 0,
+            slice: 0,
+            cell: 0,
+        });
+        let block = start
+            .and_then(|start| vector.get_mut(start..))
+            .unwrap_or_default();
+        for (copy, sums) in block
+            .chunks_mut(cells)
+            .take(schema.models() * schema.slices())
+            .enumerate()
+        {
+            let (model, slice) = (copy / schema.slices(), copy % schema.slices());
+            if site.severity.get(slice).copied().flatten().is_none() {
+                continue;
+            }
+            let quality = match site.dishonest {
+                true if model + 1 == schema.models() => 1.0,
+                // Every prediction of a regression is then at an end of the range.
+                true if self.setting.kind == Kind::Value => -1e6,
+                true => 0.0,
+                false => rehearsed.rate(site, model, slice),
+            };
+            let table = self.tables.remove(&quality.to_bits()).unwrap_or_else(|| {
+                let mut table = vec![0; POINTS * cells];
+                for (seen, row) in self
+                    .observations(quality)
+                    .into_iter()
+                    .zip(table.chunks_mut(cells))
+                {
+                    self.layout.add(&seen.binned(&self.edges), row);
+                }
+                table
+            });
+            for (point, row) in table.chunks(cells).enumerate() {
+                let records = count(copy, point);
+                sums.iter_mut()
+                    .zip(row)
+                    .for_each(|(sum, value)| *sum += records * *value as f64);
+            }
+            self.tables.insert(quality.to_bits(), table);
+        }
+        vector
+    }
+
+    /// What one record of a site adds on average.
+    pub(super) fn mean(&mut self, site: &Site) -> Vec<f64> {
+        let weight = |point: usize| {
+            let ((share, cumulative), at) = (
+                self.strata.get(point % self.strata.len())?,
+                point / self.strata.len(),
+            );
+            Some(share * (cumulative.get(at)? - cumulative.get(..at)?.last().unwrap_or(&0.0)))
+        };
+        let weights: Vec<f64> = (0..POINTS).map_while(weight).collect();
+        self.sums(site, |_, point| weights.get(point).copied().unwrap_or(0.0))
+    }
+
+    /// Draws a site's records and adds them to its report.
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "sums of whole numbers"
+    )]
+    pub(super) fn draw(&mut self, site: &Site, report: &mut [u64], rng: &mut ChaCha8Rng) {
+        let Rehearsed { schema, assumed, .. } = self.rehearsed;
+        let mut counts = vec![0_u32; schema.models() * schema.slices() * POINTS];
+        let mut points = vec![0; schema.slices()];
+        for _ in 0..self.rehearsed.counted(site) {
+            let record = uniform(rng);
+            let [models_agree, views_agree] =
+                [assumed.model_correlation, assumed.view_correlation].map(|chance| uniform(rng) < chance);
+            for (model, counts) in counts.chunks_mut(schema.slices() * POINTS).enumerate() {
+                match (model > 0 && models_agree, views_agree) {
+                    (true, _) => {}
+                    (false, true) => points.fill(self.point(record, uniform(rng))),
+                    (false, false) => points.fill_with(|| self.point(record, uniform(rng))),
+                }
+                let drawn = counts.chunks_mut(POINTS).zip(&points);
+                drawn
+                    .filter_map(|(counts, point)| counts.get_mut(*point))
+                    .for_each(|count| *count += 1);
+            }
+        }
+        let sums = self.sums(site, |copy, point| {
+            counts
+                .get(copy * POINTS + point)
+                .map_or(0.0, |count| f64::from(*count))
+        });
+        report
+            .iter_mut()
+            .zip(sums)
+            .for_each(|(value, sum)| *value += sum as u64);
+    }
+}

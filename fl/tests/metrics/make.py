@@ -1,0 +1,84 @@
+"""Writes cases.jsonl: random records with ties, rare and absent classes, and scikit-learn's metrics on them.
+
+    python make.py [CASES [SEED]] > cases.jsonl
+"""
+
+import json
+import sys
+import warnings
+from typing import Any
+
+import numpy as np
+from scipy.special import softmax
+from sklearn import metrics as m
+
+
+def rates(truth: Any, predicted: Any, positive: int | None) -> dict[str, float]:
+    """The metrics that classes and sets of labels share."""
+    labels = None if positive is None else [positive]
+    precision, recall, f1, _ = m.precision_recall_fscore_support(truth, predicted, labels=labels, average="macro")
+    tables = m.multilabel_confusion_matrix(truth, predicted, labels=labels)
+    negatives = tables[:, 0]
+    return {
+        "accuracy": m.accuracy_score(truth, predicted),
+        "precision": precision,
+        "recall": recall,
+        "specificity": np.mean(negatives[:, 0] / np.maximum(negatives.sum(1), 1)),
+        "npv": np.mean(negatives[:, 0] / np.maximum(tables[:, :, 0].sum(1), 1)),
+        "f1": f1,
+        "f1-macro": m.f1_score(truth, predicted, average="macro"),
+        "f1-micro": m.f1_score(truth, predicted, average="micro"),
+    }
+
+
+def classes(rng: Any, rows: int, count: int, positive: int | None) -> tuple[Any, Any, dict[str, float]]:
+    """Labels, logits and metrics of a random classifier."""
+    truth = rng.choice(count, rows, p=rng.dirichlet([0.6] * count))
+    # Few distinct outputs give many ties.
+    outputs = np.round(rng.normal(size=(rng.integers(1, 12), count)) * rng.choice([0.5, 2, 6]), 2)
+    drawn = outputs[rng.integers(len(outputs), size=rows)]
+    logits = np.round(drawn + np.eye(count)[truth] * rng.integers(2, size=(rows, 1)), 2)
+    predicted, p = logits.argmax(1), softmax(logits, 1)
+    bins = np.searchsorted(np.linspace(0, 1, 11)[1:-1], p.max(1))
+    values = rates(truth, predicted, positive) | {
+        "balanced-accuracy": m.balanced_accuracy_score(truth, predicted),
+        "mcc": m.matthews_corrcoef(truth, predicted),
+        "log-loss": m.log_loss(truth, p.astype("float32"), labels=range(count)),
+        "brier": m.brier_score_loss(truth, p, labels=range(count)),
+        # scikit-learn has no calibration error. These are the bins of its calibration_curve.
+        "ece": np.abs(np.bincount(bins, (predicted == truth) - p.max(1))).sum() / rows,
+    }
+    if positive is not None and 0 < (truth == positive).sum() < rows:
+        exact = logits.astype("float32").astype(float)
+        score = (exact[:, positive] - np.logaddexp.reduce(np.delete(exact, positive, 1), 1)).astype("float32")
+        values["auroc"] = m.roc_auc_score(truth == positive, score)
+        values["average-precision"] = m.average_precision_score(truth == positive, score)
+    return truth[:, None], logits, values
+
+
+def case(rng: Any) -> dict[str, Any]:
+    """One line of the file."""
+    kind = rng.choice(["class"] * 5 + ["labels", "value", "ratio"])
+    rows, count = int(rng.integers(3, 40)), int(rng.choice([2, 2, 3, 5]))
+    positive = int(rng.integers(count)) if rng.random() < 0.7 else None
+    if kind == "class":
+        truth, output, values = classes(rng, rows, count, positive)
+    elif kind == "labels":
+        truth, output = (rng.random((2, rows, count)) < rng.random(count) ** 3).astype(int)
+        values = rates(truth, output, positive)
+    else:
+        truth, output = np.round(rng.uniform(0, 10, (2, rows, 1)), 1)
+        errors = {"mae": m.mean_absolute_error, "rmse": m.root_mean_squared_error, "r2": m.r2_score}
+        values = {name: error(truth, output) for name, error in errors.items()}
+        if kind == "ratio":
+            values = {"ratio": output.sum() / truth.sum()}
+    setting = {"kind": kind, "classes": count, "positive": positive, "bins": 16, "range_micro": [0, 10_000_000]}
+    values = {name: round(float(value), 8) for name, value in values.items()}
+    return {"setting": setting, "truth": truth.tolist(), "output": output.tolist(), "values": values}
+
+
+if __name__ == "__main__":
+    warnings.simplefilter("ignore")
+    generator = np.random.default_rng(int(sys.argv[2]) if len(sys.argv) > 2 else 0)
+    for _ in range(int(sys.argv[1]) if len(sys.argv) > 1 else 250):
+        print(json.dumps(case(generator), separators=(",", ":")))

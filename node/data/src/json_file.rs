@@ -1,0 +1,310 @@
+//! JSON Lines, and JSON arrays of objects. Lines are streamed; an array is held in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::marker::PhantomData;
+use std::path::{Path, PathBuf};
+
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, IgnoredAny, MapAccess, Visitor};
+use serde_json::Value;
+
+use crate::content::{BOM, Content, extension};
+use crate::error::{DataError, Location, io_error, shortened};
+use crate::options::ReadOptions;
+use crate::table::{Cell, Cells, Declared, Table};
+
+/// Most bytes of a file that is one JSON array, and of one line.
+const ARRAY_BYTES_MAX: u64 = 1 << 30;
+const LINE_BYTES_MAX: u64 = 256 << 20;
+/// Most distinct keys, and pairs of adjacent keys, of a table.
+const KEYS_MAX: usize = 1 << 16;
+const ADJACENT_MAX: usize = 1 << 20;
+
+/// The objects of a file, each read as a `T`.
+pub(crate) struct Objects<T> {
+    path: PathBuf,
+    content: BufReader<Content>,
+    array: Option<std::vec::IntoIter<T>>,
+    line: Vec<u8>,
+    /// Lines or elements so far.
+    count: u64,
+}
+
+impl<T: DeserializeOwned> Objects<T> {
+    pub(crate) fn open(path: &Path) -> Result<Self, DataError> {
+        let failed = |error| io_error(path, "read", error);
+        let mut content = BufReader::new(Content::open(path).map_err(|error| io_error(path, "open", error))?);
+        let start = content.fill_buf().map_err(failed)?;
+        let mut array = None;
+        if without_mark(start).trim_ascii_start().starts_with(b"[") {
+            let (mut text, stored) = (Vec::new(), path.metadata().map_err(failed)?.len());
+            if stored <= ARRAY_BYTES_MAX {
+                (&mut content)
+                    .take(ARRAY_BYTES_MAX + 1)
+                    .read_to_end(&mut text)
+                    .map_err(failed)?;
+            }
+            if stored.max(text.len() as u64) > ARRAY_BYTES_MAX {
+                let detail = "a JSON array is limited to 1 GiB; use JSON Lines, with one record per line";
+                return Err(DataError::options(path, detail.to_owned()));
+            }
+            let objects = serde_json::from_slice::<Vec<T>>(without_mark(&text));
+            array = Some(
+                objects
+                    .map_err(|error| invalid(path, error.line() as u64, &error))?
+                    .into_iter(),
+            );
+        }
+        Ok(Self {
+            path: path.to_owned(),
+            content,
+            array,
+            line: Vec::new(),
+            count: 0,
+        })
+    }
+
+    pub(crate) fn read(&mut self) -> Result<Option<(Location, T)>, DataError> {
+        loop {
+            self.count += 1;
+            if let Some(array) = &mut self.array {
+                return Ok(array.next().map(|object| (Location::Row(self.count - 1), object)));
+            }
+            self.line.clear();
+            let read = (&mut self.content)
+                .take(LINE_BYTES_MAX)
+                .read_until(b'\n', &mut self.line);
+            match read.map_err(|error| io_error(&self.path, "read", error))? as u64 {
+                0 => return Ok(None),
+                LINE_BYTES_MAX => return Err(invalid(&self.path, self.count, &"it exceeds 256 MiB")),
+                _ => {}
+            }
+            let line = without_mark(&self.line).trim_ascii_end();
+            if !line.is_empty() {
+                let object =
+                    serde_json::from_slice(line).map_err(|error| invalid(&self.path, self.count, &error))?;
+                return Ok(Some((Location::Line(self.count), object)));
+            }
+        }
+    }
+
+    pub(crate) fn version(&mut self) -> Result<String, DataError> {
+        self.content
+            .get_mut()
+            .version()
+            .map_err(|error| io_error(&self.path, "read", error))
+    }
+}
+
+/// Objects as rows. An absent key is a missing value.
+pub(crate) struct JsonTable {
+    objects: Objects<Members<Value>>,
+    names: Vec<String>,
+    positions: BTreeMap<String, usize>,
+    row: Vec<Value>,
+}
+
+impl JsonTable {
+    pub(crate) fn open(path: &Path, options: &ReadOptions) -> Result<Self, DataError> {
+        let keys = keys(path, options)?;
+        Ok(Self {
+            objects: Objects::open(path)?,
+            names: keys.iter().map(|key| key.trim().to_owned()).collect(),
+            row: vec![Value::Null; keys.len()],
+            positions: keys.into_iter().zip(0..).collect(),
+        })
+    }
+}
+
+impl Cells for JsonTable {
+    fn cell(&self, column: usize) -> Cell<'_> {
+        self.row.get(column).map_or(Cell::Missing, cell)
+    }
+}
+
+impl Table for JsonTable {
+    fn names(&self) -> &[String] {
+        &self.names
+    }
+
+    fn declared(&self, _column: usize) -> Declared {
+        Declared::Texts
+    }
+
+    fn advance(&mut self) -> Option<Result<Location, DataError>> {
+        let object = self.objects.read().transpose()?;
+        Some(object.map(|(location, Members(members))| {
+            self.row.fill(Value::Null);
+            for (key, value) in members {
+                if let Some(slot) = self.positions.get(&key).and_then(|at| self.row.get_mut(*at)) {
+                    *slot = flattened(value);
+                }
+            }
+            location
+        }))
+    }
+
+    fn version(&mut self) -> Result<String, DataError> {
+        self.objects.version()
+    }
+}
+
+/// Whether a file is one object of arrays or objects, as `DataFrame.to_json` writes by default, rather than records.
+pub(crate) fn is_document(path: &Path) -> bool {
+    let check = || {
+        let start = Content::open(path).ok()?.start(1024).ok()?;
+        without_mark(&start)
+            .trim_ascii_start()
+            .starts_with(b"{")
+            .then_some(())?;
+        let mut objects = Objects::<Members<Value>>::open(path).ok()?;
+        let Ok(Some((_, Members(members)))) = objects.read() else {
+            // An indented document does not end with its first line.
+            return Some(true);
+        };
+        let is_nested = members
+            .iter()
+            .any(|(_, value)| value.is_array() || value.is_object());
+        Some(is_nested && objects.read().ok()?.is_none())
+    };
+    extension(path) == "json" && check() == Some(true)
+}
+
+/// Replaces booleans, arrays and objects with their JSON text.
+pub(crate) fn flattened(value: Value) -> Value {
+    match value {
+        Value::Bool(_) | Value::Array(_) | Value::Object(_) => value.to_string().into(),
+        flat => flat,
+    }
+}
+
+/// The cell of a [`flattened`] value.
+pub(crate) fn cell(value: &Value) -> Cell<'_> {
+    match value {
+        Value::String(text) => Cell::Text(text),
+        Value::Number(number) => {
+            let integer = number.as_i128().map(Cell::Integer);
+            integer
+                .or(number.as_f64().map(Cell::Number))
+                .unwrap_or(Cell::Missing)
+        }
+        _ => Cell::Missing,
+    }
+}
+
+/// All keys, in an order that agrees with every object. Some models take columns by position, so in private data one record
+/// must not decide the order for the others: objects that contradict each other, or leave the order open, are refused.
+fn keys(path: &Path, options: &ReadOptions) -> Result<Vec<String>, DataError> {
+    let mut objects = Objects::<Members<IgnoredAny>>::open(path)?;
+    // For each key, how many distinct keys directly precede it.
+    let mut preceding: BTreeMap<String, usize> = BTreeMap::new();
+    let (mut adjacent, mut by_appearance, mut last) = (BTreeSet::new(), Vec::new(), Vec::new());
+    while let Some((location, Members(members))) = objects.read()? {
+        let keys: Vec<String> = members.into_iter().map(|(key, _)| key).collect();
+        if keys == last {
+            continue;
+        }
+        let (mut seen, mut previous) = (BTreeSet::new(), None::<&String>);
+        for key in &keys {
+            if !seen.insert(key) {
+                let detail = format!(
+                    "{location}: duplicate key '{}'; rename or remove one",
+                    shortened(key)
+                );
+                return Err(DataError::options(path, detail));
+            }
+            by_appearance.extend((!preceding.contains_key(key)).then(|| key.clone()));
+            let is_new = previous
+                .replace(key)
+                .is_some_and(|before| adjacent.insert((before.clone(), key.clone())));
+            *preceding.entry(key.clone()).or_default() += usize::from(is_new);
+        }
+        for (what, count, limit) in [
+            ("distinct keys", preceding.len(), KEYS_MAX),
+            ("pairs of adjacent keys", adjacent.len(), ADJACENT_MAX),
+        ] {
+            if count > limit {
+                return Err(DataError::TooMany {
+                    path: path.to_owned(),
+                    what,
+                    limit: limit as u64,
+                });
+            }
+        }
+        last.clone_from(&keys);
+    }
+    match topological_order(preceding, &adjacent, options.by_row) {
+        Some(keys) if keys.is_empty() => Err(DataError::Empty {
+            path: path.to_owned(),
+        }),
+        Some(keys) => Ok(keys),
+        None if options.by_row => Ok(by_appearance),
+        None => {
+            let detail = "the order of the columns is ambiguous, because the records have different keys or list them in different orders; \
+                          write all records with the same keys in the same order, with null for missing values";
+            Err(DataError::options(path, detail.to_owned()))
+        }
+    }
+}
+
+/// Kahn's algorithm, with ties in alphabetical order; `None` for a cycle, or for a tie that is not allowed.
+fn topological_order(
+    mut preceding: BTreeMap<String, usize>,
+    adjacent: &BTreeSet<(String, String)>,
+    allows_ties: bool,
+) -> Option<Vec<String>> {
+    let first = preceding.iter().filter(|(_, count)| **count == 0);
+    let mut ready: BTreeSet<String> = first.map(|(key, _)| key.clone()).collect();
+    let mut order = Vec::new();
+    while let Some(key) = ready.pop_first() {
+        if !allows_ties && !ready.is_empty() {
+            return None;
+        }
+        for (_, next) in adjacent
+            .range((key.clone(), String::new())..)
+            .take_while(|(before, _)| *before == key)
+        {
+            let count = preceding.get_mut(next)?;
+            *count -= 1;
+            ready.extend((*count == 0).then(|| next.clone()));
+        }
+        order.push(key);
+    }
+    (order.len() == preceding.len()).then_some(order)
+}
+
+/// The members of an object in the order of the file, which `serde_json::Map` does not keep.
+struct Members<V>(Vec<(String, V)>);
+
+impl<'de, V: Deserialize<'de>> Deserialize<'de> for Members<V> {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(MembersVisitor(PhantomData))
+    }
+}
+
+struct MembersVisitor<V>(PhantomData<V>);
+
+impl<'de, V: Deserialize<'de>> Visitor<'de> for MembersVisitor<V> {
+    type Value = Members<V>;
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+        let members = std::iter::from_fn(|| map.next_entry::<String, V>().transpose());
+        members.collect::<Result<_, _>>().map(Members)
+    }
+}
+
+fn without_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix(BOM).unwrap_or(text)
+}
+
+fn invalid(path: &Path, line: u64, error: &dyn std::fmt::Display) -> DataError {
+    let detail = format!(
+        "line {line} is not a valid JSON record ({error}); expected one object per line, such as {{\"text\": \"…\", \
+         \"label\": \"…\"}}"
+    );
+    DataError::options(path, detail)
+}

@@ -1,0 +1,319 @@
+//! An owner's translation of column names and label values: `--column` and `--label-map`. Each value is mapped on its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::error::{DataError, Location, shortened};
+use crate::format::{self, Purpose};
+use crate::options::ReadOptions;
+use crate::roles::{alike, position};
+use crate::table::{Cell, Cells, Declared, Table};
+use crate::value::Decimal;
+
+/// How a file's columns and labels are renamed while it is read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Mapping {
+    /// The new name of each column, by its name in the file.
+    pub columns: BTreeMap<String, String>,
+    /// The class of each label value. An empty class means unlabelled, and values without an entry stay as they are.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl Mapping {
+    /// Whether it changes nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.columns.is_empty() && self.labels.is_empty()
+    }
+
+    /// The class of a label value, if it has an entry. Formats write the same value as `1`, `1.0` or `True`, so these are equal.
+    #[must_use]
+    pub fn label(&self, value: &str) -> Option<&str> {
+        let is_same = |(key, _): &(&String, &String)| {
+            key.eq_ignore_ascii_case(value)
+                || crate::whole_number(key).unwrap_or(key) == crate::whole_number(value).unwrap_or(value)
+                || boolean(key).is_some_and(|key| Some(key) == boolean(value))
+        };
+        let entry = self
+            .labels
+            .get_key_value(value)
+            .or_else(|| self.labels.iter().find(is_same));
+        entry.map(|(_, class)| class.as_str())
+    }
+
+    /// Maps a label of a [`crate::RawTable`] in place.
+    pub fn replace(&self, label: &mut Value) {
+        let class = match &*label {
+            Value::Null => self.label(""),
+            Value::String(text) => self.label(text.trim()),
+            other => self.label(&other.to_string()),
+        };
+        if let Some(class) = class {
+            *label = if class.is_empty() {
+                Value::Null
+            } else {
+                class.into()
+            };
+        }
+    }
+
+    /// The file's name for a column.
+    #[must_use]
+    pub fn original<'m>(&'m self, name: &'m str) -> &'m str {
+        let entry = self.columns.iter().find(|(_, new)| *new == name);
+        entry.map_or(name, |(original, _)| original)
+    }
+
+    /// One line for each kind of mapping that is in use.
+    #[must_use]
+    pub fn describe(&self) -> Vec<String> {
+        let pair = |(from, to): (&String, &String)| match to.is_empty() {
+            true => format!("'{from}' → unlabelled"),
+            false => format!("'{from}' → '{to}'"),
+        };
+        let parts = [("renamed columns", &self.columns), ("label map", &self.labels)].into_iter();
+        parts
+            .filter(|(_, pairs)| !pairs.is_empty())
+            .map(|(what, pairs)| format!("{what}: {}", Vec::from_iter(pairs.iter().map(pair)).join(", ")))
+            .collect()
+    }
+
+    /// As [`Self::label`], for a cell. If the file names its `classes`, an index matches by its name or by its number.
+    pub(crate) fn cell(&self, cell: Cell<'_>, classes: &[String]) -> Option<&str> {
+        if self.labels.is_empty() {
+            return None;
+        }
+        let text = cell.text();
+        let name = text.parse::<usize>().ok().and_then(|index| classes.get(index));
+        name.and_then(|name| self.label(name))
+            .or_else(|| self.label(&text))
+    }
+
+    /// A table with the new column names.
+    pub(crate) fn table(&self, path: &Path, table: Box<dyn Table>) -> Result<Box<dyn Table>, DataError> {
+        if self.columns.is_empty() {
+            return Ok(table);
+        }
+        let names = self.header(path, table.names())?;
+        Ok(Box::new(Renamed { table, names }))
+    }
+
+    /// A header with the new names. All are replaced at once, so two columns can be swapped.
+    pub(crate) fn renamed(&self, names: &[String]) -> Vec<String> {
+        let mut renamed = names.to_vec();
+        for (original, new) in &self.columns {
+            if let Some(name) = position(names, original).and_then(|at| renamed.get_mut(at)) {
+                name.clone_from(new);
+            }
+        }
+        renamed
+    }
+
+    /// As [`Self::renamed`], but refuses a column that the file has under neither name, and a new name that is taken.
+    pub(crate) fn header(&self, path: &Path, names: &[String]) -> Result<Vec<String>, DataError> {
+        let renamed = self.renamed(names);
+        for (original, new) in &self.columns {
+            let problem = match renamed.iter().filter(|name| alike(name, new)).count() {
+                0 => format!(
+                    "the file has no column '{}'; its name in the file comes first",
+                    shortened(original)
+                ),
+                1 => continue,
+                _ => format!(
+                    "another column is also named '{}'; rename that one too",
+                    shortened(new)
+                ),
+            };
+            return Err(DataError::options(
+                path,
+                format!("--column {original}={new}: {problem}"),
+            ));
+        }
+        Ok(renamed)
+    }
+}
+
+impl ReadOptions {
+    /// Keeps each part of the `known` mapping that is not stated again, and renames the columns of an inherited layout to match.
+    pub(crate) fn inherit_mapping(&mut self, known: &Mapping) {
+        let mapping = &mut self.mapping;
+        for (own, known) in [
+            (&mut mapping.columns, &known.columns),
+            (&mut mapping.labels, &known.labels),
+        ] {
+            if own.is_empty() {
+                own.clone_from(known);
+            }
+        }
+        let Some(layout) = self.layout.as_mut().filter(|_| mapping.columns != known.columns) else {
+            return;
+        };
+        let rename = |name: &str| mapping.renamed(&[known.original(name).to_owned()]).concat();
+        let roles = [&mut layout.id, &mut layout.label, &mut layout.prose]
+            .into_iter()
+            .flatten();
+        for name in roles
+            .chain(layout.pair.iter_mut().flatten())
+            .chain(&mut layout.attributes)
+        {
+            *name = rename(name);
+        }
+        layout.kinds = layout
+            .kinds
+            .iter()
+            .map(|(name, kind)| (rename(name), *kind))
+            .collect();
+    }
+
+    /// The name of the label column, once the file has been opened.
+    #[must_use]
+    pub fn label_column(&self) -> Option<&str> {
+        self.layout.as_ref()?.label.as_deref()
+    }
+}
+
+/// The truth value of `1`, `0`, `1.0`, `0.0`, `true` or `false`, in any case.
+#[must_use]
+pub fn boolean(text: &str) -> Option<bool> {
+    let whole = crate::whole_number(text).unwrap_or(text);
+    let is = |digit: &str, word: &str| whole == digit || text.eq_ignore_ascii_case(word);
+    (is("1", "true") || is("0", "false")).then(|| is("1", "true"))
+}
+
+/// The names of a table's columns, after renaming; none if it cannot be opened.
+#[must_use]
+pub fn column_names(path: &Path, options: &ReadOptions) -> BTreeSet<String> {
+    let table = format::table(path, options, Purpose::Inspection);
+    table.iter().flat_map(|table| table.names()).cloned().collect()
+}
+
+struct Renamed {
+    table: Box<dyn Table>,
+    names: Vec<String>,
+}
+
+impl Cells for Renamed {
+    fn cell(&self, column: usize) -> Cell<'_> {
+        self.table.cell(column)
+    }
+    fn plain_numbers(&self, columns: &[(usize, String)], decimal: Decimal, numbers: &mut Vec<f64>) {
+        self.table.plain_numbers(columns, decimal, numbers);
+    }
+}
+
+#[warn(clippy::missing_trait_methods)]
+impl Table for Renamed {
+    fn names(&self) -> &[String] {
+        &self.names
+    }
+    fn declared(&self, column: usize) -> Declared {
+        self.table.declared(column)
+    }
+    fn advance(&mut self) -> Option<Result<Location, DataError>> {
+        self.table.advance()
+    }
+    fn version(&mut self) -> Result<String, DataError> {
+        self.table.version()
+    }
+    fn read_ahead(&mut self) {
+        self.table.read_ahead();
+    }
+    fn written(&self) -> Option<(&'static str, char)> {
+        self.table.written()
+    }
+    fn sheet(&self) -> Option<&str> {
+        self.table.sheet()
+    }
+    fn has_header_row(&self) -> bool {
+        self.table.has_header_row()
+    }
+    fn json(&self, column: usize) -> Option<Value> {
+        self.table.json(column)
+    }
+    fn is_nested(&self, column: usize) -> bool {
+        self.table.is_nested(column)
+    }
+    fn skipped(&self) -> Vec<String> {
+        self.table.skipped()
+    }
+    fn left_out(&self) -> &[String] {
+        self.table.left_out()
+    }
+    fn classes(&self, column: usize) -> &[String] {
+        self.table.classes(column)
+    }
+    fn blamed(&self, error: DataError) -> DataError {
+        self.table.blamed(error)
+    }
+    fn has_pictures(&self) -> bool {
+        self.table.has_pictures()
+    }
+    fn picture(&self) -> Option<&[u8]> {
+        self.table.picture()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TABLE: &str =
+        "Nr,status,a,b\n1,1.0,1,10\n2,2,2,20\n3,False,3,30\n4,,4,40\n5,other,5,50\n6,open,6,60\n";
+
+    fn options(columns: &[(&str, &str)], labels: &[(&str, &str)]) -> ReadOptions {
+        let map = |pairs: &[(&str, &str)]| {
+            BTreeMap::from_iter(
+                pairs
+                    .iter()
+                    .map(|(from, to)| ((*from).to_owned(), (*to).to_owned())),
+            )
+        };
+        ReadOptions {
+            mapping: Mapping {
+                columns: map(columns),
+                labels: map(labels),
+            },
+            ..ReadOptions::default()
+        }
+    }
+
+    #[test]
+    fn columns_and_labels_are_mapped_and_later_versions_keep_the_mapping() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("t.csv");
+        std::fs::write(&path, TABLE).unwrap();
+        let columns = [("Nr", "id"), ("status", "label"), ("A", "b"), ("b", "a")];
+        let labels = [
+            ("1", "fraud"),
+            ("2", "fraud"),
+            ("0", "legit"),
+            ("", "legit"),
+            ("OPEN", ""),
+        ];
+        let first = crate::open_with(&path, &options(&columns, &labels)).unwrap();
+        let note = ReadOptions::of_note(&serde_json::to_string(first.reading()).unwrap()).unwrap();
+        let next = crate::open_with(&path, &ReadOptions::default().following(&note)).unwrap();
+        assert_eq!(next.summary().columns, ["b", "a"]);
+        let read = Vec::from_iter(
+            next.records()
+                .unwrap()
+                .map(|record| record.unwrap().target.to_string()),
+        );
+        assert_eq!(read, ["fraud", "fraud", "legit", "legit", "other"]);
+
+        let changed = crate::open_with(&path, &options(&[("a", "c")], &[]).following(&note)).unwrap();
+        assert_eq!(changed.summary().columns, ["c", "b"]);
+        assert_eq!(changed.label(), Some("status"));
+
+        for (pair, expected) in [(("c", "d"), "no column 'c'"), (("a", "b"), "also named 'b'")] {
+            let error = crate::open_with(&path, &options(&[pair], &[]))
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    }
+}

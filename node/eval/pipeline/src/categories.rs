@@ -1,0 +1,179 @@
+//! Finds the categories that a model knows, and counts those in the data that it does not know.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use fieldmark_node_data::DatasetFile;
+use fieldmark_package::{Package, inspect};
+use fieldmark_prediction::{Preparation, Record, Signature, StringInputs};
+use fieldmark_protocol::Runtime;
+use fieldmark_protocol::manifest::Manifest;
+use fieldmark_protocol::release::Release;
+
+use crate::runner::Fit;
+
+/// Most distinct unknown values of a column that are counted, and that a message lists.
+const COUNTED_MAX: usize = 256;
+const LISTED_MAX: usize = 5;
+/// Most characters of a listed value.
+const SHOWN_CHARS: usize = 40;
+
+/// The signature of a package, with the categories that its graph knows.
+#[must_use]
+pub fn signature(release: &Release, package: &Package) -> Signature {
+    let mut signature = Signature::new(release, Some(package.manifest()));
+    let artifact = package.folder().join(&package.manifest().model.artifact);
+    signature.strings = string_inputs(release, &artifact);
+    signature.rules.inferred = inferred_roles(package.manifest(), &artifact);
+    signature
+}
+
+/// What the graph of an ONNX classifier shows its outputs to be, for those without a role in the manifest.
+#[must_use]
+pub fn inferred_roles(manifest: &Manifest, artifact: &Path) -> inspect::Roles {
+    let undeclared = manifest
+        .outputs
+        .iter()
+        .filter(|output| output.role.is_none() && output.shape.len() <= 2);
+    let names: Vec<&String> = undeclared.map(|output| &output.name).collect();
+    let is_needed = manifest.model.runtime == Runtime::Onnx && !names.is_empty();
+    let mut roles = is_needed
+        .then(|| inspect::roles(artifact))
+        .flatten()
+        .unwrap_or_default();
+    roles.retain(|name, _| names.contains(&name));
+    roles
+}
+
+/// How a release with this model file gets strings. An ONNX model whose graph cannot be inspected may expect normalised ones.
+#[must_use]
+pub fn string_inputs(release: &Release, artifact: &Path) -> StringInputs {
+    let is_tabular = release.inputs.iter().all(|input| input.shape.len() <= 2);
+    let encoded = match release.runtime {
+        Runtime::Onnx if is_tabular => inspect::categories(artifact),
+        _ => Some(BTreeMap::new()),
+    };
+    let takes_strings = release.inputs.iter().any(|input| input.datatype == "BYTES");
+    StringInputs {
+        // Heads are trained on normalised strings.
+        as_written: (encoded.is_some() || !takes_strings) && !release.has_head(),
+        encoded: encoded.unwrap_or_default(),
+    }
+}
+
+/// Describes the categories in some records that a model does not know.
+#[must_use]
+pub fn unknown_categories(model: &str, preparation: &Preparation, records: &[Record<'_>]) -> Vec<String> {
+    let mut unknown = Unknown::default();
+    unknown.count(preparation, records);
+    unknown
+        .describe(model)
+        .into_iter()
+        .map(|(_, text)| text)
+        .collect()
+}
+
+/// Reads a dataset without running the models, and describes the categories that they do not know and the records that cannot be
+/// passed to them. `secret` keys corrupted views.
+#[must_use]
+pub fn input_warnings(fits: &[Fit], file: DatasetFile, secret: &[u8; 32]) -> Vec<String> {
+    let checked = fits.iter().filter(|fit| fit.inputs.preparation.may_mismatch());
+    let mut checked: Vec<_> = checked
+        .map(|fit| (fit, Unknown::default(), 0_u64, None))
+        .collect();
+    if checked.is_empty() {
+        return Vec::new();
+    }
+    let spelled: Vec<String> = fits
+        .iter()
+        .flat_map(|fit| fit.inputs.preparation.spelled_columns())
+        .collect();
+    let slices = file.summary().file_slices.clone();
+    let read = file
+        .with_spellings(&spelled)
+        .records_with(secret)
+        .and_then(|sources| {
+            for source in sources {
+                let source = source?;
+                let view = slices.iter().find_map(|slice| source.views.get(slice.as_str()));
+                let record = view.map(|view| Record {
+                    view,
+                    words: &source.attributes,
+                });
+                for (fit, unknown, failures, first) in &mut checked {
+                    unknown.count(&fit.inputs.preparation, record.as_slice());
+                    if let Err(error) = fit.inputs.preparation.tensors(record.as_slice()) {
+                        *failures += 1;
+                        if *failures == 1 {
+                            *first = Some(format!("record '{}': {error}", source.record_id));
+                        }
+                    }
+                }
+            }
+            Ok(())
+        });
+    let mut warnings = Vec::from_iter(read.err().map(|error| error.to_string()));
+    for (fit, unknown, failures, first) in checked {
+        warnings.extend(unknown.describe(&fit.name).into_iter().map(|(_, text)| text));
+        warnings.extend(first.map(|first| {
+            format!(
+                "{} fails on {failures} of {} records; {first}",
+                fit.name, unknown.records
+            )
+        }));
+    }
+    warnings
+}
+
+/// The categories in the data that a model does not know.
+#[derive(Debug, Default)]
+pub(crate) struct Unknown {
+    records: usize,
+    /// By column: in how many records, and how often each value occurs.
+    columns: BTreeMap<String, (usize, BTreeMap<String, usize>)>,
+}
+
+impl Unknown {
+    pub(crate) fn count(&mut self, preparation: &Preparation, records: &[Record<'_>]) {
+        if !preparation.may_mismatch() {
+            return;
+        }
+        self.records += records.len();
+        for record in records {
+            for (column, word) in preparation.unknown_words(record) {
+                let (count, values) = self.columns.entry(column.to_owned()).or_default();
+                let word: String = word
+                    .chars()
+                    .filter(|c| !c.is_control())
+                    .take(SHOWN_CHARS)
+                    .collect();
+                *count += 1;
+                if values.len() < COUNTED_MAX || values.contains_key(&word) {
+                    *values.entry(word).or_default() += 1;
+                }
+            }
+        }
+    }
+
+    /// A message for each column, after whether the model knows none of its values.
+    pub(crate) fn describe(&self, model: &str) -> Vec<(bool, String)> {
+        let mut messages = Vec::new();
+        for (column, (count, values)) in &self.columns {
+            let mut values: Vec<(&String, &usize)> = values.iter().collect();
+            values.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+            let mut listed: Vec<String> = values
+                .iter()
+                .take(LISTED_MAX)
+                .map(|(value, count)| format!("'{value}' ({count})"))
+                .collect();
+            listed.extend((values.len() > LISTED_MAX).then(|| "…".to_owned()));
+            let message = format!(
+                "{model} does not know the category in column '{column}' for {count} of {} records: {}; spell categories as in its training data",
+                self.records,
+                listed.join(", ")
+            );
+            messages.push((*count >= self.records, message));
+        }
+        messages
+    }
+}

@@ -1,0 +1,229 @@
+//! Gives models that spell and order their classes differently one list of classes, and observes their predictions in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use fieldmark_eval::{Capability, MetricPlan, Probabilities, Targets};
+use fieldmark_fl::registry::{Kind, Needs, Observation};
+use fieldmark_node_data::{DatasetFile, Source, alike, boolean};
+use fieldmark_prediction::{LabelRules, Prediction, Signature, class_of_column};
+use fieldmark_results::{CommandError, MetricOptions};
+
+use crate::host::invalid;
+use crate::runner::Fit;
+
+/// The metrics of some models on a dataset.
+#[derive(Debug)]
+pub struct Observer {
+    pub plan: MetricPlan,
+    /// By model: the shared classes in its spelling, and its own classes in the data's spelling.
+    spellings: Vec<(Vec<String>, Arc<[String]>)>,
+}
+
+impl Observer {
+    /// Fits models to a labelled dataset, with the requested threshold. There is no observer for free text.
+    ///
+    /// # Errors
+    /// A model does not fit the data, or an option does not apply.
+    pub fn fit(
+        signatures: &[&Signature],
+        (name, file): (&str, &DatasetFile),
+        options: &MetricOptions,
+    ) -> Result<(Vec<Fit>, Option<Self>), CommandError> {
+        let fits = signatures
+            .iter()
+            .map(|signature| Fit::with_positive(signature, (name, file), options.positive.as_deref()));
+        let mut fits: Vec<Fit> = fits.collect::<Result<_, _>>()?;
+        let options = &MetricOptions {
+            positive: options
+                .positive
+                .as_deref()
+                .map(|name| positive_label(name, &fits, file))
+                .transpose()?,
+            ..options.clone()
+        };
+        let targets = targets(&fits, file);
+        let shared = |fit: &Fit| {
+            let classes = targets.iter().flat_map(|targets| &targets.classes);
+            Vec::from_iter(classes.map(|class| own_spelling(fit, class).to_owned()))
+        };
+        let capability = |(fit, signature): (&Fit, &&Signature)| Capability {
+            name: fit.name.clone(),
+            provides: fit.decoder.provides(),
+            limitation: fit.decoder.limitation(),
+            classes: shared(fit),
+            positive: signature.rules.decision.positive.clone(),
+        };
+        let models = fits.iter().zip(signatures).map(capability).collect();
+        let Some(plan) = MetricPlan::new(options, targets.as_ref(), models)? else {
+            return Ok((fits, None));
+        };
+        let mut spellings = Vec::new();
+        for (fit, signature) in fits.iter_mut().zip(signatures) {
+            let (classes, decision) = (shared(fit), &signature.rules.decision);
+            if let Some(threshold) = options.threshold {
+                let positive = plan
+                    .setting
+                    .positive
+                    .and_then(|class| classes.get(usize::from(class)));
+                let applied = fit.decoder.set_threshold(positive.map(String::as_str), threshold);
+                applied.map_err(|error| invalid(format!("{}: {error}", fit.name)))?;
+            } else if let (Some(class), Some(threshold)) = (&decision.positive, decision.threshold) {
+                fit.notes.push(format!(
+                    "{} predicts '{class}' at its own threshold of {threshold}",
+                    fit.name
+                ));
+            }
+            let own = fit
+                .decoder
+                .classes()
+                .iter()
+                .map(|class| data_spelling(fit, class).to_owned());
+            spellings.push((classes, own.collect()));
+        }
+        Ok((fits, Some(Self { plan, spellings })))
+    }
+
+    /// The observation of a model, given with its index, on a record.
+    #[must_use]
+    pub fn observe(
+        &self,
+        (model, fit): (usize, &Fit),
+        source: &Source,
+        prediction: &Prediction,
+    ) -> Observation {
+        match (self.spellings.get(model), fit.target(source)) {
+            (Some((classes, _)), Some(target)) => {
+                fit.decoder
+                    .observe(Some(prediction), target, classes, self.plan.setting.positive)
+            }
+            _ => Observation::Unlabelled,
+        }
+    }
+
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "probabilities have single precision"
+    )]
+    pub(crate) fn probabilities(
+        &self,
+        (model, fit): (usize, &Fit),
+        prediction: &Prediction,
+    ) -> Option<Box<Probabilities>> {
+        let (shared, classes) = self.spellings.get(model)?;
+        let values = match prediction {
+            _ if fit.decoder.provides() < Needs::Probabilities
+                || classes.len() > Probabilities::CLASSES_MAX =>
+            {
+                return None;
+            }
+            Prediction::Class(_, scores) => scores.probabilities()?,
+            Prediction::Labels(_, values, _) => values.iter().map(|value| *value as f32).collect(),
+            _ => return None,
+        };
+        let positive = self
+            .plan
+            .setting
+            .positive
+            .and_then(|class| shared.get(usize::from(class)));
+        let positive = fit
+            .decoder
+            .classes()
+            .iter()
+            .position(|class| Some(class) == positive);
+        Some(Box::new(Probabilities {
+            classes: Arc::clone(classes),
+            positive: positive.and_then(|class| values.get(class).copied()),
+            values,
+            is_multi_label: self.plan.setting.kind == Kind::Labels,
+        }))
+    }
+}
+
+/// What `--positive NAME` refers to, given that a model with the classes 0 and 1 predicts the positive class as 1. If only the label
+/// column has that name, as in `is_fraud`, it is the label 1 or true.
+fn positive_label(name: &str, fits: &[Fit], file: &DatasetFile) -> Result<String, CommandError> {
+    let is_numbered = |fit: &Fit| matches!(fit.decoder.classes(), [one, other] if boolean(one).and(boolean(other)).is_some());
+    let is_zero = |fit: &Fit| boolean(name).is_none() && boolean(fit.label(name)) == Some(false);
+    if fits.iter().any(is_zero)
+        && let Some(numbered) = fits.iter().find(|fit| is_numbered(fit))
+    {
+        return Err(invalid(format!(
+            "the data codes '{name}' as 0, but {} predicts the positive class as 1; name both labels with --label-map VALUE=CLASS",
+            numbered.name
+        )));
+    }
+    let (columns, classes) = (
+        LabelRules::of(file.reading()).column,
+        [name.to_owned(), String::new()],
+    );
+    let is_flag = fits.iter().all(is_numbered)
+        && columns
+            .iter()
+            .any(|column| class_of_column(column, &classes).is_some());
+    let label = file
+        .summary()
+        .labels
+        .iter()
+        .find(|label| is_flag && boolean(label) == Some(true));
+    Ok(label.map_or(name, String::as_str).to_owned())
+}
+
+/// The spellings of a [`Fit`] are of whole sets for a multi-label model, so its labels are matched by name.
+fn own_spelling<'s>(fit: &'s Fit, label: &'s str) -> &'s str {
+    if fit.decoder.kind() != Some(Kind::Labels) {
+        return fit.class(label);
+    }
+    fit.decoder
+        .classes()
+        .iter()
+        .find(|own| alike(own, label))
+        .map_or(label, String::as_str)
+}
+
+fn data_spelling<'s>(fit: &'s Fit, class: &'s str) -> &'s str {
+    if fit.decoder.kind() == Some(Kind::Labels) {
+        class
+    } else {
+        fit.label(class)
+    }
+}
+
+/// `None` unless all models make the same kind of prediction.
+fn targets(fits: &[Fit], file: &DatasetFile) -> Option<Targets> {
+    let first = fits.first()?;
+    let kind = first
+        .decoder
+        .kind()
+        .filter(|kind| fits.iter().all(|fit| fit.decoder.kind() == Some(*kind)))?;
+    // Several labels may spell one class.
+    let mut counts = BTreeMap::new();
+    for (label, count) in &file.profile().labels {
+        counts
+            .entry(first.class(label))
+            .or_insert((label.clone(), 0_u64))
+            .1 += count;
+    }
+    let (mut classes, counts): (Vec<String>, Vec<u64>) = counts.into_values().unzip();
+    if kind != Kind::Class {
+        classes.clear();
+    }
+    for fit in fits {
+        let known: BTreeSet<String> = classes
+            .iter()
+            .map(|class| own_spelling(fit, class).to_owned())
+            .collect();
+        classes.extend(
+            fit.decoder
+                .classes()
+                .iter()
+                .filter(|class| !known.contains(*class))
+                .cloned(),
+        );
+    }
+    Some(Targets {
+        kind,
+        classes,
+        counts,
+    })
+}

@@ -1,0 +1,168 @@
+//! The columns that a model reads as strings, the categories that it knows, and which spelling of a cell it gets.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fieldmark_node_data::{UsedColumns, shortest_form};
+use fieldmark_protocol::manifest::Input;
+
+use crate::Signature;
+
+/// How a model gets strings. The default is that of tasks before version 9.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StringInputs {
+    /// Whether cells are passed as written. Otherwise `01067` becomes `1067`, and dates are normalised.
+    pub as_written: bool,
+    /// The categories that the model's own encoders know, by the name of an input and the index of its column.
+    pub encoded: BTreeMap<(String, usize), BTreeSet<String>>,
+}
+
+/// A column of a table that a model reads by name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InputColumn {
+    pub name: String,
+    /// The Open Inference Protocol datatype of its input.
+    pub datatype: String,
+    /// From the manifest or the model's graph; empty if there are none or they are not known.
+    pub categories: Vec<String>,
+}
+
+impl Signature {
+    /// The columns that the model reads by name, with their known categories.
+    #[must_use]
+    pub fn table_columns(&self) -> Vec<InputColumn> {
+        let mut columns = Vec::new();
+        for input in &self.inputs {
+            for (at, name) in self.column_names(input).iter().enumerate() {
+                let known = self
+                    .known_categories(input, at, name)
+                    .filter(|known| !known.is_empty());
+                columns.push(InputColumn {
+                    name: name.clone(),
+                    datatype: input.datatype.clone(),
+                    categories: known.cloned().collect(),
+                });
+            }
+        }
+        columns
+    }
+
+    /// The columns that any of these models reads.
+    #[must_use]
+    pub fn used_columns(models: &[&Self]) -> UsedColumns {
+        let (mut strings, mut numbers, mut is_named) = (Vec::new(), Vec::new(), !models.is_empty());
+        for model in models {
+            for input in &model.inputs {
+                let (names, is_string) = (model.column_names(input), input.datatype == "BYTES");
+                is_named &= !names.is_empty() || is_string && model.strings.as_written;
+                for name in names {
+                    match model.strings.as_written && (is_string || input.categories.contains_key(name)) {
+                        true => strings.push(name.clone()),
+                        false => numbers.push(name.clone()),
+                    }
+                }
+            }
+        }
+        UsedColumns {
+            strings,
+            numbers: is_named.then_some(numbers),
+        }
+    }
+
+    pub(crate) fn known_categories<'s>(
+        &'s self,
+        input: &'s Input,
+        at: usize,
+        name: &str,
+    ) -> impl Iterator<Item = &'s String> + use<'s> {
+        let listed = input.categories.get(name);
+        let encoded = self
+            .strings
+            .encoded
+            .get(&(input.name.clone(), at))
+            .filter(|_| listed.is_none());
+        listed.into_iter().flatten().chain(encoded.into_iter().flatten())
+    }
+
+    fn column_names<'i>(&self, input: &'i Input) -> &'i [String] {
+        match input.columns.as_slice() {
+            [] if self.inputs.len() > 1 => std::slice::from_ref(&input.name),
+            columns => columns,
+        }
+    }
+}
+
+/// The categories of one column.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Vocabulary {
+    /// By their text without surrounding spaces, which the reader removes from cells.
+    known: BTreeMap<String, String>,
+    /// Whether all numbers among them are in their shortest form. That holds for numeric categories, and for every model that
+    /// earlier versions of `fieldmark.publish` converted, whose category `1067` stands for `01067`.
+    is_normalised: bool,
+}
+
+impl Vocabulary {
+    pub(crate) fn new<'c>(categories: impl Iterator<Item = &'c String>) -> Self {
+        let mut known: BTreeMap<String, String> = BTreeMap::new();
+        for category in categories {
+            if category.trim() == category || !known.contains_key(category.trim()) {
+                known.insert(category.trim().to_owned(), category.clone());
+            }
+        }
+        let is_shortest = |text: &String| shortest_form(text).is_none_or(|shortest| shortest == *text);
+        Self {
+            is_normalised: known.keys().all(is_shortest),
+            known,
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.known.is_empty()
+    }
+
+    pub(crate) fn contains(&self, text: &str) -> bool {
+        self.known.get(text.trim()).is_some_and(|known| known == text)
+    }
+
+    /// The category for a cell's text and for the value that the reader `parsed` from it, or else that text.
+    pub(crate) fn resolve<'v>(&'v self, written: &'v str, parsed: &str) -> &'v str {
+        let normalised = || {
+            (self.is_normalised || parsed.is_empty()).then_some(())?;
+            self.known
+                .get(parsed)
+                .or_else(|| self.known.get(&shortest_form(written)?))
+        };
+        self.known
+            .get(written)
+            .or_else(normalised)
+            .map_or(written, String::as_str)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cell_is_normalised_only_for_a_model_whose_categories_are() {
+        for (categories, written, parsed, expected) in [
+            (&["01067", "1067"][..], "01067", "1067", "01067"),
+            (&["250", "250.00"], "250.0", "250", "250.0"),
+            (&[], "01067", "1067", "01067"),
+            (&["1067", "250"], "01067", "1067", "1067"),
+            (&["1067", "250"], "250.00", "250.00", "250"),
+            (&["0", "1"], "True", "1", "1"),
+            (&["False", "True"], "True", "1", "True"),
+            (&["2026-12-20"], "20.12.2026", "2026-12-20", "2026-12-20"),
+            (&[" Private"], "Private", "Private", " Private"),
+            (&["", "01"], "NA", "", ""),
+            (&["icu"], "ICU", "ICU", "ICU"),
+        ] {
+            let categories: Vec<String> = categories.iter().map(ToString::to_string).collect();
+            assert_eq!(
+                Vocabulary::new(categories.iter()).resolve(written, parsed),
+                expected
+            );
+        }
+    }
+}

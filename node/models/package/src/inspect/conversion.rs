@@ -1,0 +1,52 @@
+//! The description that Fieldmark's converter (`python/fieldmark/estimators.py`) stores in the metadata of an ONNX model.
+
+use std::collections::BTreeMap;
+
+use fieldmark_protocol::manifest::Role;
+use fieldmark_protocol::release::Threshold;
+use serde::Deserialize;
+
+use super::Finding;
+
+/// What a converted estimator takes and returns.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Conversion {
+    pub(crate) inputs: BTreeMap<String, ConvertedInput>,
+    labels: Vec<String>,
+    /// By the name of the output.
+    roles: BTreeMap<String, Role>,
+    /// The index of the positive class, and the probability from which it is predicted.
+    pub(crate) threshold: Option<(usize, Threshold)>,
+    pub(crate) notes: Vec<String>,
+}
+
+/// The columns of one input.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub(crate) struct ConvertedInput {
+    pub(crate) columns: Vec<String>,
+    pub(crate) categories: BTreeMap<String, Vec<String>>,
+    /// A valid value of each categorical column, by its index.
+    example: BTreeMap<usize, serde_json::Value>,
+}
+
+impl Conversion {
+    /// The metadata key.
+    pub(super) const KEY: &str = "fieldmark.conversion";
+
+    /// Replaces what was inferred from the graph's operators.
+    pub(super) fn apply(self, found: &mut Finding) {
+        for slot in &mut found.inputs {
+            if let Some(input) = self.inputs.get(&slot.name) {
+                slot.known.clone_from(&input.example);
+            }
+        }
+        for slot in &mut found.outputs {
+            slot.role = self.roles.get(&slot.name).copied().or(slot.role);
+        }
+        if !self.labels.is_empty() {
+            found.labels.clone_from(&self.labels);
+        }
+        found.conversion = Some(self);
+    }
+}

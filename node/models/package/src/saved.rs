@@ -1,0 +1,264 @@
+//! Converts saved scikit-learn, XGBoost and LightGBM models to ONNX, with the converter of the Python module.
+//!
+//! Two scripts run in the sandbox: the first reads the library versions from the file, and the second loads it in an environment
+//! with those versions. A pickle runs arbitrary code, so the result is as untrusted as any other ONNX file. It is cached as
+//! `HOME/conversions/HASH/model.onnx`, where the hash covers the file, the stated columns and the converter.
+
+mod environment;
+
+use std::fs::{self, DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use fieldmark_protocol::Runtime;
+use fieldmark_protocol::runtime::PYTHON_ENTRY;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::inspect::foreign;
+use crate::job::{Job, JobError, option};
+use crate::python::Interpreter;
+use crate::{PackageError, RunnerBuilder, files, folder};
+
+const SCRIPTS: [(&str, &str); 7] = [
+    ("versions.py", include_str!("saved/versions.py")),
+    ("convert.py", include_str!("saved/convert.py")),
+    (
+        "estimators.py",
+        include_str!("../../../../python/fieldmark/estimators.py"),
+    ),
+    (
+        "graphs.py",
+        include_str!("../../../../python/fieldmark/graphs.py"),
+    ),
+    (
+        "parity.py",
+        include_str!("../../../../python/fieldmark/parity.py"),
+    ),
+    (
+        "preprocessing.py",
+        include_str!("../../../../python/fieldmark/preprocessing.py"),
+    ),
+    ("trees.py", include_str!("../../../../python/fieldmark/trees.py")),
+];
+const RESULT_FILE: &str = "model.onnx";
+/// Most conversions in the cache. The least recently used ones are removed.
+const CACHED_MAX: usize = 64;
+/// The MLflow flavors that are converted, and the key under which each names its file.
+const FLAVORS: [(&str, &str); 3] = [
+    ("sklearn", "pickled_model"),
+    ("xgboost", "data"),
+    ("lightgbm", "data"),
+];
+
+/// How a model was saved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum SavedFormat {
+    Pickle,
+    Skops,
+    XgBoost,
+    LightGbm,
+}
+
+/// A model that can be converted.
+#[derive(Debug)]
+pub(crate) struct SavedModel {
+    file: PathBuf,
+    format: SavedFormat,
+    /// The text of MLflow's `MLmodel`, or empty.
+    pub(crate) mlmodel: String,
+    /// LightGBM's files do not record their version, but MLflow does.
+    lightgbm_version: Option<String>,
+}
+
+impl SavedModel {
+    /// Recognises a model file or an MLflow directory, without loading it.
+    pub(crate) fn find(path: &Path) -> Option<Self> {
+        if !path.is_dir() {
+            return Some(Self {
+                format: foreign::saved_format(path)?,
+                file: path.to_owned(),
+                mlmodel: String::new(),
+                lightgbm_version: None,
+            });
+        }
+        let inside =
+            |name: &str| Some(path.join(name)).filter(|file| file.is_file() && files::belongs(path, file));
+        if inside(PYTHON_ENTRY).is_some() {
+            return None;
+        }
+        let mlmodel = files::read_text(&inside("MLmodel")?).ok()?;
+        let parsed: serde_norway::Value = serde_norway::from_str(&mlmodel).ok()?;
+        let setting = |flavor: &str, key: &str| parsed.get("flavors")?.get(flavor)?.get(key)?.as_str();
+        let file = FLAVORS
+            .iter()
+            .find_map(|(flavor, key)| inside(setting(flavor, key)?))?;
+        Some(Self {
+            format: foreign::saved_format(&file)?,
+            lightgbm_version: setting("lightgbm", "lgb_version").map(str::to_owned),
+            file,
+            mlmodel,
+        })
+    }
+
+    /// Returns the converted file. `columns` has the names and categories for a model that does not record them.
+    pub(crate) async fn convert(
+        &self,
+        columns: &[(&String, &Vec<String>)],
+        builder: &RunnerBuilder,
+    ) -> Result<PathBuf, PackageError> {
+        files::refuse_pointer(&self.file)?;
+        let lightgbm = self.lightgbm_version.as_deref().unwrap_or(environment::LIGHTGBM);
+        let order = json!({ "format": self.format, "columns": columns, "lightgbm": lightgbm }).to_string();
+        let (cache, key) = (builder.home.join("conversions"), self.key(&order)?);
+        let entry = cache.join(&key);
+        let result = entry.join(RESULT_FILE);
+        if result.is_file() {
+            // The time only orders evictions.
+            drop(File::open(&entry).and_then(|entry| entry.set_modified(SystemTime::now())));
+            return Ok(result);
+        }
+        let job = Box::pin(self.run(&order, builder)).await?;
+        if self.key(&order)? != key {
+            return Err(PackageError::Changed {
+                path: self.file.clone(),
+            });
+        }
+        evict(&cache);
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&entry);
+        created.map_err(PackageError::write(&entry))?;
+        match job.take(RESULT_FILE, &result) {
+            // Another process may have converted the same file meanwhile.
+            Err(error) if !result.is_file() => Err(self.failed(error)),
+            _ => Ok(result),
+        }
+    }
+
+    fn key(&self, order: &str) -> Result<String, PackageError> {
+        let mut hasher = blake3::Hasher::new();
+        for text in SCRIPTS.iter().map(|(_, source)| *source).chain([order]) {
+            hasher.update(blake3::hash(text.as_bytes()).as_bytes());
+        }
+        let read = File::open(&self.file).and_then(|file| hasher.update_reader(file).map(drop));
+        read.map_err(PackageError::io(&self.file))?;
+        Ok(hasher.finalize().to_hex().to_string())
+    }
+
+    async fn run<'b>(&self, order: &str, builder: &'b RunnerBuilder) -> Result<Job<'b>, PackageError> {
+        let failed = |error| self.failed(error);
+        let interpreter = Interpreter::find(&builder.python)?;
+        if interpreter.fits(Some("3.9")).is_ok() {
+            return Err(self.refused("it needs Python 3.10 or later; specify an interpreter with --python"));
+        }
+        let mut job = Job::new(builder).map_err(failed)?;
+        job.give(&self.file, "model").map_err(failed)?;
+        for (name, text) in SCRIPTS {
+            job.write(name, text.as_bytes()).map_err(failed)?;
+        }
+        job.write("order.json", order.as_bytes()).map_err(failed)?;
+        script(&job, "versions.py", &interpreter, &job.given())
+            .await
+            .map_err(failed)?;
+        let listed = job.given().join("versions.json");
+        job.take("versions.json", &listed).map_err(failed)?;
+        let versions = environment::Versions::parse(&files::read_text(&listed)?);
+        let versions = versions.ok_or_else(|| self.refused("the file records invalid library versions"))?;
+        let installed = Box::pin(versions.environment(&interpreter, builder)).await;
+        let installed = installed.map_err(|error| {
+            self.refused(&format!(
+                "cannot install its libraries ({versions}) for Python {}: {error}; check pip's configuration, or use --python \
+                 to specify the interpreter that saved the model",
+                interpreter.version
+            ))
+        })?;
+        builder
+            .progress
+            .say(&format!("converting {}", self.file.display()));
+        match script(&job, "convert.py", &interpreter, &installed).await {
+            Ok(()) => Ok(job),
+            // A cause that names an option already has its fix.
+            Err(JobError::Tool { cause, .. }) if !cause.contains(" with --") => Err(self.refused(&format!(
+                "{cause}; to run the model without converting it, use the Python runtime (see docs/guides/python-models.md)"
+            ))),
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    fn failed(&self, error: JobError) -> PackageError {
+        match error {
+            JobError::Io { path, source } => PackageError::Write { path, source },
+            JobError::Tool { cause, .. } => self.refused(&cause),
+            JobError::Missing { .. } => self.refused(&error.to_string()),
+        }
+    }
+
+    fn refused(&self, cause: &str) -> PackageError {
+        PackageError::File {
+            path: self.file.clone(),
+            detail: format!("cannot convert the model to ONNX: {cause}"),
+        }
+    }
+}
+
+async fn script(
+    job: &Job<'_>,
+    name: &str,
+    interpreter: &Interpreter,
+    environment: &Path,
+) -> Result<(), JobError> {
+    let arguments = [
+        option("entry", Path::new(name)),
+        option("interpreter", &interpreter.executable),
+        option("environment", environment),
+    ];
+    Box::pin(job.run("the converter", &Runtime::Python, &arguments)).await
+}
+
+/// Makes room for one more conversion. An entry that cannot be removed is tried again next time.
+fn evict(cache: &Path) {
+    let mut entries: Vec<_> = fs::read_dir(cache).into_iter().flatten().flatten().collect();
+    entries.sort_by_cached_key(|entry| entry.metadata().and_then(|found| found.modified()).ok());
+    for entry in entries.iter().rev().skip(CACHED_MAX - 1) {
+        drop(folder::remove(&entry.path()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn an_mlflow_directory_names_a_file_inside_itself() {
+        let dir = tempfile::tempdir().unwrap();
+        let run = dir.path().join("run");
+        fs::create_dir(&run).unwrap();
+        let find = |file: &str| {
+            fs::write(run.join(file), "tree\nversion=v4\n").unwrap();
+            let mlmodel = format!("flavors:\n  lightgbm:\n    data: {file}\n    lgb_version: 4.1.0\n");
+            fs::write(run.join("MLmodel"), mlmodel).unwrap();
+            SavedModel::find(&run).map(|found| (found.format, found.lightgbm_version))
+        };
+        assert_eq!(
+            find("model.lgb"),
+            Some((SavedFormat::LightGbm, Some("4.1.0".to_owned())))
+        );
+        assert_eq!(find("../model.lgb"), None);
+    }
+
+    #[test]
+    fn the_least_recently_used_conversion_is_evicted() {
+        let cache = tempfile::tempdir().unwrap();
+        for second in 0..CACHED_MAX as u64 {
+            let entry = cache.path().join(second.to_string());
+            fs::create_dir(&entry).unwrap();
+            let used = SystemTime::UNIX_EPOCH + Duration::from_secs(second);
+            File::open(entry).unwrap().set_modified(used).unwrap();
+        }
+        evict(cache.path());
+        assert!(!cache.path().join("0").exists() && cache.path().join("1").exists());
+    }
+}

@@ -1,0 +1,66 @@
+"""Loads a saved model in the sandbox and writes `model.onnx`. The last line of standard error is the cause of a failure."""
+
+import json
+import sys
+import types
+import warnings
+from pathlib import Path
+from typing import Any
+
+import joblib
+import onnxruntime
+
+FOLDER = Path(__file__).parent
+
+
+def load(path: Path, file_format: str) -> Any:
+    if file_format == "xgboost":
+        import xgboost
+
+        return xgboost.Booster(model_file=bytearray(path.read_bytes()))
+    if file_format == "lightgbm":
+        import lightgbm
+
+        return lightgbm.Booster(model_str=path.read_text())
+    # Parts that were saved with different versions of scikit-learn may predict incorrectly.
+    warnings.filterwarnings("error", "Trying to unpickle estimator")
+    if file_format == "skops":
+        from skops import io
+
+        # The sandbox confines these types, as it does a pickle.
+        return io.load(path, trusted=io.get_untrusted_types(file=path))
+    return joblib.load(path)
+
+
+def run(model: bytes, tensors: dict[str, Any]) -> list[Any]:
+    options = onnxruntime.SessionOptions()
+    options.intra_op_num_threads = 1
+    return onnxruntime.InferenceSession(model, options).run(None, tensors)
+
+
+def main() -> str | None:
+    sys.modules["fieldmark"] = types.ModuleType("fieldmark")
+    sys.modules["fieldmark"].__path__ = [str(FOLDER)]
+    from fieldmark.estimators import convert
+    from fieldmark.graphs import ConversionError, MissingSchemaError
+
+    order = json.loads((FOLDER / "order.json").read_text())
+    try:
+        model = load(FOLDER / "model", order["format"])
+    except Exception as error:
+        cause = f"{type(error).__name__}: {error}".partition("\n")[0][:250]
+        return f"it cannot be loaded ({cause}); it may be damaged, or need your own code or another library"
+    try:
+        # The sandbox allows no worker processes.
+        with joblib.parallel_config("sequential"):
+            Path("model.onnx").write_bytes(convert(model, run, stated=dict(order["columns"])))
+    except MissingSchemaError as error:
+        return f"{error}; import it with --columns-of (see docs/guides/converting.md)"
+    except ConversionError as error:
+        return str(error)
+    except MemoryError:
+        return "the memory limit was exceeded; raise it with --memory"
+    return None
+
+
+sys.exit(main())

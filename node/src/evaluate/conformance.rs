@@ -1,0 +1,284 @@
+//! Compares a dataset with a task's data contract and models, for its owner. Nothing that is found here reaches a report.
+
+use std::collections::BTreeSet;
+
+use fieldmark_api::challenges::Mode;
+use fieldmark_api::contract::{ColumnSpec, DataContract};
+use fieldmark_node_core::contributor;
+use fieldmark_node_core::io::Dataset;
+use fieldmark_node_data::{
+    DataError, DatasetFile, Profile, ReadOptions, Source, Summary, View, alike, as_written, boolean, is_gap,
+};
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::task::{ColumnKind, Task};
+use serde::Serialize;
+
+use super::declared::{Declared, label_notes, listed};
+use super::judge::Question;
+
+/// Most values that are kept as examples of a mismatch.
+const EXAMPLES_MAX: usize = 6;
+
+/// The mismatches between a dataset and a task.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Findings {
+    /// What prevents joining: missing columns or slices, or the wrong kind of label.
+    pub errors: Vec<String>,
+    /// Values that do not fit. They never prevent joining.
+    pub warnings: Vec<String>,
+    /// How columns and labels are mapped.
+    pub notes: Vec<String>,
+}
+
+impl Findings {
+    /// Compares the columns and labels that a dataset's description lists.
+    #[must_use]
+    pub fn of((task, mode): (&Task, Mode), models: &[&Signature], data: &Dataset) -> Self {
+        let (question, mut found) = (question(task), Self::default());
+        // A series takes served requests, of which a file is only a sample.
+        let unfit = contributor::fitting(task, data, mode)
+            .err()
+            .filter(|_| task.recurrence.is_none());
+        found.errors.extend(unfit.map(|error| error.message));
+        let stated = DataContract::of(task).map(|contract| contract.columns);
+        let taken = models
+            .iter()
+            .flat_map(|model| ColumnSpec::of_inputs(&model.inputs));
+        let missing: BTreeSet<String> = (stated.into_iter().flatten().chain(taken))
+            .filter(|column| !contributor::has_column(data, &column.name, kind(column)))
+            .map(|column| column.name)
+            .collect();
+        for name in &missing {
+            found.errors.push(format!(
+                "column '{name}' is missing; if it has another name, map it with --column THEIRS={name}"
+            ));
+        }
+        if let Some(schema) = Declared::of(data).schema.filter(|_| missing.is_empty()) {
+            let fits = models
+                .iter()
+                .map(|model| question.fit(model, None, (&data.name, &schema)));
+            found
+                .errors
+                .extend(fits.filter_map(Result::err).map(|error| error.message));
+        }
+        for note in label_notes(&question, models.iter().copied(), data) {
+            match note.strip_prefix("warning: ") {
+                Some(warning) => found.warnings.push(warning.to_owned()),
+                None => found.notes.push(note),
+            }
+        }
+        found
+    }
+
+    /// Reads the records if the contract or a model constrains their values, and adds warnings about those that do not fit.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn check_values(
+        &mut self,
+        task: &Task,
+        models: &[&Signature],
+        data: &Dataset,
+    ) -> Result<(), DataError> {
+        let open = || {
+            fieldmark_node_data::open_with(
+                &data.path,
+                &ReadOptions::of_note(&data.reading).unwrap_or_default(),
+            )
+        };
+        if let Some(contract) = DataContract::of(task) {
+            self.check_contract(task, &contract.columns, open()?)?;
+        }
+        let schema = Declared::of(data).schema;
+        let fit = |model: &&Signature| {
+            question(task)
+                .fit(model, None, (&data.name, schema.as_ref()?))
+                .ok()
+        };
+        let fits = Vec::from_iter(models.iter().filter_map(fit));
+        if fits.iter().any(|fit| fit.inputs.preparation.may_mismatch()) {
+            self.warnings
+                .extend(fieldmark_pipeline::input_warnings(&fits, open()?, &[0; 32]));
+        }
+        Ok(())
+    }
+
+    /// Adds a warning for each column with values outside the contract, and the number of unlabelled records.
+    fn check_contract(
+        &mut self,
+        task: &Task,
+        columns: &[ColumnSpec],
+        file: DatasetFile,
+    ) -> Result<(), DataError> {
+        let (options, records) = (file.reading().clone(), file.summary().records);
+        let question = question(task).reading(&options);
+        let mut checks: Vec<ColumnCheck<'_>> = columns
+            .iter()
+            .filter_map(|column| ColumnCheck::new(column, &file))
+            .collect();
+        let categorical = checks.iter().filter(|check| check.kind == ColumnKind::Category);
+        let categorical: Vec<String> = categorical.map(|check| check.name.clone()).collect();
+        let (slices, mut unlabelled) = (file.summary().file_slices.clone(), 0_u64);
+        // Corrupted views are not checked, so their key does not matter.
+        for source in file.with_spellings(&categorical).records_with(&[0; 32])? {
+            let source = source?;
+            unlabelled += u64::from(question.is_unlabelled(&source.target));
+            for check in &mut checks {
+                check.add(&source, &slices);
+            }
+        }
+        if unlabelled > 0 {
+            self.warnings.push(format!(
+                "{unlabelled} of {records} records have a label outside the data contract, and are not scored"
+            ));
+        }
+        self.warnings
+            .extend(checks.iter().filter_map(|check| check.warning(records)));
+        Ok(())
+    }
+
+    /// All findings, one per line, with their severity.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let parts = [
+            ("", &self.notes),
+            ("warning: ", &self.warnings),
+            ("error: ", &self.errors),
+        ];
+        parts
+            .into_iter()
+            .flat_map(|(prefix, lines)| lines.iter().map(move |line| format!("{prefix}{line}")))
+            .collect()
+    }
+}
+
+/// The description of a file that is not registered, as far as a task needs it.
+#[must_use]
+pub fn note(name: &str, summary: &Summary, profile: &Profile, reading: &ReadOptions) -> Dataset {
+    Dataset {
+        name: name.to_owned(),
+        records: summary.records,
+        slices: summary.slices.clone(),
+        slice_records: summary.slice_records.clone(),
+        kind: summary.kind.name().to_owned(),
+        image: summary.image,
+        features: summary.features,
+        columns: summary.columns.clone(),
+        labels: summary.labels.clone(),
+        target: summary.target.name().to_owned(),
+        attributes: Some(
+            profile
+                .attributes
+                .iter()
+                .map(|column| column.name.clone())
+                .collect(),
+        ),
+        reading: serde_json::to_string(reading).unwrap_or_default(),
+        ..Dataset::default()
+    }
+}
+
+fn question(task: &Task) -> Question<'_> {
+    Question::new(&task.statistics.slices, &task.statistics.extra, task.version)
+}
+
+fn kind(column: &ColumnSpec) -> ColumnKind {
+    ColumnKind::parse(&column.r#type).unwrap_or_default()
+}
+
+/// Counts the records whose value in one column is not allowed.
+struct ColumnCheck<'c> {
+    spec: &'c ColumnSpec,
+    kind: ColumnKind,
+    /// The dataset's name for the column.
+    name: String,
+    /// Its index among the numeric features; `None` for an attribute.
+    feature: Option<usize>,
+    present: u64,
+    mismatches: u64,
+    examples: BTreeSet<String>,
+}
+
+impl<'c> ColumnCheck<'c> {
+    fn new(spec: &'c ColumnSpec, file: &DatasetFile) -> Option<Self> {
+        let features = file.summary().columns.iter().zip((0..).map(Some));
+        let attributes = file
+            .profile()
+            .attributes
+            .iter()
+            .map(|column| (&column.name, None));
+        let matching = features
+            .chain(attributes)
+            .filter(|(name, _)| alike(name, &spec.name));
+        let (name, feature) = matching.min_by_key(|(name, _)| **name != spec.name)?;
+        Some(Self {
+            spec,
+            kind: kind(spec),
+            name: name.clone(),
+            feature,
+            present: 0,
+            mismatches: 0,
+            examples: BTreeSet::new(),
+        })
+    }
+
+    fn add(&mut self, source: &Source, slices: &[String]) {
+        let values: Vec<String> = match self.feature {
+            Some(at) => (slices.iter())
+                .filter_map(|slice| source.views.get(slice.as_str()).and_then(View::numbers)?.get(at))
+                .filter(|number| !number.is_nan())
+                .map(|number| as_written(&source.attributes, &self.name, &number.to_string()).to_owned())
+                .collect(),
+            None => Vec::from_iter(
+                source
+                    .attributes
+                    .get(&self.name)
+                    .map(|value| as_written(&source.attributes, &self.name, value).to_owned()),
+            ),
+        };
+        self.present += u64::from(!values.is_empty());
+        if let Some(value) = values.iter().find(|value| !self.allows(value)) {
+            self.mismatches += 1;
+            if self.examples.len() < EXAMPLES_MAX {
+                self.examples.insert(value.chars().take(40).collect());
+            }
+        }
+    }
+
+    fn allows(&self, value: &str) -> bool {
+        let ColumnSpec {
+            min, max, categories, ..
+        } = self.spec;
+        if !self.kind.is_numeric() {
+            return categories.is_empty() || categories.iter().any(|category| category == value);
+        }
+        let fits = |number: f64| {
+            let is_in_range = min.is_none_or(|min| number >= min) && max.is_none_or(|max| number <= max);
+            is_in_range && (self.kind == ColumnKind::Number || number.fract() == 0.0)
+        };
+        is_gap(value)
+            || boolean(value)
+                .map(f64::from)
+                .or_else(|| value.parse().ok())
+                .is_some_and(fits)
+    }
+
+    fn warning(&self, records: u64) -> Option<String> {
+        let (name, spec) = (&self.name, self.spec);
+        if self.present == 0 {
+            return Some(format!("column '{name}' has no values"));
+        }
+        let expected = match self.kind {
+            ColumnKind::Category => format!("one of {}", listed(&spec.categories)),
+            _ => format!("{} {} {}", spec.r#type, spec.values(), spec.unit),
+        };
+        (self.mismatches > 0).then(|| {
+            format!(
+                "column '{name}': {} of {records} records have values such as {}; expected: {}",
+                self.mismatches,
+                listed(&self.examples),
+                expected.trim()
+            )
+        })
+    }
+}

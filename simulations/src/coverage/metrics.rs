@@ -1,0 +1,62 @@
+//! The coverage of every ranking metric, and its verdict.
+
+use fieldmark_fl::coverage::StudyError;
+use fieldmark_fl::coverage::ranked::{Counts, SETTINGS, Study, cases};
+use serde::Serialize;
+
+use super::{CoverageOptions, SPARSE_SHARE, least};
+use crate::parallel;
+
+/// Least coverage of a ranking metric's intervals and rank sets.
+const COVERAGE_MIN: f64 = 0.93;
+/// Most challenges in each setting. A coverage of 95% is then four standard errors above the least.
+const CHALLENGES_MAX: u64 = 2_000;
+
+/// One ranking metric in one scenario, over all settings.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct MetricCoverage {
+    pub metric: &'static str,
+    pub scenario: &'static str,
+    /// Fraction of values that could be estimated.
+    pub estimable: f64,
+    /// Coverage of the full interval: the minimum over models and settings.
+    pub full: f64,
+    /// How often the intervals of all differences held at once: the minimum over settings.
+    pub differences: f64,
+    /// Mean half width of the full interval in the last setting.
+    pub half_width: f64,
+    pub passed: bool,
+}
+
+pub(super) fn run(options: &CoverageOptions) -> Result<Vec<MetricCoverage>, StudyError> {
+    let runs = options.challenges.min(CHALLENGES_MAX);
+    let (cases, challenges) = (cases(), runs as f64);
+    let rows = parallel::map(cases.len(), parallel::threads(options.threads), |at| {
+        let Some((metric, scenario)) = cases.get(at) else {
+            return Ok(None);
+        };
+        let study = Study::new(metric, scenario)?;
+        let settings = SETTINGS.iter().map(|setting| study.run(*setting, runs));
+        let settings: Vec<Counts> = settings.collect::<Result<_, _>>()?;
+        let estimated = |counts: &Counts| counts.models.iter().map(|(count, _)| *count as f64).sum::<f64>();
+        let cells = settings.iter().flat_map(|counts| counts.models);
+        // Too few intervals give no reliable fraction, so their misses are counted against a quarter of the challenges.
+        let full = least(cells.clone().map(|(count, covered)| {
+            1.0 - (count - covered) as f64 / (count as f64).max(SPARSE_SHARE * challenges)
+        }));
+        let differences = least(settings.iter().map(|counts| counts.ranks as f64 / challenges));
+        let estimable = settings.iter().map(estimated).sum::<f64>() / (challenges * cells.count() as f64);
+        Ok::<_, StudyError>(Some(MetricCoverage {
+            metric: metric.name,
+            scenario: scenario.name,
+            estimable,
+            full,
+            differences,
+            half_width: settings.last().map_or(0.0, |last| {
+                last.widths.to_f64() / (2.0 * estimated(last).max(1.0))
+            }),
+            passed: full.min(differences) >= COVERAGE_MIN && estimable >= SPARSE_SHARE,
+        }))
+    })?;
+    Ok(rows.into_iter().flatten().collect())
+}

@@ -1,0 +1,117 @@
+"""Saved models predict in the command as they do in their own libraries. Separate from `test_*.py`: it installs the converter."""
+
+import json
+import os
+import pickle
+import subprocess
+import sys
+import unittest
+from contextlib import chdir
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import joblib
+import lightgbm
+import numpy
+import pandas
+import xgboost
+from people import people, pipeline
+from sklearn.ensemble import RandomForestRegressor
+from sklearn.linear_model import LogisticRegression
+from sklearn.metrics import roc_auc_score
+from sklearn.model_selection import FixedThresholdClassifier
+from sklearn.svm import SVC
+
+import fieldmark
+from fieldmark.program import ask
+
+CACHE = Path(os.environ["XDG_CACHE_HOME"]) / "fieldmark"
+
+
+class SavedModels(unittest.TestCase):
+    def setUp(self) -> None:
+        self.enterContext(chdir(self.enterContext(TemporaryDirectory())))
+        self.rows, self.truth = people()
+        self.rows["group"] = self.rows.group.map({"north": "01067", "south": "250.00", "west": "1067"})
+        self.native = self.rows[["x", "y"]].assign(group=pandas.Categorical(self.rows.group, ["250.00", "1067", "01067"]))
+        self.yes = (self.truth == "yes").astype(int)
+
+    def imported(self, file: str, *options: str) -> fieldmark.Table:
+        """Imports a model and returns its predictions."""
+        package = Path(f"{file}-package").absolute()
+        ask(["import", "--from", file, *options, package])
+        self.assertEqual(sorted(os.listdir(package)), ["README.md", "fieldmark.toml", "model.onnx", "sample.json"])
+        ask(["check", package])
+        return fieldmark.predict(self.rows, package)
+
+    def assert_auroc(self, file: str, scores: numpy.ndarray) -> None:
+        self.rows.assign(label=self.truth).to_csv("data.csv", index=False)
+        [found] = fieldmark.evaluate("data.csv", f"./{file}", label="label", fill="nan", metric="auroc", positive="yes")
+        self.assertAlmostEqual(found["auroc"], roc_auc_score(self.yes, scores), places=4)
+
+    def test_a_pipeline_keeps_its_threshold_and_is_converted_once(self) -> None:
+        model = FixedThresholdClassifier(pipeline(LogisticRegression()), threshold=0.9).fit(self.rows, self.truth)
+        joblib.dump(model, "my model.joblib", compress=3)
+        self.assertEqual(self.imported("my model.joblib")["label"].tolist(), model.predict(self.rows).tolist())
+        self.assertIn('positive = "yes"\nthreshold = 0.9\n', Path("my model.joblib-package/fieldmark.toml").read_text())
+        ask(["import", "--from", "my model.joblib", "--python=/no/python", "cached"])
+
+    def test_boosters_keep_early_stopping_and_categories(self) -> None:
+        fitting = {"X": self.native[:300], "y": self.yes[:300], "eval_set": [(self.native[300:], self.yes[300:])]}
+        first = xgboost.XGBClassifier(early_stopping_rounds=5, enable_categorical=True, n_jobs=1).fit(**fitting, verbose=False)
+        self.assertLess(first.best_iteration + 1, first.get_booster().num_boosted_rounds())
+        first.save_model("xgb.json")
+        second = lightgbm.LGBMClassifier(early_stopping_rounds=5, n_jobs=1, verbose=-1).fit(**fitting)
+        second.booster_.save_model("lgbm.txt")
+        for model, pickled in ((first, "xgb.pkl"), (second, "lgbm.pkl")):
+            Path(pickled).write_bytes(pickle.dumps(model))
+        for model, file in ((first, "xgb.json"), (first, "xgb.pkl"), (second, "lgbm.txt"), (second, "lgbm.pkl")):
+            with self.subTest(file):
+                found, expected = self.imported(file, "--labels=no,yes"), model.predict_proba(self.native)
+                self.assertEqual(found["label"].tolist(), [["no", "yes"][index] for index in expected.argmax(axis=1)])
+                numpy.testing.assert_allclose(found["probability"], expected.max(axis=1), atol=1e-5)
+                self.assert_auroc(file, expected[:, 1])
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "needs 2 different names"):
+            ask(["import", "--from", "xgb.json", "--labels=a,b,c"])
+
+    def test_an_svm_ranks_by_its_decision_values(self) -> None:
+        model = pipeline(SVC()).fit(self.rows, self.truth)
+        joblib.dump(model, "svm.joblib")
+        self.assert_auroc("svm.joblib", model.decision_function(self.rows))
+
+    def test_mlflow_names_the_columns_of_a_regressor_in_skops(self) -> None:
+        rows = self.rows[["y", "x"]].to_numpy()
+        model = RandomForestRegressor(5, random_state=0, n_jobs=-1).fit(rows, self.rows.age)
+        joblib.dump(model, "forest.joblib")
+        ask(["import", "--from", "forest.joblib"])
+        # Only the converter's environment has skops.
+        environment = next(CACHE.glob("environments/converter-*/*/skops")).parent
+        os.mkdir("run")
+        save = "import sys; sys.path.append(sys.argv[1]); import joblib, skops.io as io; io.dump(joblib.load('forest.joblib'), 'run/model.skops')"
+        subprocess.run([sys.executable, "-c", save, environment], check=True)
+        columns = json.dumps([{"type": "double", "name": name} for name in "yx"])
+        Path("run/MLmodel").write_text(
+            f"flavors:\n  sklearn:\n    pickled_model: model.skops\nsignature:\n  inputs: '{columns}'\n"
+        )
+        numpy.testing.assert_allclose(self.imported("run")["value"], model.predict(rows), rtol=1e-5)
+
+    def test_a_conversion_that_differs_is_refused(self) -> None:
+        model = lightgbm.LGBMClassifier(n_estimators=5, linear_tree=True, n_jobs=1, verbose=-1).fit(self.rows[["y"]], self.yes)
+        model.booster_.save_model("linear.txt")
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "probabilities differ from the original's .* the Python runtime"):
+            ask(["import", "--from", "linear.txt"])
+        self.assertEqual(os.listdir(), ["linear.txt"])
+
+    def test_a_pickle_is_loaded_only_in_the_sandbox(self) -> None:
+        class CreatesDirectory:
+            def __reduce__(self):
+                return os.mkdir, (os.path.abspath("created"),)
+
+        Path("model.pkl").write_bytes(pickle.dumps(CreatesDirectory()))
+        with self.assertRaisesRegex(fieldmark.FieldmarkError, "it cannot be loaded"):
+            ask(["import", "--from", "model.pkl"])
+        self.assertEqual(os.listdir(), ["model.pkl"])
+
+
+if __name__ == "__main__":
+    unittest.main()
