@@ -7,7 +7,7 @@
 use super::exact::Scores;
 use super::layout::{Layout, Shape};
 use super::uncertainty::{Reading, score_interval};
-use super::{Curves, Definition, Formula, Observation, Setting, Term};
+use super::{Curves, Definition, Formula, Kind, Needs, Observation, Setting, Term};
 use crate::normal::Z95;
 use crate::paired::{Difference, Estimate, rank_sets, records_needed};
 use libm::sqrt;
@@ -273,6 +273,26 @@ impl Comparison {
         score_interval(model.value, at, range, z)
     }
 
+    /// The difference that z² further records would make if two models disagreed on all of them. So many can go unseen, so no
+    /// paired interval is narrower. For a proportion, this is Tango's interval of models that never disagree.
+    fn unseen_disagreement(&self, model: &Estimated, z: f64) -> f64 {
+        let is_count = self.layout.metric.needs == Needs::Prediction
+            && matches!(self.layout.setting.kind, Kind::Class | Kind::Labels);
+        let with_records_in = |cell: usize| {
+            let mut sums = model.totals.clone();
+            *sums.get_mut(cell)? += z * z;
+            value(&self.layout, &sums)
+        };
+        match self.layout.shape {
+            Shape::Binary(_) => [0, 2]
+                .into_iter()
+                .filter_map(|cell| Some((with_records_in(cell)? - with_records_in(cell + 1)?).abs()))
+                .fold(0.0, f64::max),
+            _ if is_count => z * z / (self.records + z * z),
+            _ => 0.0,
+        }
+    }
+
     /// Whether differences assume the worst correlation, because the metric is not smooth enough for a paired interval.
     pub fn is_conservative(&self) -> bool {
         self.layout.shape == Shape::Calibration
@@ -301,12 +321,15 @@ impl Comparison {
         let combined = |a: f64, b: f64| sqrt((a * a + b * b - 2.0 * correlation * a * b).max(0.0));
         let ([one_down, one_up], [other_down, other_up]) = (self.distances(one, z), self.distances(other, z));
         let (value, standard_error) = (one.value - other.value, combined(one.deviation, other.deviation));
+        let least = self
+            .unseen_disagreement(one, z)
+            .min(self.unseen_disagreement(other, z));
         // One record shows no variation at all.
         (self.records > 1.0).then(|| Difference {
             estimate: Estimate {
                 value,
-                low: value - combined(one_down, other_up),
-                high: value + combined(one_up, other_down),
+                low: value - combined(one_down, other_up).max(least),
+                high: value + combined(one_up, other_down).max(least),
             },
             records_needed: records_needed(self.records, value, standard_error),
             standard_error,

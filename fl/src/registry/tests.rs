@@ -218,6 +218,25 @@ fn auroc_and_its_differences_have_the_intervals_of_delong() {
 }
 
 #[test]
+fn models_that_never_disagree_have_the_paired_interval_of_tango() {
+    let rows: Vec<_> = (0..1000)
+        .map(|at| [scored(at < 20, if at % 2 == 0 { 1.0 } else { -1.0 }); 2])
+        .collect();
+    for (metric, records) in [(&RECALL, 20.0), (&SPECIFICITY, 980.0), (&ACCURACY, 1000.0)] {
+        let found = tally(BINARY, &rows, 1)
+            .compare(metric)
+            .difference(0, 1)
+            .unwrap()
+            .estimate;
+        let width = Z95 * Z95 / (records + Z95 * Z95);
+        assert!(
+            (found.low + width).abs() + (found.high - width).abs() < 1e-9,
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
 fn recall_has_the_interval_of_wilson_even_at_zero() {
     // statsmodels: proportion_confint(found, 20, method="wilson")
     for (found, low, high) in [(0, 0.0, 0.161_125), (15, 0.531_299, 0.888_138)] {

@@ -1,8 +1,7 @@
 //! Metrics of the registry that a variant must preserve besides its score.
 
 use fieldmark_eval::MetricPlan;
-use fieldmark_fl::normal::Z95;
-use fieldmark_fl::registry::{Definition, Kind, Needs, Observation, Tally};
+use fieldmark_fl::registry::{Definition, Kind, Observation, Tally};
 use fieldmark_results::MetricInfo;
 use fieldmark_scorers::ACCURACY;
 use serde::Serialize;
@@ -76,10 +75,6 @@ pub(super) fn compare(
         }
         tally.add(&[*own, *other]);
     }
-    // Even if the two never disagree, a few unseen positive records may: this is the width of Tango's interval then.
-    let is_negative = |seen: &Observation| matches!((seen, plan.setting.positive), (Observation::Class(class), Some(positive)) if class.truth != positive);
-    let positives = original.iter().filter(|(_, seen)| !is_negative(seen)).count() as f64;
-    let width_min = Z95 * Z95 / (positives + Z95 * Z95);
     let guard = |metric: &'static Definition| {
         let comparison = tally.compare(metric);
         let (value, original) = (comparison.estimate(0)?.value, comparison.estimate(1)?.value);
@@ -88,11 +83,7 @@ pub(super) fn compare(
         } else {
             original.abs()
         };
-        let mut estimate = comparison.difference(0, 1).filter(|_| unit > 0.0)?.estimate;
-        if metric.needs == Needs::Prediction && plan.setting.kind != Kind::Value {
-            estimate.low = estimate.low.min(estimate.value - width_min);
-            estimate.high = estimate.high.max(estimate.value + width_min);
-        }
+        let estimate = comparison.difference(0, 1).filter(|_| unit > 0.0)?.estimate;
         Some(Guard {
             metric: MetricInfo {
                 conservative: comparison.is_conservative(),
