@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fieldmark_eval::{Answer, Metrics, Row, Scope, Scored, Verdict};
 use fieldmark_fl::drift::Reference;
 use fieldmark_fl::interval::{Agreement, view_correlation};
-use fieldmark_fl::registry::Observation;
 use fieldmark_node_data::{DataKind, DatasetFile, Source, Summary, TargetKind};
 use fieldmark_prediction::{Prediction, Signature};
 use fieldmark_protocol::RecordId;
@@ -76,15 +75,11 @@ pub async fn compare(
         candidate
     };
     let candidates: Vec<Candidate> = entrants.iter().zip(fits).map(candidate).collect();
-    let mut scoring = Scoring::new(&candidates, &summary, observer)?;
-    // Records without ids are numbered as they are for language models, so that separate runs can be joined.
-    let is_numbered = file.reading().by_row
-        && file
-            .reading()
-            .layout
-            .as_ref()
-            .is_some_and(|layout| layout.id().is_none());
-    let is_numbered = is_numbered && summary.kind != DataKind::Pictures && file.unlabelled().is_none();
+    let mut scoring = Scoring::new(&candidates, &summary, observer.as_ref())?;
+    let mut metrics = observer
+        .as_ref()
+        .map(|observer| Observing::new(observer, &candidates, &summary));
+    let is_numbered = is_numbered(&file);
     // For a file that is not registered, the caller has all notes of the reader.
     let unlabelled = file
         .unlabelled()
@@ -103,8 +98,13 @@ pub async fn compare(
         advance(records(before + more) - records(before));
     };
     let take = |predicted: &Predicted| {
-        predicted.records().try_for_each(|(source, outputs)| {
-            scoring.add((source, numbers.next().flatten()), outputs, &mut sink)
+        std::thread::scope(|threads| {
+            if let Some(metrics) = &mut metrics {
+                threads.spawn(|| metrics.add(predicted));
+            }
+            predicted.records().try_for_each(|(source, outputs)| {
+                scoring.add((source, numbers.next().flatten()), outputs, &mut sink)
+            })
         })
     };
     let reading = Reading::ahead(file, &run.secret, run.selection.clone());
@@ -114,13 +114,24 @@ pub async fn compare(
     let notes = notes(&candidates, &run.selection)?;
     let mut found = Evaluated {
         label,
-        ..scoring.finish(name)
+        ..scoring.finish(name, metrics.map(|observing| observing.metrics))
     };
     found.notes.splice(0..0, unlabelled.into_iter().chain(notes));
     for (model, entrant) in found.models.iter_mut().zip(entrants) {
         model.release = entrant.release;
     }
     Ok(found)
+}
+
+/// Records without ids are numbered as they are for language models, so that separate runs can be joined.
+fn is_numbered(file: &DatasetFile) -> bool {
+    let reading = file.reading();
+    let lacks_ids = reading.by_row
+        && reading
+            .layout
+            .as_ref()
+            .is_some_and(|layout| layout.id().is_none());
+    lacks_ids && file.summary().kind != DataKind::Pictures && file.unlabelled().is_none()
 }
 
 /// Completes a run: removes its checkpoints, and returns what there is to know about it.
@@ -138,15 +149,64 @@ fn notes(candidates: &[Candidate], selection: &Selection) -> Result<Vec<String>,
     Ok(notes)
 }
 
+/// Feeds the metrics of the registry. That takes as long as the verdict, so the two run in parallel.
+struct Observing<'s> {
+    observer: &'s Observer,
+    candidates: &'s [Candidate],
+    summary: &'s Summary,
+    metrics: Metrics,
+}
+
+impl<'s> Observing<'s> {
+    fn new(observer: &'s Observer, candidates: &'s [Candidate], summary: &'s Summary) -> Self {
+        let is_whole = |slice: &String| summary.file_slices == std::slice::from_ref(slice);
+        let metrics = Metrics::new(observer.plan.clone(), summary.slices.iter().map(is_whole));
+        Self {
+            observer,
+            candidates,
+            summary,
+            metrics,
+        }
+    }
+
+    fn add(&mut self, predicted: &Predicted) {
+        let (generated, mut row) = (generated(self.summary), Vec::new());
+        for (source, outputs) in predicted.records() {
+            self.metrics.begin_record();
+            for (slice, is_generated) in generated.iter().enumerate() {
+                row.clear();
+                for (model, candidate) in self.candidates.iter().enumerate() {
+                    if let Some(Some(output)) = outputs.get(model * generated.len() + slice) {
+                        row.push(
+                            self.observer
+                                .observe((model, &candidate.fit), source, &output.prediction),
+                        );
+                    }
+                }
+                if !row.is_empty() {
+                    self.metrics.add(&row, [slice], *is_generated);
+                }
+            }
+        }
+    }
+}
+
+/// By slice, whether it is derived from another.
+fn generated(summary: &Summary) -> Vec<bool> {
+    Vec::from_iter(
+        summary
+            .slices
+            .iter()
+            .map(|slice| !summary.file_slices.contains(slice)),
+    )
+}
+
 /// Scores predictions, and feeds the verdict.
 struct Scoring<'s> {
     candidates: &'s [Candidate],
     summary: &'s Summary,
     verdict: Verdict,
-    metrics: Option<(Observer, Metrics)>,
-    /// A buffer for one row.
-    observations: Vec<Observation>,
-    /// By slice, whether it is derived from another.
+    observer: Option<&'s Observer>,
     generated: Vec<bool>,
     agreements: Vec<Agreement>,
     /// Buffers for one row's scores, and for whether each model was correct in each slice of a record.
@@ -158,7 +218,7 @@ impl<'s> Scoring<'s> {
     fn new(
         candidates: &'s [Candidate],
         summary: &'s Summary,
-        observer: Option<Observer>,
+        observer: Option<&'s Observer>,
     ) -> Result<Self, CommandError> {
         let mut metrics = candidates
             .iter()
@@ -169,13 +229,8 @@ impl<'s> Scoring<'s> {
                 "some of these models are scored by {metric} and others by {other}; evaluate them separately"
             )));
         }
-        let is_whole = |slice: &String| summary.file_slices == std::slice::from_ref(slice);
         Ok(Self {
-            metrics: observer.map(|observer| {
-                let metrics = Metrics::new(observer.plan.clone(), summary.slices.iter().map(is_whole));
-                (observer, metrics)
-            }),
-            observations: Vec::new(),
+            observer,
             verdict: Verdict::new(Scope {
                 metric: metric.to_owned(),
                 models: candidates
@@ -185,11 +240,7 @@ impl<'s> Scoring<'s> {
                 slices: summary.slices.clone(),
                 has_classes: true,
             }),
-            generated: summary
-                .slices
-                .iter()
-                .map(|slice| !summary.file_slices.contains(slice))
-                .collect(),
+            generated: generated(summary),
             agreements: vec![Agreement::default(); candidates.len()],
             scores: Vec::new(),
             correct: vec![false; candidates.len() * summary.slices.len()],
@@ -207,9 +258,6 @@ impl<'s> Scoring<'s> {
         let slices = self.summary.slices.len().max(1);
         let label = source.target.class().map(Target::Text);
         self.verdict.begin_record();
-        if let Some((_, metrics)) = &mut self.metrics {
-            metrics.begin_record();
-        }
         let (candidates, summary) = (self.candidates, self.summary);
         for (slice, name) in summary.slices.iter().enumerate() {
             let is_generated = self.generated.get(slice) == Some(&true);
@@ -225,7 +273,6 @@ impl<'s> Scoring<'s> {
             if self.scores.is_empty() {
                 continue;
             }
-            self.observe(source, row(), (slice, is_generated));
             self.verdict.add(&Row {
                 target: label.or(source.target.value().map(Target::Value)),
                 slices: &[slice],
@@ -269,31 +316,13 @@ impl<'s> Scoring<'s> {
         Ok(())
     }
 
-    /// Adds a row to the metrics of the registry.
-    fn observe<'r>(
-        &mut self,
-        source: &Source,
-        row: impl Iterator<Item = (&'r Candidate, &'r Output)>,
-        (slice, is_generated): (usize, bool),
-    ) {
-        let Some((observer, metrics)) = &mut self.metrics else {
-            return;
-        };
-        self.observations.clear();
-        for (model, (candidate, output)) in row.enumerate() {
-            self.observations
-                .push(observer.observe((model, &candidate.fit), source, &output.prediction));
-        }
-        metrics.add(&self.observations, [slice], is_generated);
-    }
-
     /// The per-record results of the last row.
     fn answers<'r>(&self, row: impl Iterator<Item = (&'r Candidate, &'r Output)>) -> Vec<Vec<Answer>> {
-        let observer = self.metrics.as_ref().map(|(observer, _)| observer);
         let scored = row.zip(&self.scores).enumerate();
         Vec::from_iter(scored.map(|(model, ((Candidate { fit, .. }, output), score))| {
-            let probabilities =
-                observer.and_then(|observer| observer.probabilities((model, fit), &output.prediction));
+            let probabilities = self
+                .observer
+                .and_then(|observer| observer.probabilities((model, fit), &output.prediction));
             vec![Answer {
                 probabilities,
                 ..answer(fit, output, *score)
@@ -301,7 +330,7 @@ impl<'s> Scoring<'s> {
         }))
     }
 
-    fn finish(self, dataset: &str) -> Evaluated {
+    fn finish(self, dataset: &str, metrics: Option<Metrics>) -> Evaluated {
         let Summary {
             records,
             slice_records,
@@ -310,7 +339,7 @@ impl<'s> Scoring<'s> {
         } = self.summary;
         let is_complete = slice_records.iter().all(|present| present == records);
         let mut found = self.verdict.finish(dataset);
-        if let Some((_, metrics)) = self.metrics {
+        if let Some(metrics) = metrics {
             metrics.finish().apply(&mut found, &self.summary.slices);
         }
         found.view_correlation =

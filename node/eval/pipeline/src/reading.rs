@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::{Duration, Instant};
 
 use fieldmark_node_data::{DatasetFile, Source, View};
 use fieldmark_prediction::DatasetSchema;
@@ -20,6 +21,9 @@ const CHUNK: usize = 4096;
 const CHUNK_BYTES: usize = 64 << 20;
 /// Chunks in progress at once, so that models have the next one while predictions are scored.
 const AT_ONCE: usize = 2;
+/// The same while a chunk takes less than `FAST`: two would then leave the scoring idle.
+const FAST_AT_ONCE: usize = 6;
+const FAST: Duration = Duration::from_millis(20);
 
 /// Which records of a dataset are evaluated.
 #[derive(Debug, Clone, Default)]
@@ -169,7 +173,7 @@ impl Reading {
         let (send, chunks) = mpsc::channel(1);
         let (given, secret) = (DatasetSchema::of(&file), *secret);
         let (spelled, columns) = sync_channel::<Vec<String>>(1);
-        let (recycle, recycled) = sync_channel(AT_ONCE);
+        let (recycle, recycled) = sync_channel(FAST_AT_ONCE);
         Self {
             given,
             chunks,
@@ -217,9 +221,10 @@ impl Reading {
     ) -> Result<(), CommandError> {
         self.keep_spellings(candidates.iter().map(|candidate| &candidate.fit));
         let (mut working, mut is_read) = (FuturesOrdered::new(), false);
+        let (started, mut allowed, mut at_once) = (Instant::now(), Duration::ZERO, AT_ONCE);
         loop {
             let predicted = tokio::select! {
-                chunk = self.next(), if !is_read && working.len() < AT_ONCE => {
+                chunk = self.next(), if !is_read && working.len() < at_once => {
                     is_read = chunk.is_none();
                     working.extend(chunk.map(|chunk| Predicted::new(candidates, slices, chunk, advance)));
                     continue;
@@ -228,6 +233,12 @@ impl Reading {
                 else => break,
             };
             take(&predicted)?;
+            allowed += FAST;
+            at_once = if started.elapsed() < allowed {
+                FAST_AT_ONCE
+            } else {
+                AT_ONCE
+            };
             // Shorter chunks have large records, which are better freed at once.
             if let Some(sources) = Arc::into_inner(predicted.sources).filter(|sources| sources.len() == CHUNK)
             {
