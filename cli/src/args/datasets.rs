@@ -48,7 +48,7 @@ fn filler(text: &str) -> Result<f64, String> {
 /// How the owner's column names and label values are translated.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MappingArgs {
-    /// Classes of label values, such as 1=fraud,2=fraud,0=legit; VALUE= means unlabelled
+    /// Classes of label values, such as 1=fraud,2=fraud,0=legit; VALUE= means an empty label
     #[arg(
         long,
         value_name = "VALUE=CLASS",

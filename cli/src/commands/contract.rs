@@ -130,10 +130,11 @@ pub(super) fn unnamed_classes<'l>(
     let is_numbered = model.labels.len() == 2 && model.labels.iter().all(|class| boolean(class).is_some());
     let label = is_numbered.then(|| labels.find(|label| !label.is_empty() && boolean(label).is_none()))??;
     Some(format!(
-        "{} has the classes {}, so labels such as '{label}' do not match its predictions; name its classes in its manifest, or \
-         import its labels with --model and a --label-map to these classes",
+        "{} has the classes {}, but gets labels such as '{label}'. Map them with `--label-map POSITIVE=1,NEGATIVE=0`, using your \
+         own two names. If another served model needs the names, keep them and run `fieldmark feedback show {} --positive POSITIVE`",
         model.title(),
-        text::joined(&model.labels)
+        text::joined(&model.labels),
+        model.name
     ))
 }
 
@@ -199,13 +200,19 @@ impl<'a> Check<'a> {
     }
 }
 
+/// Fails a join, or its dry run, if the data has errors. Warnings about values never fail it.
+pub(super) fn refuse_errors(found: &Findings) -> anyhow::Result<()> {
+    if found.errors.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Failed, "refused", found.errors.join("\n  ")).into())
+}
+
 /// Prints the findings before a join. Errors refuse it. Warnings about values never do, but a user at a terminal is asked.
 pub(super) fn confirm(found: &Findings, is_confirmed: bool, out: &Output) -> anyhow::Result<()> {
     found.notes.iter().for_each(|note| out.note(&text::plain(note)));
     found.warnings.iter().for_each(|warning| out.warning(warning));
-    if !found.errors.is_empty() {
-        return Err(Failure::new(Exit::Failed, "refused", found.errors.join("\n  ")).into());
-    }
+    refuse_errors(found)?;
     if is_confirmed || found.warnings.is_empty() || !out.is_watched() || !std::io::stdin().is_terminal() {
         return Ok(());
     }

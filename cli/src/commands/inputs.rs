@@ -106,6 +106,9 @@ fn table(path: &Path, signature: &Signature, note: &dyn Fn(&str)) -> anyhow::Res
         _ => None,
     };
     let rows = fieldmark_node_data::request_rows(path, &Signature::used_columns(&[signature]), width)?;
+    for text in &rows.notes {
+        note(text);
+    }
     let given = DatasetSchema {
         columns: rows.columns,
         pair: texts::pair_of(&rows.words, &rows.rows),

@@ -169,6 +169,22 @@ impl ReadOptions {
             .collect();
     }
 
+    /// These stored options without the renamings of columns that a new version of the file has under neither name.
+    #[must_use]
+    pub fn without_absent_columns(mut self, path: &Path, stated: &Self) -> Self {
+        if self.mapping.columns.is_empty() {
+            return self;
+        }
+        let mut plain = stated.clone().following(&self);
+        plain.mapping.columns.clear();
+        let names = Vec::from_iter(column_names(path, &plain));
+        let is_present = |name: &str| names.is_empty() || position(&names, name).is_some();
+        self.mapping
+            .columns
+            .retain(|original, new| is_present(original) || is_present(new));
+        self
+    }
+
     /// The name of the label column, once the file has been opened.
     #[must_use]
     pub fn label_column(&self) -> Option<&str> {
@@ -315,5 +331,20 @@ mod tests {
                 .to_string();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_later_version_may_lack_a_renamed_column() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("t.csv");
+        std::fs::write(&path, "id,label,a,b\n1,x,1,5\n2,y,2,6\n").unwrap();
+        let known = crate::open_with(&path, &options(&[("a", "c"), ("b", "d")], &[]))
+            .unwrap()
+            .reading()
+            .clone();
+        std::fs::write(&path, "id,label,a\n1,x,1\n2,y,2\n").unwrap();
+        let known = known.without_absent_columns(&path, &ReadOptions::default());
+        let next = crate::open_with(&path, &ReadOptions::default().following(&known)).unwrap();
+        assert_eq!(next.summary().columns, ["c"]);
     }
 }

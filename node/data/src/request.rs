@@ -25,6 +25,8 @@ pub struct RequestRows {
     pub words: Vec<String>,
     /// Each row's numbers, and its words by column.
     pub rows: Vec<(View, BTreeMap<String, String>)>,
+    /// One line for each numeric column with empty cells.
+    pub notes: Vec<String>,
 }
 
 /// Reads a CSV file for a request. A first line of numbers is a row, and columns are then called by their number. A column
@@ -34,8 +36,9 @@ pub struct RequestRows {
 /// # Errors
 /// [`DataError`] naming the file.
 pub fn request_rows(path: &Path, used: &UsedColumns, width: Option<usize>) -> Result<RequestRows, DataError> {
-    let cells = Kept::read(path, used)?;
+    let mut cells = Kept::read(path, used)?;
     let (is_string, is_number) = (used.string_filter(), used.number_filter());
+    let gaps = cells.fill_gaps(|name| is_number(name) && !is_string(name));
     let name = |at: usize| cells.names.get(at).map_or("", String::as_str);
     let mut kept: Vec<usize> = (0..cells.names.len()).collect();
     if width.is_some_and(|width| kept.iter().filter(|at| cells.is_wordless(**at)).count() > width) {
@@ -47,23 +50,14 @@ pub fn request_rows(path: &Path, used: &UsedColumns, width: Option<usize>) -> Re
         .copied()
         .filter(|at| is_string(name(*at)))
         .collect();
-    // A column without any word has lost a number.
-    let incomplete = words
-        .iter()
-        .filter(|at| is_number(name(**at)) && cells.is_wordless(**at));
-    if let Some((location, at)) = incomplete
-        .filter_map(|at| Some((*cells.gaps.get(at)?, *at)))
-        .min()
-    {
-        return Err(DataError::Value {
-            path: path.to_owned(),
-            location,
-            column: cells.names.get(at).map_or("", String::as_str).into(),
-            found: "".into(),
-            expected: "a number",
-            fix: "fill in the missing value, or remove the row; if the model accepts missing values, write them as nan",
-        });
-    }
+    let note = |at: &usize| {
+        let (column, first) = (name(*at), gaps.get(at)?);
+        Some(format!(
+            "{}, {first}, column '{column}': empty cells are read as missing values (NaN)",
+            path.display()
+        ))
+    };
+    let notes = numbers.iter().filter_map(note).collect();
     let Kept {
         names, rows, decimal, ..
     } = cells;
@@ -84,6 +78,7 @@ pub fn request_rows(path: &Path, used: &UsedColumns, width: Option<usize>) -> Re
         (View::Numbers(values.collect()), words.chain(spellings).collect())
     };
     Ok(RequestRows {
+        notes,
         columns: of(&numbers),
         words: of(&words),
         rows: rows.into_iter().map(row).collect(),
@@ -166,6 +161,20 @@ impl Kept {
         Ok(cells)
     }
 
+    /// Writes `nan` into the empty cells of numeric columns, and returns the first such cell of each.
+    fn fill_gaps(&mut self, is_numeric: impl Fn(&str) -> bool) -> BTreeMap<usize, Location> {
+        let mut gaps = std::mem::take(&mut self.gaps);
+        gaps.retain(|at, _| {
+            self.names.get(*at).is_some_and(|name| is_numeric(name)) && self.is_wordless(*at)
+        });
+        for (at, cell) in self.rows.iter_mut().flat_map(|row| row.iter_mut().enumerate()) {
+            if cell.is_empty() && gaps.contains_key(&at) {
+                cell.push_str("nan");
+            }
+        }
+        gaps
+    }
+
     fn column(&self, at: usize) -> impl Iterator<Item = &String> {
         self.rows.iter().filter_map(move |row| row.get(at))
     }
@@ -202,10 +211,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("rows.csv");
         std::fs::write(&path, "a,b,c\n1,,4\n").unwrap();
-        let refused = request_rows(&path, &UsedColumns::default(), None)
-            .unwrap_err()
-            .to_string();
-        assert!(refused.contains("line 2, column 'b'"), "{refused}");
+        let empty = request_rows(&path, &UsedColumns::default(), None).unwrap();
+        assert!(empty.notes[0].contains("line 2, column 'b'"), "{:?}", empty.notes);
+        assert!(matches!(&empty.rows[0].0, View::Numbers(row) if row.len() == 3 && row[1].is_nan()));
         std::fs::write(&path, "a,b,c\n1,nan,4\n").unwrap();
         let rows = request_rows(&path, &UsedColumns::default(), None).unwrap();
         assert!(matches!(&rows.rows[0].0, View::Numbers(row) if row.len() == 3 && row[1].is_nan()));

@@ -12,7 +12,9 @@ pub(crate) fn section(name: &str, contract: Option<&DataContract>) -> Markup {
             section aria-labelledby="contract" {
                 h2 #contract { "Data contract" }
                 p.note {
-                    "A record whose label is outside the contract counts as unlabelled. Check your data with "
+                    "A record whose label is outside the contract counts as unlabelled, and is not scored. The unlabelled fraction "
+                    "is the number of these records divided by all reported records. Dataset rows with an empty label are in neither "
+                    "number; in a feedback series, sampled requests without a label are in both. Check your data with "
                     code { (format!("fieldmark data check FILE --for {name}")) } "."
                 }
                 (table("Label and classes", &["Label", "Name", "Description"], &contract.label_rows()))

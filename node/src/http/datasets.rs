@@ -41,20 +41,19 @@ async fn reading(handle: &NodeHandle, add: &AddDataset) -> Result<ReadOptions, F
         add.name.clone(),
         add.source.clone().unwrap_or_else(|| add.name.clone()),
     );
-    let known = super::read(handle, move |store| {
+    let (stated, path) = (options(add.reading.clone())?.fresh(), add.path.clone());
+    super::read(handle, move |store| {
         let known = datasets::datasets(store)?;
         let same = known.iter().find(|dataset| dataset.name == name);
         let same = same.or_else(|| known.iter().find(|dataset| dataset.source == source));
-        Ok(same.map(|dataset| dataset.reading.clone()))
+        // A note that cannot be read says nothing about a new version.
+        let Some(known) = same.and_then(|dataset| ReadOptions::of_note(&dataset.reading).ok()) else {
+            return Ok(stated);
+        };
+        let known = known.without_absent_columns(&path, &stated);
+        Ok(stated.following(&known))
     })
-    .await?;
-    let stated = options(add.reading.clone())?.fresh();
-    // A note that cannot be read says nothing about a new version.
-    let known = known.and_then(|note| ReadOptions::of_note(&note).ok());
-    Ok(match known {
-        Some(known) => stated.following(&known),
-        None => stated,
-    })
+    .await
 }
 
 /// What is noted of a dataset that was read to its end.

@@ -38,22 +38,19 @@ struct Joining<'a> {
 pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result<()> {
     let joining = Joining::new(global, args, out)?;
     let mode = joining.mode()?;
-    if args.dry_run {
-        return joining.dry_run(mode);
-    }
-    let mut warnings = joining.check_data(mode)?;
-    let features = match mode {
-        Mode::Trusted => Some(joining.features()?),
-        Mode::Isolated if args.runner.is_default() => {
-            crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
-            None
-        }
-        Mode::Isolated => {
+    if mode == Mode::Isolated {
+        if !args.runner.is_default() {
             let message = "options for devices and runners apply only with --trust-models; in isolated mode the node runs \
                            the model on the CPU, with the limits in its config.toml";
             return Err(Failure::usage(message).into());
         }
-    };
+        crate::commands::isolation::check_node(&joining.client, args.runner.isolation)?;
+    }
+    if args.dry_run {
+        return joining.dry_run(mode);
+    }
+    let mut warnings = joining.check_data(mode)?;
+    let features = (mode == Mode::Trusted).then(|| joining.features()).transpose()?;
     let mut more = match &features {
         Some(features) => self::warnings(features),
         None => joining.unknown_labels()?.into_iter().collect(),
@@ -148,7 +145,7 @@ impl<'a> Joining<'a> {
         self.client.post(&path, &body)
     }
 
-    /// Lists every mismatch, and whether the node would join.
+    /// Lists every mismatch, and fails as the join would.
     fn dry_run(&self, mode: Mode) -> anyhow::Result<()> {
         let (task, dataset) = (
             signed(&self.campaign)?.round,
@@ -157,10 +154,10 @@ impl<'a> Joining<'a> {
         let found = Check::new(&task, mode)
             .with_models(self.global, self.out)
             .dataset(&dataset);
-        let refused = self.post(mode, true).and_then(|_| self.unknown_labels()).err();
-        let refused = refused
-            .map(|error| crate::output::causes(&error))
-            .or_else(|| found.errors.first().cloned());
+        let outcome = contract::refuse_errors(&found)
+            .and_then(|()| self.unknown_labels())
+            .and_then(|_| self.post(mode, true));
+        let refused = outcome.as_ref().err().map(crate::output::causes);
         self.out.result(
             &json!({ "mode": mode, "refused": refused, "mismatches": found }),
             || {
@@ -174,7 +171,8 @@ impl<'a> Joining<'a> {
                     found.lines().join("\n")
                 )
             },
-        )
+        )?;
+        outcome.map(drop)
     }
 
     /// Prints how the labels are mapped, and checks the dataset against the contract. Returns the warnings.
