@@ -70,7 +70,7 @@ impl Draft<'_> {
             text_bytes_max: self.text_bytes_max.unwrap_or(0),
             pixels_max: self.pixels_max.unwrap_or(0),
         };
-        extra = extra.with_contract(self.contract_sections().contract(&self.classes));
+        extra = extra.with_contract(self.contract_sections().contract(&self.class_names()));
         self.keys().apply(&mut extra, self.models.len())?;
         // Released nodes refuse such a task anyway, so the failure rate excludes nobody.
         if extra.least_version() > 1 && extra.score != ScoreKind::Preference {

@@ -130,6 +130,15 @@ mod tests {
     }
 
     #[test]
+    fn a_ranked_draft_is_valid_before_its_classes_are_taken_from_its_models() {
+        let mut spec = read("positive = 'yes'\n[label]\nname = 'outcome'\n");
+        spec.metric = Some("auroc".to_owned());
+        assert!(Draft(&spec).lacks_classes());
+        let extra = Draft(&spec).extra().unwrap();
+        assert_eq!(extra.contract.unwrap().class_names(), extra.classes);
+    }
+
+    #[test]
     fn every_invalid_section_is_reported() {
         let columns =
             "[[column]]\nname = 'a'\ntype = 'float'\n[[column]]\nname = 'b'\ntype = 'number'\nmax = inf\n";
