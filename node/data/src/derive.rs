@@ -100,8 +100,12 @@ impl Rules {
             return 0;
         }
         let target = row.target.to_string();
+        // Other rows decide whether `1.0` was read as `1`, so the condition chooses between the two.
+        let target = crate::whole_number(&target).unwrap_or(&target);
+        let pointed = format!("{target}.0");
         let value = |name: &str, predicate: &Predicate| match name {
-            "label" => Some(target.as_str()),
+            "label" if predicate.says(&pointed) => Some(pointed.as_str()),
+            "label" => Some(target),
             "group" => row.group.as_deref(),
             "slice" => Some(&*row.slice),
             name => {

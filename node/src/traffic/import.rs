@@ -85,18 +85,21 @@ fn position(path: &Path, table: &RawTable, name: &str) -> Result<usize, CommandE
         })
 }
 
-/// An id as text. `are_floats` says that the whole column was written as `4711.0`, as pandas writes integers with missing values.
-fn id(value: &Value, are_floats: bool) -> Result<String, String> {
+/// An id as text.
+fn id(value: &Value) -> Result<String, String> {
     if value.is_f64() && value.as_f64().is_some_and(|number| number.abs() >= EXACT_MAX) {
         return Err(format!(
             "the id {value} has lost digits as a floating-point number; write ids as strings"
         ));
     }
-    let text = text(value);
-    Ok(whole_number(&text)
-        .filter(|_| are_floats)
-        .unwrap_or(&text)
-        .to_owned())
+    Ok(text(value).into_owned())
+}
+
+/// Reads the id `4711.0` as `4711`: pandas writes integers so if a value is missing. Other rows have no say in this.
+pub fn restore_integer_id(item: &mut Feedback) {
+    if item.id.ends_with(".0") && whole_number(&item.id).is_some() {
+        item.id.truncate(item.id.len() - 2);
+    }
 }
 
 /// A label as text; a class index becomes the name that the file gives it.
@@ -145,8 +148,6 @@ pub fn read(
     let (at_id, at_label) = (position(path, &table, &columns.id)?, find(&columns.label)?);
     let (at_rating, at_row) = (find(&columns.rating)?, find(&columns.row)?);
     let classes = at_label.and_then(|at| table.classes.get(table.names.get(at)?));
-    let mut ids = table.rows.iter().filter_map(|row| row.get(at_id)).map(text);
-    let are_floats = ids.all(|id| id.is_empty() || id.ends_with(".0") && whole_number(&id).is_some());
     let (mut imported, at_ms) = (Imported::default(), now_ms());
     imported.notes.clone_from(&table.notes);
     for (row, location) in table.rows.iter().zip(locations) {
@@ -169,7 +170,7 @@ pub fn read(
             continue;
         }
         let item = Feedback {
-            id: id(cell(Some(at_id)), are_floats).map_err(refused)?,
+            id: id(cell(Some(at_id))).map_err(refused)?,
             row: number(at_row)
                 .map(|row| row_number(&row))
                 .transpose()
@@ -205,7 +206,7 @@ pub fn find(
     labels::find(store, &Keys::new(&home.dataset_secret).prefix(&item.id), item)
 }
 
-/// Replaces an unknown id such as `4725.0` by `4725` if that is stored, and previews the import: of every item if `is_complete`, or
+/// Replaces an unknown id such as `4725.0` by `4725`, and previews the import: of every item if `is_complete`, or
 /// else of evenly spaced ones. If the items will be queued, their requests may be in the spool, so that all stored models count.
 /// The items of a large import are reordered.
 ///
@@ -225,9 +226,12 @@ pub fn prepare(
         });
         if let Some(whole) = whole
             && !is_stored(item)?
-            && is_stored(&whole)?
         {
-            *item = whole;
+            if is_stored(&whole)? {
+                *item = whole;
+            } else {
+                restore_integer_id(item);
+            }
         }
     }
     let step = if is_complete {
@@ -325,7 +329,9 @@ mod tests {
             ("a.csv", "ticket,category\n4711.0,bug\n"),
             ("a.jsonl", r#"{"ticket":4711.0,"category":"bug"}"#),
         ] {
-            assert_eq!(imported(name, content, &labels()).unwrap().items[0].id, "4711");
+            let mut item = imported(name, content, &labels()).unwrap().items.remove(0);
+            restore_integer_id(&mut item);
+            assert_eq!(item.id, "4711");
         }
         assert!(
             imported("a.csv", "ticket,kind\n1,bug\n", &labels())

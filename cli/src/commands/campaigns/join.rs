@@ -145,7 +145,7 @@ impl<'a> Joining<'a> {
         self.client.post(&path, &body)
     }
 
-    /// Lists every mismatch, and fails as the join would.
+    /// Lists every mismatch, and whether the node would join.
     fn dry_run(&self, mode: Mode) -> anyhow::Result<()> {
         let (task, dataset) = (
             signed(&self.campaign)?.round,
@@ -171,8 +171,7 @@ impl<'a> Joining<'a> {
                     found.lines().join("\n")
                 )
             },
-        )?;
-        outcome.map(drop)
+        )
     }
 
     /// Prints how the labels are mapped, and checks the dataset against the contract. Returns the warnings.

@@ -113,14 +113,16 @@ pub(super) fn read_for<T>(
     };
     let options = contract::reading(task, path, stated.clone())?;
     let needs_labels = task.statistics.extra.contract.is_some() || args.scores.is_empty();
-    match read(&options) {
-        // Scores need nothing but the ids.
-        Err(_) if !needs_labels && options.target != TargetKind::None => read(&ReadOptions {
-            target: TargetKind::None,
-            ..stated
-        }),
-        result => result,
+    // Scores need nothing but the ids. Labels are kept only if all rows have one, so that both readings have the same records.
+    let is_labelled =
+        || fieldmark_node_data::open_with(path, &options).is_ok_and(|file| file.unlabelled().is_none());
+    if needs_labels || options.target == TargetKind::None || is_labelled() {
+        return read(&options);
     }
+    read(&ReadOptions {
+        target: TargetKind::None,
+        ..stated
+    })
 }
 
 /// Registers a file, with the label column and type that the task needs.

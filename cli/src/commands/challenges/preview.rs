@@ -90,12 +90,10 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         let more = terms(&joining.challenge).chain(estimate.map(|(_, text)| text));
         [verdict, words(&found)].into_iter().chain(more).collect::<Vec<_>>().join("\n\n")
     })?;
-    let mut lines = mismatches.lines();
+    let lines = mismatches.lines();
     found.warnings.retain(|warning| !lines.contains(warning));
-    // The errors come last, and the failure prints them.
-    lines.truncate(lines.len() - mismatches.errors.len());
     tell(&[found.warnings, lines].concat(), joining.out);
-    contract::refuse_errors(&mismatches)
+    Ok(())
 }
 
 /// Compares the data with the contract and the models. What would fail becomes the preview's refusal.

@@ -141,7 +141,10 @@ fn prepare(global: &Global, args: &Import, items: &mut [Feedback], out: &Output)
     });
     let preview = match preview {
         // A node that has never run has no store.
-        Err(_) if is_queued && !args.dry_run => Preview::default(),
+        Err(_) if is_queued && !args.dry_run => {
+            items.iter_mut().for_each(import::restore_integer_id);
+            Preview::default()
+        }
         preview => preview?,
     };
     if preview.matched * 2 >= preview.labels || args.force {

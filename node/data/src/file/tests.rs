@@ -126,6 +126,18 @@ fn rule(slice: &str, condition: &str) -> SliceRule {
 }
 
 #[test]
+fn other_rows_do_not_change_which_labels_meet_a_condition() {
+    for other in ["", "r4,unknown,4\n"] {
+        let (_dir, path) = csv(&format!(
+            "record_id,label,a\nr1,0.0,1\nr2,1.0,2\nr3,1.0,3\n{other}"
+        ));
+        let options = options(|o| o.slices = vec![rule("x", "label = '0'"), rule("y", "label = '1.0'")]);
+        let file = crate::open_with(&path, &options).unwrap();
+        assert!(file.summary().slice_records.ends_with(&[1, 2]), "{other}");
+    }
+}
+
+#[test]
 fn conditions_make_slices_of_attributes_label_group_and_slice() {
     let (_dir, path) = csv(
         "record_id,slice,label,group,attr.hour,site,a\nr1,clean,0,old,23,Kiel,1\nr1,blur,0,old,23,Kiel,2\n\

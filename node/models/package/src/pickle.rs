@@ -13,6 +13,8 @@ use crate::inspect::{foreign, safetensors};
 
 /// Endings that pickles commonly have.
 const ENDINGS: [&str; 5] = ["pkl", "pickle", "joblib", "dill", "cloudpickle"];
+/// Endings that joblib adds to them.
+const COMPRESSIONS: [&str; 6] = ["gz", "z", "bz2", "xz", "lzma", "lz4"];
 /// Bytes of a member looked at: more than the header of an NPY array.
 const START_BYTES: u64 = 4096;
 /// Most members of an archive that is looked through.
@@ -20,7 +22,13 @@ const MEMBERS_MAX: usize = 100_000;
 
 /// Refuses a file that is or holds a pickle.
 pub(crate) fn refuse(path: &Path) -> Result<(), PackageError> {
-    let ending = path
+    let is_compressed = path.extension().is_some_and(|ending| {
+        COMPRESSIONS
+            .iter()
+            .any(|known| ending.eq_ignore_ascii_case(known))
+    });
+    let ending = (path.file_stem().filter(|_| is_compressed))
+        .map_or(path, Path::new)
         .extension()
         .and_then(|e| e.to_str())
         .map(str::to_ascii_lowercase);
@@ -118,4 +126,21 @@ fn start_of(source: &mut impl Read) -> std::io::Result<Vec<u8>> {
     let mut start = Vec::new();
     source.take(START_BYTES).read_to_end(&mut start)?;
     Ok(start)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_compressed_pickle_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        for (name, is_refused) in [
+            ("fraud.joblib.gz", true),
+            ("fraud.PKL.XZ", true),
+            ("words.txt.gz", false),
+        ] {
+            let path = dir.path().join(name);
+            std::fs::write(&path, b"\x1f\x8b").unwrap();
+            assert_eq!(super::refuse(&path).is_err(), is_refused, "{name}");
+        }
+    }
 }
