@@ -5,7 +5,6 @@
 pub mod dataset;
 pub mod import;
 pub(crate) mod metrics;
-pub(crate) mod numbered;
 mod recordable;
 
 use std::time::{Duration, Instant};

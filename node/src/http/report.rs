@@ -18,7 +18,6 @@ use super::extract::{Json, Query};
 use super::failure::Failure;
 use crate::handle::NodeHandle;
 use crate::traffic::metrics::{LabelCounts, TrafficMetrics};
-use crate::traffic::numbered::NumberedModels;
 use crate::{drift, traffic};
 
 /// What is counted of one model.
@@ -56,8 +55,7 @@ pub(super) async fn traffic_report(
         handle.home.config.serving.keeping(),
     );
     super::read(&handle, move |store| {
-        let numbered = NumberedModels::read(store, options.positive.as_deref())?;
-        let counted = count(store, &numbered, wanted.as_deref())?;
+        let counted = count(store, wanted.as_deref())?;
         let mut plans = Vec::new();
         let (mut tallies, mut models) = (Vec::new(), Vec::new());
         for (release, of_model) in counted.into_iter().filter(|(_, model)| model.is_wanted) {
@@ -66,12 +64,11 @@ pub(super) async fn traffic_report(
                 .ok()
                 .and_then(|of| runners.reference(&of));
             let calibration = drift::calibration(&of_model.calibration, reference.as_ref());
-            let mut model = of_model
+            let model = of_model
                 .report
                 .finish(release, of_model.name.clone(), calibration.clone());
             let signature = runners.signature(release).ok();
             plans.push(of_model.labels.map_or(Ok(None), |labels| {
-                let options = numbered.options(&release, options.clone(), &mut model.notes)?;
                 labels.plan(signature.as_deref(), &model, &options)
             }));
             models.push(model);
@@ -82,7 +79,7 @@ pub(super) async fn traffic_report(
                 calibration,
             });
         }
-        add_metrics(store, &numbered, &mut models, plans, curves == Some(true))?;
+        add_metrics(store, &mut models, plans, curves == Some(true))?;
         models.sort_by(|one, other| one.name.cmp(&other.name));
         Ok(Json(TrafficReport {
             served: Served {
@@ -97,14 +94,9 @@ pub(super) async fn traffic_report(
 }
 
 /// The first pass over the stored requests.
-fn count(
-    store: &dyn Read,
-    numbered: &NumberedModels,
-    wanted: Option<&str>,
-) -> Result<BTreeMap<RecordId, Counted>, Failure> {
+fn count(store: &dyn Read, wanted: Option<&str>) -> Result<BTreeMap<RecordId, Counted>, Failure> {
     let mut counted = BTreeMap::new();
     view::each(store, |kept| {
-        let kept = numbered.relabel(kept);
         let of_model = match counted.entry(kept.release) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
@@ -145,7 +137,6 @@ fn count(
 /// The second pass. Options that apply to only some of the models leave a note on the others.
 fn add_metrics(
     store: &dyn Read,
-    numbered: &NumberedModels,
     models: &mut [ModelTraffic],
     plans: Vec<Result<Option<TrafficMetrics>, CommandError>>,
     wants_curves: bool,
@@ -162,7 +153,7 @@ fn add_metrics(
     if !measured.is_empty() {
         view::each(store, |kept| {
             if let Some((metrics, model)) = measured.get_mut(&kept.release) {
-                metrics.add(&numbered.relabel(kept), model);
+                metrics.add(&kept, model);
             }
             Ok(())
         })?;

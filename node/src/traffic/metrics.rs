@@ -175,7 +175,7 @@ impl TrafficMetrics {
                 "accuracy and drift describe the predictions as served; the other metrics use --threshold",
             ),
         ];
-        report.notes.extend(results.notes);
+        report.notes = results.notes;
         report.notes.extend(
             caveats
                 .into_iter()

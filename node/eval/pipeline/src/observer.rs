@@ -218,7 +218,7 @@ fn targets(fits: &[Fit], file: &DatasetFile) -> Option<Targets> {
                 .classes()
                 .iter()
                 .filter(|class| !known.contains(*class))
-                .cloned(),
+                .map(|class| data_spelling(fit, class).to_owned()),
         );
     }
     Some(Targets {

@@ -232,3 +232,27 @@ fn predicted_classes_are_not_averaged_as_if_they_were_f1_scores() -> Result<()> 
         &json!(2.0 / 3.0),
     )
 }
+
+#[test]
+fn a_model_with_numbered_classes_has_its_specificity_on_data_without_positives() -> Result<()> {
+    let here = Workspace::new()?;
+    here.ask("import --from finder.onnx numbered --license mit")?;
+    let manifest = here
+        .read("numbered/fieldmark.toml")?
+        .replace(r#"["fraud", "legit"]"#, r#"["1", "0"]"#);
+    fs::write(here.folder.path().join("numbered/fieldmark.toml"), manifest)?;
+    let rows = here.read("payments.csv")?;
+    let rows = Vec::from_iter(rows.lines().filter(|row| !row.contains("fraud")));
+    fs::write(here.folder.path().join("legit.csv"), rows.join("\n"))?;
+    for models in ["./numbered", "./numbered ./finder.onnx"] {
+        let found = here.ask(&format!(
+            "evaluate {models} --dataset legit.csv --positive fraud --threshold 0.5"
+        ))?;
+        near(
+            &found,
+            "/models/0/metrics/specificity/value",
+            &here.expected("/finder/specificity")?,
+        )?;
+    }
+    Ok(())
+}
