@@ -12,7 +12,7 @@ use std::time::Duration;
 use fieldmark_blobs::BlobEndpoint;
 use fieldmark_ledger::catalogue::ReleaseView;
 use fieldmark_node_core::io::Command;
-use fieldmark_node_core::marketplace::texts;
+use fieldmark_node_core::views::marketplace::texts;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::card::CARD_BYTES_MAX;
 use fieldmark_protocol::machine::Read;

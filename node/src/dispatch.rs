@@ -5,9 +5,9 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use fieldmark_blobs::BlobEndpoint;
-use fieldmark_node_core::blobs::Provider;
 use fieldmark_node_core::compute::{self, Job, JobResult};
 use fieldmark_node_core::io::{Event, Input, JobId, Output};
+use fieldmark_node_core::registry::blobs::Provider;
 use fieldmark_protocol::aggregation::BatchId;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use fieldmark_blobs::{BlobEndpoint, FetchError, Unfinished, Wanted};
 use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, is_reachable, scope_of};
-use fieldmark_node_core::blobs::{FetchFailure, Provider};
+use fieldmark_node_core::registry::blobs::{FetchFailure, Provider};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_store::{BlobHash, BlobStore};

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use fieldmark_api::challenges::LocalCounts;
 use fieldmark_ledger::tasks;
-use fieldmark_node_core::campaigns::Lesson;
-use fieldmark_node_core::datasets::{self, Pinned};
 use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets::{self, Pinned};
+use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_data::{DatasetFile, ImageLimits, ReadOptions};
 use fieldmark_pipeline::{Fit, Registered};
 use fieldmark_prediction::DatasetSchema;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::boards::RankingMetric;
-use fieldmark_node_core::board::{Board, Cell, Fixed, MetricCell, ModelRow, Range};
+use fieldmark_node_core::views::board::{Board, Cell, Fixed, MetricCell, ModelRow, Range};
 use fieldmark_protocol::RecordId;
 use fieldmark_tables::{Table, TableError, Values};
 

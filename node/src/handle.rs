@@ -10,10 +10,10 @@ use fieldmark_api::audit::AuditEvent;
 pub use fieldmark_api::node::{Ready, RunnerView, Status, Unreached};
 use fieldmark_ledger_rocks::RocksReader;
 use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, Scope, peer_id_of, scope_of};
-use fieldmark_node_core::audit::{External, Settings};
-use fieldmark_node_core::board::TrendCache;
 use fieldmark_node_core::io::{Command, CommandError, CommandId, Event, Holdings, Input, Reply};
-use fieldmark_node_core::mend;
+use fieldmark_node_core::kernel::audit::{External, Settings};
+use fieldmark_node_core::recovery;
+use fieldmark_node_core::views::board::TrendCache;
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_store::BlobStore;
 use fieldmark_supervisor::RunnerStatus;
@@ -347,7 +347,7 @@ impl NodeHandle {
             memory_bytes: resident_bytes(),
             runners: self.runners.status().into_iter().map(runner).collect(),
             drift: self.runners.drift(),
-            unreadable: mend::unreadable(&self.store).unwrap_or_default(),
+            unreadable: recovery::unreadable(&self.store).unwrap_or_default(),
         })
     }
 

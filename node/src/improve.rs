@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_fl::head::{self, Head, Start};
 use fieldmark_fl::training::Training;
-use fieldmark_node_core::campaigns::{Finished, Lesson};
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::campaigns::{Finished, Lesson};
 use fieldmark_package::{Weights, import, place};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};

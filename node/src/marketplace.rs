@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use fieldmark_node_core::io::Event;
-use fieldmark_node_core::marketplace::{Evidence, Reader};
+use fieldmark_node_core::views::marketplace::{Evidence, Reader};
 use fieldmark_protocol::Kind;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;

@@ -11,7 +11,7 @@ use fieldmark_libp2p::{
     own_address_towards, scope_of,
 };
 use fieldmark_node_core::io::{Input, Output, Verdict};
-use fieldmark_node_core::rpc;
+use fieldmark_node_core::kernel::rpc;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::address::MULTIADDRS_MAX;
 use tokio::sync::{Semaphore, mpsc, oneshot};

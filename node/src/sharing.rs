@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fieldmark_blobs::Access;
 use fieldmark_ledger_rocks::{RocksReader, RocksStore};
-use fieldmark_node_core::blobs::provenance;
+use fieldmark_node_core::registry::blobs::provenance;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Store as _, StoreError};
 use fieldmark_protocol::{PublicKey, RecordId};

@@ -15,8 +15,8 @@ pub(crate) mod withholds_share;
 
 use fieldmark_ledger::tasks;
 use fieldmark_node_core::compute::{Job, JobResult};
-use fieldmark_node_core::context::Keys;
 use fieldmark_node_core::io::{Input, Output};
+use fieldmark_node_core::kernel::context::Keys;
 use fieldmark_protocol::machine::{RPC_BYTES_MAX, Read, Topic};
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::{RecordId, ReportId, decode, wire};

@@ -57,8 +57,8 @@ pub const EXAMPLES: [Example; 5] = [
 
 #[cfg(test)]
 mod tests {
-    use fieldmark_node_core::challenges::{ChallengeSpec, Draft};
-    use fieldmark_node_core::spec_file::SpecFile;
+    use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft};
+    use fieldmark_node_core::specs::spec_file::SpecFile;
 
     use super::*;
 

@@ -5,7 +5,7 @@ use fieldmark_fl::gradient::GradientSum;
 use fieldmark_fl::head::{Example, HeadTraining, Label, Linear, Start};
 use fieldmark_fl::softmax;
 use fieldmark_fl::training::Training;
-use fieldmark_node_core::campaigns::{Finished, Lesson};
+use fieldmark_node_core::series::campaigns::{Finished, Lesson};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::HEAD_FILE;
 use fieldmark_protocol::release::Release;

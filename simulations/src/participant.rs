@@ -2,7 +2,7 @@
 
 use fieldmark_fl::seal;
 use fieldmark_node_core::NodeOptions;
-use fieldmark_node_core::context::{Keys, Policy};
+use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::task::Aggregator;
 use fieldmark_protocol::trust::TrustPolicy;

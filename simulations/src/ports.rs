@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use fieldmark_fl::schema::{RecordOutcome, Schema, SchemaParams};
 use fieldmark_fl::synthetic;
-use fieldmark_node_core::campaigns::Lesson;
 use fieldmark_node_core::compute::{self, Job, JobResult, Shape};
 use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{PublicKey, ReportId};

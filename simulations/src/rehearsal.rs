@@ -12,7 +12,7 @@ use fieldmark_fl::interval::{Micro, Release, ReleaseError, slice_score};
 use fieldmark_fl::noise::{DiscreteGaussian, NoiseError, Ratio};
 use fieldmark_fl::rehearsal::{Answers, Assumed, Expected, Rehearsed, Window};
 use fieldmark_fl::schema::MeasureError;
-use fieldmark_node_core::challenges::{ChallengeSpec, Draft, PlanOptions, SiteSpec, SpecError};
+use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, PlanOptions, SiteSpec, SpecError};
 use rand_chacha::ChaCha8Rng;
 use rand_core::SeedableRng;
 use serde::{Deserialize, Serialize};

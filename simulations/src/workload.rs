@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_ledger::{campaigns as ledger_campaigns, tasks};
-use fieldmark_node_core::campaigns::{Enrolment, Request};
-use fieldmark_node_core::committee::CertifiedCommittee;
+use fieldmark_node_core::aggregation::committee::CertifiedCommittee;
 use fieldmark_node_core::io::{Command, CommandError, CommandId, DatasetSketch, Reply, SourceBudget};
+use fieldmark_node_core::series::campaigns::{Enrolment, Request};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Read, StoreError};
@@ -231,7 +231,9 @@ impl Workload {
             .err()
             .is_none_or(|error| error.is_permanent());
         let is_decided = self.market.has_access(user, now)? || user.clock(now) >= posed.closes_at_ms;
-        Ok(known && is_decided && fieldmark_node_core::datasets::dataset(user.disk(), "field")?.is_some())
+        Ok(known
+            && is_decided
+            && fieldmark_node_core::privacy::datasets::dataset(user.disk(), "field")?.is_some())
     }
 
     fn command(

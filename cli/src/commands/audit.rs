@@ -12,7 +12,7 @@ use fieldmark_api::audit::{AuditChain, AuditEvent};
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::Home;
-use fieldmark_node_core::audit::{Reader, Verifier, first_since};
+use fieldmark_node_core::kernel::audit::{Reader, Verifier, first_since};
 use fieldmark_protocol::machine::Read;
 
 use crate::args::Global;

@@ -113,7 +113,7 @@ fn futile_comparison(detail: &CampaignDetail) -> Option<String> {
     // One record is held out for every four that train.
     let (expected, needed) = (
         campaign.records / 4,
-        fieldmark_node_core::campaigns::held_out_needed(&campaign)?,
+        fieldmark_node_core::series::campaigns::held_out_needed(&campaign)?,
     );
     (expected < needed).then(|| {
         format!(

@@ -8,7 +8,7 @@ use fieldmark_api::challenges::{ChallengeDetail, Mode};
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::datasets::Dataset;
 use fieldmark_node::evaluate::conformance::{Findings, note};
-use fieldmark_node_core::contributor;
+use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{ReadOptions, Report, TargetKind, alike, boolean, column_names};
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_pipeline::models::Models;

@@ -10,7 +10,7 @@ use std::path::Path;
 use fieldmark_api::node::Status;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home, HomeError};
-use fieldmark_node_core::mend::{self, SetAside};
+use fieldmark_node_core::recovery::{self, SetAside};
 use fieldmark_protocol::runtime::{Artifact, Runtime};
 use fieldmark_supervisor::{
     FileAccess, IsolationLevel, LayerProbe, SupervisorConfig, probe_isolation, probe_runtime,
@@ -255,7 +255,7 @@ fn stored(home: &Home, checks: &mut Vec<Check>) {
     }
     let opened = RocksStore::open(&home.ledger_dir());
     let read = opened.map_err(|error| error.to_string());
-    match read.and_then(|store| mend::unreadable(&store).map_err(|error| error.to_string())) {
+    match read.and_then(|store| recovery::unreadable(&store).map_err(|error| error.to_string())) {
         Ok(unreadable) => unreadable_values(&unreadable, checks),
         Err(error) => checks.push(Check::bad("store", error, None)),
     }

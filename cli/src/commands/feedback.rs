@@ -16,7 +16,7 @@ use fieldmark_node::core_thread::now_ms;
 use fieldmark_node::home::{Endpoint, Home};
 use fieldmark_node::http::scope::Scope;
 use fieldmark_node::traffic::dataset;
-use fieldmark_node_core::feedback::offers;
+use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::served::text::is_right;
 use fieldmark_protocol::ServedId;
 use serde_json::json;

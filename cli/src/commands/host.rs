@@ -12,7 +12,7 @@ use fieldmark_api::releases::ReleaseDetail;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::evaluate::registered;
 use fieldmark_node::home::{Endpoint, Home};
-use fieldmark_node_core::datasets;
+use fieldmark_node_core::privacy::datasets;
 use fieldmark_package::{Original, Package, RunnerBuilder};
 use fieldmark_pipeline::{Context, Host, Registered};
 use fieldmark_prediction::Signature;

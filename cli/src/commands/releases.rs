@@ -18,9 +18,9 @@ use fieldmark_ledger::store::Overlay;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home, read_policy};
 use fieldmark_node::runners::laid_out as folders;
-use fieldmark_node_core::company_policy::Subject;
-use fieldmark_node_core::held;
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::privacy::company_policy::Subject;
+use fieldmark_node_core::registry::inventory;
 use fieldmark_package::{Original, Package, PackageError, place};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::release::{Access, Artifact, Release};
@@ -278,7 +278,7 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
     let store = RocksStore::read_only(&home.ledger_dir())?;
     let mut view = Overlay::new(&store);
     // What a node does at its start, which this folder may not have seen yet.
-    view.apply(&held::named(&store, &home.identity.public())?);
+    view.apply(&inventory::named(&store, &home.identity.public())?);
     let id = catalogue::resolve(&view, reference).map_err(|error| match error {
         ResolveError::NotFound { .. } => Failure::not_found(error.to_string()),
         _ => Failure::new(Exit::Failed, "ambiguous", error.to_string()),
@@ -289,10 +289,10 @@ fn read(home: &Home, reference: &str) -> anyhow::Result<Found> {
         .withdrawn
         .as_ref()
         .map(|withdrawn| withdrawn.reason.as_str());
-    let worse = fieldmark_node_core::campaigns::worse_than_parent(&view, &release)?;
+    let worse = fieldmark_node_core::series::campaigns::worse_than_parent(&view, &release)?;
     Ok(Found {
         id,
-        is_whole: fieldmark_node_core::blobs::is_complete(&store, &id)?,
+        is_whole: fieldmark_node_core::registry::blobs::is_complete(&store, &id)?,
         is_restricted: release.release.restriction.is_some(),
         allowed: home.policy_gate().check(&release),
         withdrawn: reason.map(|reason| withdrawal(&release.label(), reason)),

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_api::challenges::Mistake;
-use fieldmark_node_core::spec_file::{Spec, SpecFile};
+use fieldmark_node_core::specs::spec_file::{Spec, SpecFile};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -4,7 +4,7 @@ use std::io::Read as _;
 
 use anyhow::Context as _;
 use fieldmark_api::boards::{BoardWithSpeed, Disclosures, Verification};
-use fieldmark_node_core::board::{self, Requirements, VerifyError};
+use fieldmark_node_core::views::board::{self, Requirements, VerifyError};
 use fieldmark_protocol::proof::BYTES_MAX;
 
 use super::leaderboard::table::{board_text, distinguished};

@@ -7,7 +7,7 @@ use fieldmark_fl::budget::{Cell, CellSketch, CellSketcher, Filter, RecordSketch}
 use fieldmark_fl::drift::{Outlyingness, Reference, Watch};
 use fieldmark_fl::privacy::{Delta, Epsilon, Relation, Rho};
 use fieldmark_ledger::store::MemoryStore;
-use fieldmark_node_core::audit;
+use fieldmark_node_core::kernel::audit;
 use fieldmark_node_data as data;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::card::Card;

@@ -2,10 +2,10 @@
 
 use fieldmark_accounting::reference;
 use fieldmark_accounting::spec::AnyComposition;
-use fieldmark_node_core::board::parse_weights;
-use fieldmark_node_core::campaigns::CampaignSpec;
-use fieldmark_node_core::challenges::{ChallengeSpec, Draft, PlanOptions};
-use fieldmark_node_core::spec_file::{Spec as _, SpecFile};
+use fieldmark_node_core::series::campaigns::CampaignSpec;
+use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, PlanOptions};
+use fieldmark_node_core::specs::spec_file::{Spec as _, SpecFile};
+use fieldmark_node_core::views::board::parse_weights;
 use fieldmark_node_data::predicate::Predicate;
 use fieldmark_protocol::SecretKey;
 use fieldmark_protocol::release::TensorSpec;

@@ -2,9 +2,9 @@
 
 use fieldmark_fl::seal;
 use fieldmark_ledger::store::MemoryStore;
-use fieldmark_node_core::context::{Keys, Policy};
 use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Input, Output};
+use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_node_core::{NodeCore, NodeOptions};
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::machine::Topic;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use fieldmark_fl::schema::{RecordOutcome, Schema};
 use fieldmark_fl::vdaf::AggregateShare as Elements;
-use fieldmark_node_core::board::{self, Requirements};
-use fieldmark_node_core::params::schema_params;
+use fieldmark_node_core::aggregation::params::schema_params;
+use fieldmark_node_core::views::board::{self, Requirements};
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::aggregation::{
     AggregateShare, BatchId, Share, ShareCommitment, Transcript, commitment,

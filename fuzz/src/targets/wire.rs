@@ -1,8 +1,8 @@
 //! Messages and records.
 
 use fieldmark_ledger::payload::Body;
-use fieldmark_node_core::campaigns::Cost;
-use fieldmark_node_core::rpc;
+use fieldmark_node_core::kernel::rpc;
+use fieldmark_node_core::series::campaigns::Cost;
 use fieldmark_protocol::access::Statement;
 use fieldmark_protocol::address::{NodeAddress, NodeCertificate};
 use fieldmark_protocol::aggregation::{Abort, Aggregate, AggregateShare, ShareCommitment, Transcript};
@@ -79,7 +79,7 @@ pub(super) fn task(bytes: &[u8]) {
     if let Ok(task) = Task::decode(bytes) {
         assert_eq!(Task::decode(&task.encode()), Ok(task.clone()));
         // A task is checked against its statistics before anyone acts on it.
-        drop(fieldmark_node_core::params::check(&task));
+        drop(fieldmark_node_core::aggregation::params::check(&task));
     }
 }
 

@@ -15,10 +15,10 @@ use fieldmark_protocol::report::{Metadata, SeatReport, seal_info};
 use fieldmark_protocol::task::{Extra, Statistics};
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use crate::blobs::{FetchFailure, Provider};
-use crate::campaigns::{Finished, Lesson};
-use crate::committee::CertifiedCommittee;
-use crate::datasets::Pinned;
+use crate::aggregation::committee::CertifiedCommittee;
+use crate::privacy::datasets::Pinned;
+use crate::registry::blobs::{FetchFailure, Provider};
+use crate::series::campaigns::{Finished, Lesson};
 
 /// What the reports of a task hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -161,7 +161,7 @@ pub enum Job {
         /// The release's other missing blobs with their sizes. Those that a reader waits for are fetched meanwhile.
         later: Vec<(ContentHash, u64)>,
         /// How all of them are asked for; the default for a public file.
-        route: crate::blobs::provenance::Route,
+        route: crate::registry::blobs::provenance::Route,
     },
     /// Port: post a signed message to a webhook.
     Post(Post),
@@ -527,7 +527,7 @@ mod tests {
     type Started = (Vec<u8>, Vec<Vec<u8>>);
 
     fn verified() -> (Shape, BatchId, Started) {
-        let shape = crate::params::shape(&fieldmark_protocol::task::Task::example());
+        let shape = crate::aggregation::params::shape(&fieldmark_protocol::task::Task::example());
         let batch = BatchId {
             task: RecordId::new([1; 32]),
             window: 0,

@@ -40,7 +40,7 @@ impl<S: Store> Driver<S> {
     /// Handles inputs and commits what they wrote, in one synced write; returns everything else that
     /// is to be done, in order.
     ///
-    /// A value that cannot be read is set aside ([`crate::mend`]), and the machines start anew from the store, because
+    /// A value that cannot be read is set aside ([`crate::recovery`]), and the machines start anew from the store, because
     /// they may have stopped half way. What the user asked for is done again then; what a peer sent, peers send again.
     ///
     /// # Errors

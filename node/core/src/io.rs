@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::feedback;
+use crate::series::feedback;
 use fieldmark_api::challenges::{Mode, ScoredSums};
 pub use fieldmark_api::datasets::Dataset;
 use fieldmark_api::feedback::ErasedRequests;
@@ -24,10 +24,10 @@ use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 pub use fieldmark_results::CommandError;
 use fieldmark_results::traffic::{FeedbackOutcome, Recorded};
 
-use crate::blobs::Provider;
-use crate::campaigns;
 use crate::compute::{Job, JobResult};
-use crate::contributor::{Contribution, Preview};
+use crate::registry::blobs::Provider;
+use crate::series::campaigns;
+use crate::series::contributor::{Contribution, Preview};
 use crate::served::labels::{Given, Prefix};
 use crate::served::prediction::{NewRequest, Prediction};
 use crate::subscriptions::subscription::Channel;
@@ -244,9 +244,9 @@ pub enum Command {
     /// Bind a challenge's name to the operator under whom this node's user first used it.
     BindName { name: String, operator: PublicKey },
     /// Submit a model to a challenge's next window, or decide on a submission.
-    Submission(crate::challenges::submissions::Request),
+    Submission(crate::specs::challenges::submissions::Request),
     /// Give or end standing consent to the windows of a challenge.
-    Consent(crate::consent::Request),
+    Consent(crate::series::consent::Request),
     /// Tell the node of a dataset, or of a new version of one.
     AddDataset {
         dataset: Dataset,
@@ -349,7 +349,7 @@ pub enum Command {
     /// Stop reporting to the feedback series of this task.
     LeaveSeries(RecordId),
     /// Request, grant, deny or revoke access to a restricted model.
-    Access(crate::access::Command),
+    Access(crate::registry::access::Command),
     /// About a campaign.
     Campaign(campaigns::Request),
     /// Fetch the share blobs of a campaign's released rounds. Replies when all are here, or names the aggregators whose
@@ -367,11 +367,11 @@ pub enum Command {
     /// A command of the local user with this name, which the audit log records.
     AsUser(String, Box<Command>),
     /// Add an event outside the state machines to the audit log.
-    Audit(crate::audit::External),
+    Audit(crate::kernel::audit::External),
     /// The owner changed whom it trusts.
     Trust(TrustPolicy),
     /// The company policy, as its file has it now.
-    CompanyPolicy(crate::company_policy::CompanyPolicy),
+    CompanyPolicy(crate::privacy::company_policy::CompanyPolicy),
     /// Fetch a release's artifacts.
     Pull { release: RecordId },
     /// Fetch them for a client of the hub. Unlike a pull, this changes no names and does not keep the release for good.
@@ -479,9 +479,9 @@ pub enum Reply {
 /// known must be what it has.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct SourceBudget {
-    /// ε, above 0 and at most 100; `None` for [`EPSILON_DEFAULT`](crate::budgets::EPSILON_DEFAULT).
+    /// ε, above 0 and at most 100; `None` for [`EPSILON_DEFAULT`](crate::privacy::budgets::EPSILON_DEFAULT).
     pub epsilon: Option<f64>,
-    /// δ, above 0 and below 1; `None` for [`DELTA_DEFAULT`](crate::budgets::DELTA_DEFAULT).
+    /// δ, above 0 and below 1; `None` for [`DELTA_DEFAULT`](crate::privacy::budgets::DELTA_DEFAULT).
     pub delta: Option<f64>,
     /// The Rényi order that losses are added up at, above 1 and at most 10⁶; `None` for zCDP, which holds at
     /// every order.

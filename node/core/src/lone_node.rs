@@ -12,9 +12,9 @@ use fieldmark_protocol::{Kind, PublicKey, Record, RecordId, SecretKey, ServedId}
 use fieldmark_results::traffic::{Recorded, Response};
 use serde_json::json;
 
-use crate::context::{Keys, Policy};
 use crate::driver::Driver;
 use crate::io::{Command, CommandError, Input, Output, Reply};
+use crate::kernel::context::{Keys, Policy};
 use crate::served::draw::Rate;
 use crate::served::{Keeping, NewRequest, Prediction, view};
 use crate::{NodeCore, NodeOptions};

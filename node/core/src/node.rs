@@ -12,38 +12,38 @@ use prost::Message;
 use rand_chacha::ChaCha20Rng;
 use rand_core::SeedableRng;
 
-use crate::access::{self, Grants};
-use crate::addresses::{Addresses, Listening};
-use crate::audit::{Audit, Cause};
-use crate::author::{self, Introduction};
-use crate::blobs::Blobs;
-use crate::campaigns::Campaigns;
-use crate::challenges::submissions;
+use crate::aggregation::helper::Helper;
+use crate::aggregation::leader::Leader;
+use crate::aggregation::member::{self, Concluded};
+use crate::aggregation::reveal::Reveal;
+use crate::aggregation::shares::{self, Shares};
 use crate::compute::JobResult;
-use crate::consent::Consents;
-use crate::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
-use crate::contributor::{self, Contributor};
-use crate::feedback::Feedback;
-use crate::held;
-use crate::helper::Helper;
 use crate::io::{
     Command, CommandError, CommandId, InboundId, Input, JobId, Output, Reply, RequestId, Verdict,
 };
-use crate::issues;
-use crate::leader::Leader;
-use crate::limits::Traffic;
-use crate::marketplace::{first_seen, texts};
-use crate::mend;
-use crate::own_log::OwnLog;
-use crate::peers::{self, Calls, Connections, Peers};
-use crate::reveal::Reveal;
-use crate::rpc::{self, RefusalCode};
-use crate::seat::{self, Concluded};
+use crate::kernel::audit::{Audit, Cause};
+use crate::kernel::author::{self, Introduction};
+use crate::kernel::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
+use crate::kernel::limits::Traffic;
+use crate::kernel::rpc::{self, RefusalCode};
+use crate::recovery;
+use crate::registry::access::{self, Grants};
+use crate::registry::blobs::Blobs;
+use crate::registry::inventory;
+use crate::registry::issues;
+use crate::replication::addresses::{Addresses, Listening};
+use crate::replication::own_log::OwnLog;
+use crate::replication::peers::{self, Calls, Connections, Peers};
+use crate::replication::sync::Sync;
+use crate::series::campaigns::Campaigns;
+use crate::series::consent::Consents;
+use crate::series::contributor::{self, Contributor};
+use crate::series::feedback::Feedback;
+use crate::series::witness;
 use crate::served::{self, NewRequest, labels, traffic};
-use crate::shares::{self, Shares};
+use crate::specs::challenges::submissions;
 use crate::subscriptions::Subscriptions;
-use crate::sync::Sync;
-use crate::witness;
+use crate::views::marketplace::{first_seen, texts};
 
 /// Longest time a node goes without being called, in milliseconds.
 pub const IDLE_MS_MAX: u64 = 5_000;
@@ -156,7 +156,7 @@ impl NodeCore {
         let connected = self.shared.forget();
         self.machines = Machines::default();
         let mut ctx = Context::new(now, store, &mut self.shared);
-        let mended = mend::set_aside(&mut ctx, damage)?;
+        let mended = recovery::set_aside(&mut ctx, damage)?;
         self.machines.audit.flush(&mut ctx, store)?;
         let mut begins = vec![Input::Start];
         match asked {
@@ -190,7 +190,7 @@ impl Machines {
         author::introduce(ctx, introduction)?;
         self.own_log.start(ctx)?;
         self.peers.start(ctx)?;
-        held::name(ctx)?;
+        inventory::name(ctx)?;
         self.sync.start(ctx)?;
         self.blobs.start(ctx)?;
         self.leader.start(ctx)?;
@@ -350,7 +350,7 @@ impl Machines {
             }
             (Work::Fetch { release, blob }, JobResult::Fetched(result)) => {
                 self.blobs.fetched(ctx, release, blob, result)?;
-                held::fetched(ctx, &release)?;
+                inventory::fetched(ctx, &release)?;
                 self.shares.release_held(ctx, &release)
             }
             (Work::LeaderInit { batch, chunk }, JobResult::Initiated(results)) => {
@@ -389,7 +389,7 @@ impl Machines {
         if at_once {
             self.blobs.end_lending(ctx);
         }
-        held::tidy(ctx, at_once)
+        inventory::tidy(ctx, at_once)
     }
 
     fn trust(&mut self, ctx: &mut Context<'_>, trust: TrustPolicy) -> Reply {
@@ -417,11 +417,11 @@ impl Machines {
     fn command(&mut self, ctx: &mut Context<'_>, id: CommandId, command: Command) -> Result<(), StoreError> {
         let news = &mut self.subscriptions;
         let result = match command {
-            Command::Publish(release) => held::publish(ctx, &release)?,
-            Command::Restrict(release) => held::restrict(ctx, &release)?,
-            Command::Withdraw { release, reason } => held::withdraw(ctx, &release, &reason)?,
-            Command::Remove { release, force } => held::remove(ctx, &release, force)?,
-            Command::Lost { release } => Ok(held::lost(ctx, &release)),
+            Command::Publish(release) => inventory::publish(ctx, &release)?,
+            Command::Restrict(release) => inventory::restrict(ctx, &release)?,
+            Command::Withdraw { release, reason } => inventory::withdraw(ctx, &release, &reason)?,
+            Command::Remove { release, force } => inventory::remove(ctx, &release, force)?,
+            Command::Lost { release } => Ok(inventory::lost(ctx, &release)),
             Command::Tidy { at_once } => self.tidy(ctx, at_once)?,
             Command::CreateChallenge { task, challenge } => author::create_challenge(ctx, &task, &challenge)?,
             Command::Abort { batch, detail } => author::abort(ctx, batch, &detail)?,
@@ -429,8 +429,8 @@ impl Machines {
             Command::BindName { name, operator } => Ok(witness::bind_name(ctx, &name, &operator)),
             Command::Submission(request) => submissions::request(ctx, request)?,
             Command::Consent(request) => self.consents.request(ctx, &mut self.contributor, &mut self.blobs, request)?,
-            Command::AddDataset { dataset, sketch, budget } => crate::datasets::add(ctx, &dataset, &sketch, &budget)?,
-            Command::LimitBudget { epsilon, delta, raise } => crate::budgets::set_organisation_limit(ctx, epsilon, delta, raise)?,
+            Command::AddDataset { dataset, sketch, budget } => crate::privacy::datasets::add(ctx, &dataset, &sketch, &budget)?,
+            Command::LimitBudget { epsilon, delta, raise } => crate::privacy::budgets::set_organisation_limit(ctx, epsilon, delta, raise)?,
             Command::Refund { task, one_that_aborted_is_honest } => self.contributor.refund(ctx, task, one_that_aborted_is_honest)?,
             Command::Join { task, dataset } => self.contributor.join(ctx, &mut self.blobs, task, &dataset)?,
             Command::Leave { task } => self.contributor.leave(ctx, task)?,
@@ -455,14 +455,14 @@ impl Machines {
             Command::Access(command) => access::command(ctx, command)?,
             Command::Campaign(request) => self.campaigns.request(ctx, request)?,
             // Handled as if this step had found it; once that is done, the command comes again.
-            Command::SetAside(damage) if mend::is_open(&ctx.view, &damage, ctx.now)? => {
+            Command::SetAside(damage) if recovery::is_open(&ctx.view, &damage, ctx.now)? => {
                 return Err(damage.into());
             }
             Command::AsUser(user, command) => return self.command_of(ctx, Some(user), id, *command),
             Command::Audit(external) => Ok(ctx.trail.external(external)),
             Command::SetAside(_) => Ok(Reply::Recorded(Vec::new())),
             Command::Trust(trust) => Ok(self.trust(ctx, trust)),
-            Command::CompanyPolicy(policy) => Ok(crate::company_policy::set(ctx, policy)),
+            Command::CompanyPolicy(policy) => Ok(crate::privacy::company_policy::set(ctx, policy)),
             Command::Pull { release } => return self.pull(ctx, id, release),
             Command::Cache { release } => return self.cache(ctx, id, release),
             Command::FetchShares { campaign } => return self.shares.fetch(ctx, id, &campaign),
@@ -495,21 +495,21 @@ impl Machines {
 
     /// Replies when the download ends.
     fn pull(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
-        if let Some(error) = crate::blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
+        if let Some(error) = crate::registry::blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
             ctx.reply(id, Err(error));
             return Ok(());
         }
-        held::wanted(ctx, &release)?;
+        inventory::wanted(ctx, &release)?;
         self.shares.release_held(ctx, &release)?;
         self.blobs.pull(ctx, id, release)
     }
 
     fn cache(&mut self, ctx: &mut Context<'_>, id: CommandId, release: RecordId) -> Result<(), StoreError> {
-        if let Some(error) = crate::blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
+        if let Some(error) = crate::registry::blobs::refusal(&ctx.view, ctx.now, &ctx.identity(), &release)? {
             ctx.reply(id, Err(error));
             return Ok(());
         }
-        held::cache(ctx, &release)?;
+        inventory::cache(ctx, &release)?;
         self.blobs.pull(ctx, id, release)
     }
 
@@ -631,7 +631,7 @@ fn included(
         ctx.refuse(inbound, RefusalCode::Rejected, "invalid task or report id");
         return Ok(());
     };
-    let group_seed = seat::group_seed(&ctx.view, batch)?;
+    let group_seed = member::group_seed(&ctx.view, batch)?;
     let has_groups = tasks::task(&ctx.view, &batch.task)?.is_some_and(|view| view.task.has_groups());
     let concluded = Concluded::load(&ctx.view, batch)?;
     match concluded.filter(|_| group_seed.is_some() == has_groups) {

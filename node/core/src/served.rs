@@ -4,7 +4,7 @@
 //! ([`entry`]) never depend on the response. Labels given in least-confident-first order are marked and never reported.
 //!
 //! This file stores the requests of `fieldmark infer` ([`keep`] limits them), [`traffic`] those of servers, and [`labels`] the
-//! feedback. [`view`] reads them, and [`crate::feedback`] turns them into reports.
+//! feedback. [`view`] reads them, and [`crate::series::feedback`] turns them into reports.
 //!
 //! Layout of `Column::Served`: `p` ‖ time in ms (8 bytes, big endian) ‖ id → prediction of `infer`, `i` ‖ id → its time,
 //! `j` ‖ id → prediction of a server, `m` ‖ id → served model, `c` → counts, `k` → key of the draw, `e` ‖ id → the window that
@@ -26,8 +26,8 @@ use fieldmark_protocol::{RecordId, ServedId};
 use fieldmark_results::traffic::{ROWS_MAX, ServedModel};
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::context::{CommandResult, Context, refuse};
 use crate::io::Reply;
+use crate::kernel::context::{CommandResult, Context, refuse};
 use entry::Windows;
 use keep::Counts;
 

@@ -1,7 +1,7 @@
 //! Subscriptions to models: pending news, their receivers, and what was delivered.
 //!
-//! There is no queue that could lose something: what is pending is the model's news ([`crate::news`]) and
-//! its private access requests and decisions ([`crate::access`]), less what is marked as delivered, and both are durable. A mark is written after a webhook acknowledged an item,
+//! There is no queue that could lose something: what is pending is the model's news ([`crate::views::news`]) and
+//! its private access requests and decisions ([`crate::registry::access`]), less what is marked as delivered, and both are durable. A mark is written after a webhook acknowledged an item,
 //! or a reader fetched and confirmed it. A crash between an acknowledgement and its mark delivers the item
 //! once more under the same id; nothing is lost, and receivers drop what they know.
 //!
@@ -26,11 +26,11 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{RecordId, webhook};
 
-use crate::access;
 use crate::compute::{Cause, Job, Post, Unsent};
-use crate::context::{CommandResult, Context, Work, refuse};
 use crate::io::{Event, Reply};
-use crate::news::{self, News};
+use crate::kernel::context::{CommandResult, Context, Work, refuse};
+use crate::registry::access;
+use crate::views::news::{self, News};
 
 use delivery::Delivery;
 pub use delivery::{REFUSALS, RETRY_MS_MAX, RETRY_MS_MIN, WAIT_MS_MAX};

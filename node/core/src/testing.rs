@@ -9,9 +9,9 @@ use fieldmark_protocol::task::{Extra, Statistic, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{Kind, RecordId};
 
-pub(crate) use crate::paper::Signer;
-use crate::paper::publish;
-use crate::params::schema_params;
+use crate::aggregation::params::schema_params;
+pub(crate) use crate::views::simulated::Signer;
+use crate::views::simulated::publish;
 
 impl Signer {
     pub(crate) fn release(&mut self, store: &mut MemoryStore, version: &str) -> RecordId {
@@ -101,7 +101,7 @@ impl Field {
         let inputs = fieldmark_ledger::board::gather(&self.store, &challenge)
             .unwrap()
             .unwrap();
-        let sum = crate::reveal::sum(&inputs.task.task, &inputs.batch).unwrap();
+        let sum = crate::aggregation::reveal::sum(&inputs.task.task, &inputs.batch).unwrap();
         let mut values: Vec<i64> = sum.iter().map(|value| i64::try_from(*value).unwrap()).collect();
         for node in &mut self.nodes {
             let aggregate = Aggregate {

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use fieldmark_api::campaigns::{Outcome, StepKind, Verdict};
-use fieldmark_node_core::board::Board;
-use fieldmark_node_core::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
+use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
+use fieldmark_node_core::views::board::Board;
 use maud::{Markup, html};
 
 use crate::catalogue::worse_badge;

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use fieldmark_api::marketplace::fingerprinted;
 use fieldmark_ledger::catalogue::Model;
-use fieldmark_node_core::news::{News, NewsKind, news_id};
+use fieldmark_node_core::views::news::{News, NewsKind, news_id};
 use fieldmark_protocol::id::ContentHash;
 
 use crate::text;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_api::boards::{Disclosures, Party};
 use fieldmark_api::challenges::SubmissionRow;
-use fieldmark_node_core::board::{Board, Cell, ModelRow, Trend};
+use fieldmark_node_core::views::board::{Board, Cell, ModelRow, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::challenge::Slice;
 use fieldmark_protocol::task::ExternalModel;

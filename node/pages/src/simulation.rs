@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_core::board::{Board, Trend};
+use fieldmark_node_core::views::board::{Board, Trend};
 use maud::{Markup, html};
 
 use crate::identity::Identities;

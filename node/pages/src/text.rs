@@ -3,7 +3,7 @@
 use chrono::{DateTime, Datelike as _, Timelike as _, Utc};
 use std::fmt::Write as _;
 
-use fieldmark_node_core::board::{Cell, Estimate, Fixed};
+use fieldmark_node_core::views::board::{Cell, Estimate, Fixed};
 use maud::{Markup, html};
 
 /// A fixed-point number as a float, for drawing and printing only.

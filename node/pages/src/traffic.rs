@@ -3,7 +3,7 @@
 use fieldmark_api::traffic::{
     ModelTraffic, TrafficDrift, TrafficDrop, TrafficEstimate, TrafficReport, TrafficScores,
 };
-use fieldmark_node_core::board::Fixed;
+use fieldmark_node_core::views::board::Fixed;
 use fieldmark_results::{MetricInfo, MetricSummary};
 use maud::{Markup, html};
 

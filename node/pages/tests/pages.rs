@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fieldmark_node_core::board::Board;
+use fieldmark_node_core::views::board::Board;
 use fieldmark_pages as pages;
 use fieldmark_pages::{Identities, Site};
 
@@ -550,7 +550,7 @@ fn a_trend_draws_each_model_and_says_what_is_certain() {
         page.contains("digits-linear@0.9.1, low-light: "),
         "slices have drawings of their own"
     );
-    let one = fieldmark_node_core::board::Trend {
+    let one = fieldmark_node_core::views::board::Trend {
         windows: trend.windows[..1].to_vec(),
         ..trend.clone()
     };

@@ -9,7 +9,7 @@ use fieldmark_api::marketplace::PublisherStanding;
 use fieldmark_blobs::BlobEndpoint;
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::Event;
-use fieldmark_node_core::marketplace::{Directory, texts};
+use fieldmark_node_core::views::marketplace::{Directory, texts};
 use fieldmark_protocol::release::Artifact;
 use fieldmark_protocol::{Kind, PublicKey, RecordId};
 use fieldmark_store::BlobHash;

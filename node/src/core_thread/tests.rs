@@ -2,8 +2,8 @@
 
 use fieldmark_fl::seal;
 use fieldmark_node_core::NodeOptions;
-use fieldmark_node_core::context::{Keys, Policy};
 use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::kernel::context::{Keys, Policy};
 use fieldmark_node_core::served::NewRequest;
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::release::Release;

@@ -5,8 +5,8 @@
 //! meet it.
 
 use fieldmark_fl::schema::{RecordOutcome, ViewOutcome};
-use fieldmark_node_core::contributor;
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{DatasetFile, Source, View, alike};
 use fieldmark_pipeline::{Candidate, Entrant, Fit, Output, Predicted, Reading, Selection};
 use fieldmark_prediction::{DatasetSchema, Decoder};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_api::contract::{ColumnSpec, DataContract};
-use fieldmark_node_core::contributor;
 use fieldmark_node_core::io::Dataset;
+use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{
     DataError, DatasetFile, Profile, ReadOptions, Source, Summary, View, alike, as_written, boolean, is_gap,
 };

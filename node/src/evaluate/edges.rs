@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use fieldmark_fl::registry::{Observation, default_edges, quantile_edges};
-use fieldmark_node_core::challenges::edges;
-use fieldmark_node_core::datasets;
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_core::specs::challenges::edges;
 use fieldmark_node_data::{DatasetFile, ReadOptions, Target, open_with};
 use fieldmark_pipeline::{Candidate, Entrant, Predicted, Reading, Selection, data};
 use fieldmark_prediction::Signature;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use fieldmark_api::challenges::LocalCounts;
 use fieldmark_fl::schema::ViewOutcome;
-use fieldmark_node_core::datasets::Pinned;
 use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets::Pinned;
 use fieldmark_node_core::served::text::TEXT_BYTES_MAX;
 use fieldmark_node_data::{Source, Target, View};
 use fieldmark_pipeline::{Fit, Output, Reading};

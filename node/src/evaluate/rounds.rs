@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use fieldmark_fl::gradient::GradientSum;
 use fieldmark_fl::training::Training;
-use fieldmark_node_core::campaigns::Lesson;
-use fieldmark_node_core::datasets::Pinned;
 use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets::Pinned;
+use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_data::DataKind;
 use fieldmark_package::Weights;
 use fieldmark_pipeline::Reading;

@@ -3,9 +3,9 @@
 use fieldmark_api::challenges::{ChallengeSpec, Mistake};
 use fieldmark_api::contract::ColumnSpec;
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::challenges::{Draft, collect_failures};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::{blobs, contributor};
+use fieldmark_node_core::specs::challenges::{Draft, collect_failures};
+use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_node_data::alike;
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_prediction::{Decoder, class_of};

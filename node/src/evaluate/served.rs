@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::{feedback, served};
+use fieldmark_node_core::{series::feedback, served};
 use fieldmark_node_data::{Source, Target};
 use fieldmark_prediction::{Decoder, Request, Signature};
 use fieldmark_protocol::aggregation::BatchId;

@@ -2,8 +2,8 @@
 
 use fieldmark_api::challenges::{LocalCounts, ModelFailures};
 use fieldmark_fl::schema::{Measurement, RecordOutcome, Schema, ViewOutcome};
+use fieldmark_node_core::aggregation::params::statistics_params;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::params::statistics_params;
 use fieldmark_node_data::Source;
 use fieldmark_protocol::task::Statistics;
 

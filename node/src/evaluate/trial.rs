@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use fieldmark_api::challenges::{Allowance, Mode, RunTime};
-use fieldmark_node_core::contributor::{self, available_ms};
-use fieldmark_node_core::datasets::Pinned;
-use fieldmark_node_core::feedback;
 use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets::Pinned;
+use fieldmark_node_core::series::contributor::{self, available_ms};
+use fieldmark_node_core::series::feedback;
 use fieldmark_node_data::{DataKind, Picture, View};
 use fieldmark_prediction::{Decoder, Preparation, Record, Signature};
 use fieldmark_protocol::RecordId;

@@ -4,8 +4,8 @@
 
 use fieldmark_api::challenges::{Mode, ScoredSums};
 use fieldmark_fl::schema::ViewOutcome;
-use fieldmark_node_core::contributor;
 use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{DatasetFile, Source, alike, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{

@@ -1,6 +1,6 @@
 //! A trend as a table: one row per window, model and column.
 
-use fieldmark_node_core::board::{Cell, Direction, ModelTrend, Point, Trend, TrendWindow};
+use fieldmark_node_core::views::board::{Cell, Direction, ModelTrend, Point, Trend, TrendWindow};
 use fieldmark_tables::{Table, TableError, Values};
 
 use super::{cell_columns, metric_columns, named};

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use fieldmark_fl::head::{self, Head, HeadTraining, Label, Linear, Start};
-use fieldmark_node_core::campaigns::Lesson;
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::campaigns::Lesson;
 use fieldmark_node_data::{Source, Target};
 use fieldmark_prediction::LabelRules;
 use fieldmark_protocol::release::Release;

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 
 use fieldmark_api::challenges::Mode;
 use fieldmark_fl::head::Label;
-use fieldmark_node_core::datasets;
 use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use serde_json::json;

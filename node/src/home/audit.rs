@@ -5,8 +5,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use fieldmark_api::audit::AuditEvent;
 use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_node_core::audit::{self, Cause, External, Settings};
-use fieldmark_node_core::company_policy::POLICY_FILE;
+use fieldmark_node_core::kernel::audit::{self, Cause, External, Settings};
+use fieldmark_node_core::privacy::company_policy::POLICY_FILE;
 use fieldmark_protocol::machine::Store as _;
 
 use super::{Home, RestoreError, files, identity};

@@ -9,9 +9,9 @@ use fieldmark_api::access::{
 };
 use fieldmark_ledger::catalogue::{self, Model, ReleaseView};
 use fieldmark_ledger::tasks;
-use fieldmark_node_core::access::{self, Case, Choice, Subject, view};
-use fieldmark_node_core::challenges;
 use fieldmark_node_core::io::Command;
+use fieldmark_node_core::registry::access::{self, Case, Choice, Subject, view};
+use fieldmark_node_core::specs::challenges;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{PublicKey, RecordId};
 use utoipa_axum::router::OpenApiRouter;

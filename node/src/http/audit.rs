@@ -5,8 +5,8 @@ use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::Response;
 use fieldmark_api::audit::{AuditEvent, AuditPage, AuditQuery, USER_HEADER};
-use fieldmark_node_core::audit::{self, External};
 use fieldmark_node_core::io::Command;
+use fieldmark_node_core::kernel::audit::{self, External};
 use percent_encoding::percent_decode;
 
 use super::extract::{Json, Query};

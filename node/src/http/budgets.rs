@@ -3,7 +3,7 @@
 use axum::extract::State;
 use fieldmark_api::budgets::{Budgets, LimitBudget, RefundCharge};
 use fieldmark_node_core::io::{Command, Reply};
-use fieldmark_node_core::spending;
+use fieldmark_node_core::privacy::spending;
 
 use super::challenges::find;
 use super::extract::Json;

@@ -10,9 +10,9 @@ use fieldmark_api::campaigns::{
 use fieldmark_api::challenges::Mistake;
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::campaigns::{self, Charged, Enrolment, Request, Trained};
-use fieldmark_node_core::datasets;
 use fieldmark_node_core::io::Command;
+use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_core::series::campaigns::{self, Charged, Enrolment, Request, Trained};
 use fieldmark_package::{Weights, WeightsError, head, parameters};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;

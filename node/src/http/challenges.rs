@@ -11,13 +11,13 @@ use fieldmark_api::challenges::{
 use fieldmark_ledger::batch::{self, BatchView};
 use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_ledger::{catalogue, identity};
-use fieldmark_node_core::board;
-use fieldmark_node_core::challenges::{Draft, PlanOptions, to_join};
-use fieldmark_node_core::challenges::{edges, ranking};
-use fieldmark_node_core::committee::key_error;
+use fieldmark_node_core::aggregation::committee::key_error;
 use fieldmark_node_core::io::{Command, phase_name};
-use fieldmark_node_core::lifecycle;
-use fieldmark_node_core::spec_file::Refused;
+use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, to_join};
+use fieldmark_node_core::specs::challenges::{edges, ranking};
+use fieldmark_node_core::specs::spec_file::Refused;
+use fieldmark_node_core::views::board;
+use fieldmark_node_core::views::lifecycle;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{Eligibility, ExternalModel};
@@ -70,7 +70,7 @@ pub(super) async fn show(
         let found = find(store, &reference)?;
         Ok(Json(ChallengeDetail {
             contribution: super::joining::own(&node, &found.task)?,
-            consent: fieldmark_node_core::consent::standing(store, &found.challenge.id)?,
+            consent: fieldmark_node_core::series::consent::standing(store, &found.challenge.id)?,
             ..detail(store, &found, &trust)?
         }))
     })
@@ -124,7 +124,8 @@ pub(super) async fn create(
     if board::is_open_early_close(&task) && !is_risk_accepted {
         notes.push(OPEN_EARLY_CLOSE.to_owned());
     }
-    let forecast = fieldmark_node_core::feedback::forecast(&task, task.statistics.records_max, now_ms);
+    let forecast =
+        fieldmark_node_core::series::feedback::forecast(&task, task.statistics.records_max, now_ms);
     notes.extend(
         forecast
             .iter()

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use fieldmark_ledger::{addresses, identity};
 use fieldmark_libp2p::{Multiaddr, Scope, is_relayed, scope_of};
-use fieldmark_node_core::committee::{CertifiedCommittee, KeyError};
+use fieldmark_node_core::aggregation::committee::{CertifiedCommittee, KeyError};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{Aggregator, Task};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::State;
 use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetViews, Datasets};
 use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, Reply, SourceBudget};
-use fieldmark_node_core::{budgets, datasets};
+use fieldmark_node_core::{privacy::budgets, privacy::datasets};
 use fieldmark_node_data::{DatasetFile, ReadOptions};
 use fieldmark_results::Profile;
 use serde_json::{Map, Value};

@@ -9,10 +9,10 @@ use axum::response::{IntoResponse, Response};
 use fieldmark_api::challenges::Mistake;
 use fieldmark_api::failure::{FailureAnswer, Refusal};
 use fieldmark_ledger::catalogue::ResolveError;
-use fieldmark_node_core::board::BoardError;
-use fieldmark_node_core::challenges::NextError;
 use fieldmark_node_core::io::CommandError;
-use fieldmark_node_core::spec_file::Refused;
+use fieldmark_node_core::specs::challenges::NextError;
+use fieldmark_node_core::specs::spec_file::Refused;
+use fieldmark_node_core::views::board::BoardError;
 use fieldmark_node_data::DataError;
 use fieldmark_package::PackageError;
 use fieldmark_protocol::machine::{Damage, StoreError};
@@ -102,7 +102,7 @@ impl From<CommandError> for Failure {
             "invalid" => StatusCode::BAD_REQUEST,
             "not-found" => StatusCode::NOT_FOUND,
             "conflict" => StatusCode::CONFLICT,
-            "policy" | fieldmark_node_core::blobs::NO_ACCESS => StatusCode::FORBIDDEN,
+            "policy" | fieldmark_node_core::registry::blobs::NO_ACCESS => StatusCode::FORBIDDEN,
             "storage" => StatusCode::INTERNAL_SERVER_ERROR,
             "stopping" => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::UNPROCESSABLE_ENTITY,

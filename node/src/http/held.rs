@@ -13,7 +13,7 @@ use fieldmark_api::releases::{
 use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::identity;
 use fieldmark_node_core::io::{Command, Reply};
-use fieldmark_node_core::{blobs, campaigns, held};
+use fieldmark_node_core::{registry::blobs, registry::inventory, series::campaigns};
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::{PublicKey, RecordId};
@@ -34,8 +34,8 @@ const HOLDERS_MAX: Duration = Duration::from_millis(blobs::ANSWERS_MS + 2_000);
 pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Held>, Failure> {
     let node = handle.clone();
     super::read(&handle, move |store| {
-        let mut ids: BTreeSet<RecordId> = held::complete(store)?.into_iter().collect();
-        ids.extend(held::unfinished(store)?);
+        let mut ids: BTreeSet<RecordId> = inventory::complete(store)?.into_iter().collect();
+        ids.extend(inventory::unfinished(store)?);
         let mut releases = Vec::new();
         for id in ids {
             releases.extend(row(store, &id, &node)?);
@@ -52,7 +52,7 @@ pub(super) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Held>,
 }
 
 fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<HeldRow>, Failure> {
-    let Some((record, release)) = held::signed(store, id)? else {
+    let Some((record, release)) = inventory::signed(store, id)? else {
         return Ok(None);
     };
     let author = record.header().author;
@@ -62,12 +62,14 @@ fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<He
         Some(view) => catalogue::shortest(store, view)?,
         None => id.to_string(),
     };
-    let state = match (blobs::is_complete(store, id)?, held::is_lent(store, id)?) {
+    let state = match (blobs::is_complete(store, id)?, inventory::is_lent(store, id)?) {
         (false, _) => "unfinished",
         (true, true) => "lent",
         (true, false) => "held",
     };
-    let uses = held::uses(store, id, now_ms())?.into_iter().map(|found| found.by);
+    let uses = inventory::uses(store, id, now_ms())?
+        .into_iter()
+        .map(|found| found.by);
     let runner = handle.runners.is_loaded(id).then(|| "its runner".to_owned());
     let held_bytes = held_bytes(&release, &handle.blobs);
     let worse = view
@@ -101,9 +103,9 @@ pub(super) async fn remove(
 ) -> Result<Json<Removed>, Failure> {
     let (id, release) = super::read(&handle, move |store| {
         let id = here(store, &reference)?;
-        let signed = held::signed(store, &id)?;
+        let signed = inventory::signed(store, &id)?;
         let (_, release) = signed.ok_or_else(|| Failure::not_found("the release was already removed"))?;
-        let unfinished = held::unfinished(store)?.contains(&id);
+        let unfinished = inventory::unfinished(store)?.contains(&id);
         if !unfinished && !blobs::is_complete(store, &id)? {
             let (name, version) = (&release.name, &release.version);
             let message = format!(

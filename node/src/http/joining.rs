@@ -5,11 +5,11 @@ use fieldmark_api::challenges::{
     ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith, ScoredSums,
 };
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::challenges::Draft;
-use fieldmark_node_core::contributor::{self, State as Step};
 use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply};
-use fieldmark_node_core::spec_file::Refused;
-use fieldmark_node_core::{blobs, consent, datasets};
+use fieldmark_node_core::series::contributor::{self, State as Step};
+use fieldmark_node_core::specs::challenges::Draft;
+use fieldmark_node_core::specs::spec_file::Refused;
+use fieldmark_node_core::{privacy::datasets, registry::blobs, series::consent};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::task::Task;

@@ -13,8 +13,8 @@ use fieldmark_api::marketplace::{
 };
 use fieldmark_api::releases::WhichRelease;
 use fieldmark_ledger::{catalogue, identity};
-use fieldmark_node_core::marketplace::{Directory, Reader};
-use fieldmark_node_core::search::fold;
+use fieldmark_node_core::views::marketplace::{Directory, Reader};
+use fieldmark_node_core::views::search::fold;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::{PublicKey, RecordId};
 

@@ -8,10 +8,10 @@ use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow,
 use fieldmark_ledger::catalogue::{self, ReleaseView};
 use fieldmark_ledger::names;
 use fieldmark_ledger::store::Overlay;
-use fieldmark_node_core::blobs::is_complete;
-use fieldmark_node_core::campaigns;
 use fieldmark_node_core::io::Reply;
-use fieldmark_node_core::marketplace::texts;
+use fieldmark_node_core::registry::blobs::is_complete;
+use fieldmark_node_core::series::campaigns;
+use fieldmark_node_core::views::marketplace::texts;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::card::{self, Card};
 use fieldmark_protocol::machine::{Batch, Read, StoreError};
@@ -96,7 +96,7 @@ pub(super) fn rows(
     views: &[ReleaseView],
 ) -> Result<Vec<ReleaseRow>, Failure> {
     let reader = handle.reader()?;
-    let mut directory = fieldmark_node_core::marketplace::Directory::new(store, &reader);
+    let mut directory = fieldmark_node_core::views::marketplace::Directory::new(store, &reader);
     handle.rows(store, views, &*handle.evidence(store, &reader)?, &mut directory)
 }
 

@@ -2,8 +2,8 @@
 
 use axum::extract::State;
 use fieldmark_api::challenges::{NextWindow, RegisteredWindow};
-use fieldmark_node_core::challenges::{self as compose, Next};
 use fieldmark_node_core::io::Command;
+use fieldmark_node_core::specs::challenges::{self as compose, Next};
 
 use super::challenges::{self, now_ms};
 use super::extract::{Json, Path};

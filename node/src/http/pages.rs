@@ -11,11 +11,11 @@ use fieldmark_api::marketplace::Publisher;
 use fieldmark_api::releases::Search;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::issues;
-use fieldmark_node_core::board::{self, Board};
-use fieldmark_node_core::campaigns;
-use fieldmark_node_core::challenges::submissions;
 use fieldmark_node_core::io::phase_name;
-use fieldmark_node_core::marketplace::Directory;
+use fieldmark_node_core::series::campaigns;
+use fieldmark_node_core::specs::challenges::submissions;
+use fieldmark_node_core::views::board::{self, Board};
+use fieldmark_node_core::views::marketplace::Directory;
 use fieldmark_pages as pages;
 use fieldmark_pages::{
     CataloguePage, ChallengePage, ChallengeSummary, ChallengesPage, Identities, ModelPage, Site, StatusPage,

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use fieldmark_api::challenges::ShownReceipt;
-use fieldmark_node_core::contributor;
+use fieldmark_node_core::series::contributor;
 
 use super::challenges::find;
 use super::extract::{Json, Path};

@@ -3,8 +3,8 @@
 use axum::extract::State;
 use fieldmark_api::challenges::{DecideSubmission, SubmissionRow, Submissions, SubmitModel};
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::challenges::submissions::{self, Request};
 use fieldmark_node_core::io::Command;
+use fieldmark_node_core::specs::challenges::submissions::{self, Request};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 

@@ -12,8 +12,8 @@ use fieldmark_api::subscriptions::{
 };
 use fieldmark_ledger::catalogue;
 use fieldmark_node_core::io::{Command, Event, Reply};
-use fieldmark_node_core::news::{self, News};
 use fieldmark_node_core::subscriptions::{self, Channel, Subscription};
+use fieldmark_node_core::views::news::{self, News};
 use fieldmark_pages::{Author, FEED_ITEMS_MAX, FeedPage};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::Read;

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use fieldmark_ledger::tasks;
-use fieldmark_node_core::board::{self, Trend};
+use fieldmark_node_core::views::board::{self, Trend};
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;

@@ -4,10 +4,10 @@ use axum::extract::State;
 use fieldmark_api::challenges::{Mode, RunTime};
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, Windows};
 use fieldmark_ledger::tasks::{self, TaskView};
-use fieldmark_node_core::feedback::{self, Joining};
 use fieldmark_node_core::io::{Command, CommandError, Reply, SourceBudget};
+use fieldmark_node_core::series::feedback::{self, Joining};
 use fieldmark_node_core::served::{self, view};
-use fieldmark_node_core::{blobs, contributor};
+use fieldmark_node_core::{registry::blobs, series::contributor};
 use fieldmark_protocol::machine::{Read, StoreError};
 use fieldmark_protocol::task::{SKEW_MS, Task};
 

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 use fieldmark_ledger::batch::{self, Ending};
 use fieldmark_ledger::log;
+use fieldmark_node_core::aggregation::reveal;
 use fieldmark_node_core::io::{Command, CommandId, Input, Output};
-use fieldmark_node_core::reveal;
 use fieldmark_protocol::aggregation::{AggregateShare, BatchId, NONCE_BYTES, ShareCommitment};
 use fieldmark_protocol::machine::{Column, Read, Topic};
 use fieldmark_protocol::wire::{announcement, rpc_response};

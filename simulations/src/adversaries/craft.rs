@@ -3,7 +3,7 @@
 use fieldmark_fl::seal;
 use fieldmark_fl::vdaf::Shares;
 use fieldmark_node_core::compute::{Job, Measured, Shape};
-use fieldmark_node_core::context::Keys;
+use fieldmark_node_core::kernel::context::Keys;
 use fieldmark_protocol::ReportId;
 use fieldmark_protocol::report::{Metadata, Report, seal_info};
 

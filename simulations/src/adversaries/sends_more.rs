@@ -2,8 +2,8 @@
 //! each for several identities of one party.
 
 use fieldmark_node_core::compute::{Job, JobResult};
-use fieldmark_node_core::context::Keys;
 use fieldmark_node_core::io::Output;
+use fieldmark_node_core::kernel::context::Keys;
 use fieldmark_protocol::wire;
 use fieldmark_protocol::wire::rpc_request;
 

@@ -1,7 +1,7 @@
 //! Restricted releases: who was offered the weights, which decisions survived, and who knows the customers.
 
 use fieldmark_ledger::log;
-use fieldmark_node_core::access::Case;
+use fieldmark_node_core::registry::access::Case;
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::{Kind, PublicKey};
 

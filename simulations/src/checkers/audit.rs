@@ -1,7 +1,7 @@
 //! Audit logs: an intact chain with one entry for each report that left the node and for each record that it signed.
 
 use fieldmark_ledger::log;
-use fieldmark_node_core::audit::Reader;
+use fieldmark_node_core::kernel::audit::Reader;
 use fieldmark_protocol::ReportId;
 use fieldmark_protocol::machine::{Read, StoreError};
 

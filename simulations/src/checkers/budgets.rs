@@ -3,8 +3,8 @@
 use fieldmark_fl::budget::{Charge, ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::batch::{self, BatchView, Ending, Phase};
-use fieldmark_node_core::contributor::{Contribution, State, charge_id, contributions};
-use fieldmark_node_core::params;
+use fieldmark_node_core::aggregation::params;
+use fieldmark_node_core::series::contributor::{Contribution, State, charge_id, contributions};
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::task::Task;
 

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use fieldmark_ledger::batch::Phase;
 use fieldmark_ledger::payload::Body;
 use fieldmark_ledger::{campaigns as ledger, catalogue};
-use fieldmark_node_core::campaigns::{Stage, charges, course, enrolment, epsilon, finished, progress, spent};
-use fieldmark_node_core::shares;
+use fieldmark_node_core::aggregation::shares;
+use fieldmark_node_core::series::campaigns::{
+    Stage, charges, course, enrolment, epsilon, finished, progress, spent,
+};
 use fieldmark_protocol::machine::{Column, Read, StoreError};
 use fieldmark_protocol::{Record, RecordId};
 

@@ -2,7 +2,7 @@
 //! adversary or has said that it aborted. Nobody else holds a measurement.
 
 use fieldmark_ledger::batch::{BatchView, Phase};
-use fieldmark_node_core::contributor::{State, contributions};
+use fieldmark_node_core::series::contributor::{State, contributions};
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::aggregation::AbortReason;
 use fieldmark_protocol::machine::StoreError;

@@ -2,7 +2,7 @@
 
 use fieldmark_ledger::effect::{Effects, ledger_digest};
 use fieldmark_ledger::log;
-use fieldmark_node_core::board::board;
+use fieldmark_node_core::views::board::board;
 use fieldmark_protocol::machine::StoreError;
 
 use super::{Evidence, Violations};

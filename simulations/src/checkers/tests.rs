@@ -5,7 +5,7 @@ use std::path::Path;
 use fieldmark_fl::budget::Filter;
 use fieldmark_fl::privacy::{Delta, Epsilon, Relation};
 use fieldmark_ledger::log;
-use fieldmark_node_core::contributor::charge_id;
+use fieldmark_node_core::series::contributor::charge_id;
 use fieldmark_protocol::cosignature::Cosignature;
 use fieldmark_protocol::fork::EquivocationProof;
 use fieldmark_protocol::machine::{Batch, Column, Read, Store};

@@ -1,8 +1,8 @@
 //! The page of a study: the plan beside what came, and the board of its first seed.
 
-use fieldmark_node_core::board::{Board, Trend};
-use fieldmark_node_core::challenges::{Draft, ranking};
-use fieldmark_node_core::paper::{self, PaperError, PaperWindow};
+use fieldmark_node_core::specs::challenges::{Draft, ranking};
+use fieldmark_node_core::views::board::{Board, Trend};
+use fieldmark_node_core::views::simulated::{self, PaperError, PaperWindow};
 use fieldmark_pages::{Comparison, HalfWidth, SimulationPage};
 
 use super::report::{ShownReport, StudyReport};
@@ -18,7 +18,7 @@ impl Study {
             contributors: played.contributors,
         };
         let windows: Vec<PaperWindow> = self.example.iter().map(window).collect();
-        let boards = paper::boards(&self.rehearsal.challenge, &windows);
+        let boards = simulated::boards(&self.rehearsal.challenge, &windows);
         let together = format!("{} windows pooled", report.windows);
         let one = ("one window", &report.planned, &report.window);
         let all = (together.as_str(), &report.planned_together, &report.together);

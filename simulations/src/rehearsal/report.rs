@@ -5,7 +5,7 @@ use fieldmark_fl::normal::{Z95, upper_quantile};
 use fieldmark_fl::rank::FAMILY_ERROR;
 use fieldmark_fl::rehearsal::Expected;
 use fieldmark_fl::schema::pairs_of;
-use fieldmark_node_core::challenges::{Draft, ranking};
+use fieldmark_node_core::specs::challenges::{Draft, ranking};
 use fieldmark_tables::{Table, TableError, Values};
 use serde::Serialize;
 

@@ -1,6 +1,6 @@
 //! A rehearsed challenge.
 
-use fieldmark_node_core::challenges::Draft;
+use fieldmark_node_core::specs::challenges::Draft;
 
 use super::*;
 

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::access::{self, Case, Choice, Subject};
-use fieldmark_node_core::blobs::{self, provenance};
 use fieldmark_node_core::io::{Command, CommandError, CommandId};
+use fieldmark_node_core::registry::access::{self, Case, Choice, Subject};
+use fieldmark_node_core::registry::blobs::{self, provenance};
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::StoreError;

@@ -1,9 +1,9 @@
 //! What the operator poses once its node knows all that it names: a challenge, or a campaign.
 
-use fieldmark_node_core::campaigns::{self, HeadWishes, Request, Wishes};
-use fieldmark_node_core::challenges::{ChallengeSpec, Draft, SliceSpec, SpecError};
 use fieldmark_node_core::io::Command;
-use fieldmark_node_core::spec_file::Spec as _;
+use fieldmark_node_core::series::campaigns::{self, HeadWishes, Request, Wishes};
+use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, SliceSpec, SpecError};
+use fieldmark_node_core::specs::spec_file::Spec as _;
 use fieldmark_protocol::RecordId;
 use fieldmark_protocol::campaign::Loss;
 use fieldmark_protocol::machine::StoreError;

@@ -8,7 +8,7 @@ use fieldmark_fl::budget::Filter;
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, Input, Output, SourceBudget};
-use fieldmark_node_core::{NodeCore, NodeOptions, mend};
+use fieldmark_node_core::{NodeCore, NodeOptions, recovery};
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::machine::{Batch, Column, Read as _, Store as _};
 use fieldmark_protocol::wire::rpc_request::Body;
@@ -187,7 +187,7 @@ fn a_node_goes_on_without_any_one_value_and_says_so() {
                         );
                     }
                     assert!(left(&after).len() >= spent.len(), "{place}: a budget is gone");
-                    let notes = mend::unreadable(&after).unwrap();
+                    let notes = recovery::unreadable(&after).unwrap();
                     told.extend(notes.into_iter().map(|note| note.column));
                 }
             }
@@ -233,7 +233,7 @@ fn every_role_of_a_head_campaign_sets_a_corrupt_share_aside_and_goes_on() {
             after.scan_all(Column::Downloads, &[SHARE_BLOB]).unwrap(),
             blobs[1..]
         );
-        let notes = mend::unreadable(&after).unwrap();
+        let notes = recovery::unreadable(&after).unwrap();
         assert_eq!((notes.len(), notes[0].column.as_str()), (1, "downloads"));
         damaged += 1;
     }

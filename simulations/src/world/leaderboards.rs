@@ -12,10 +12,10 @@ use std::path::Path;
 
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_ledger::{log, tasks};
-use fieldmark_node_core::board::{self, Board};
-use fieldmark_node_core::challenges::{ChallengeSpec, Draft, SliceSpec};
 use fieldmark_node_core::io::{Command, CommandError, DatasetSketch, Input, Output, Reply, SourceBudget};
-use fieldmark_node_core::spec_file::Spec as _;
+use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, SliceSpec};
+use fieldmark_node_core::specs::spec_file::Spec as _;
+use fieldmark_node_core::views::board::{self, Board};
 use fieldmark_protocol::machine::{Batch, Column, Read, Store as _};
 use fieldmark_protocol::{Kind, Record, RecordId};
 

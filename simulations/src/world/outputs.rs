@@ -1,8 +1,8 @@
 //! What a machine asks for: messages, dials, work, timers, and answers to its user.
 
-use fieldmark_node_core::blobs::{FetchFailure, Provider};
 use fieldmark_node_core::compute::{Job, JobResult};
 use fieldmark_node_core::io::{Command, Event, Input, JobId, Output};
+use fieldmark_node_core::registry::blobs::{FetchFailure, Provider};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{Kind, RecordId};
 

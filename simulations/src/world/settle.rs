@@ -4,9 +4,9 @@ use fieldmark_ledger::batch::{self, Phase};
 use fieldmark_ledger::effect::ledger_digest;
 use fieldmark_ledger::frontier::RecordIndex;
 use fieldmark_ledger::{campaigns, log};
-use fieldmark_node_core::campaigns::{Stage, progress};
-use fieldmark_node_core::contributor::{State, contributions};
-use fieldmark_node_core::shares;
+use fieldmark_node_core::aggregation::shares;
+use fieldmark_node_core::series::campaigns::{Stage, progress};
+use fieldmark_node_core::series::contributor::{State, contributions};
 use fieldmark_protocol::machine::StoreError;
 use fieldmark_protocol::{PublicKey, RecordId};
 

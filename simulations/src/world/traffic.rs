@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use fieldmark_node_core::io::{InboundId, Input, RequestId, Verdict};
-use fieldmark_node_core::rpc;
+use fieldmark_node_core::kernel::rpc;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::machine::Topic;
 use fieldmark_protocol::report::Receipt;

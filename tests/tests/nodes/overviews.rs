@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use fieldmark_node_core::board::Fixed;
+use fieldmark_node_core::views::board::Fixed;
 use fieldmark_tests::{
     COMPANIES, CommandOutput, Consortium, Node, NodeOptions, OPERATOR, Participant, answer,
     two_class_package, until,

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fieldmark_node_core::board::{self, Requirements};
+use fieldmark_node_core::views::board::{self, Requirements};
 use fieldmark_tests::{Programs, prepared, python3};
 use serde_json::Value;
 

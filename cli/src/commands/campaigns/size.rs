@@ -2,7 +2,7 @@
 
 use fieldmark_fl::gradient::{self, NORM_MAX};
 use fieldmark_fl::head::{self, HeadError};
-use fieldmark_node_core::campaigns;
+use fieldmark_node_core::series::campaigns;
 
 use super::invalid;
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use fieldmark_api::datasets::{AddDataset, AddedDataset, Dataset, Datasets};
-use fieldmark_node_core::budgets::EPSILON_DEFAULT;
+use fieldmark_node_core::privacy::budgets::EPSILON_DEFAULT;
 use fieldmark_node_data::{ReadOptions, TargetKind};
 use fieldmark_protocol::task::Task;
 

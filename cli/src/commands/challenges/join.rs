@@ -61,7 +61,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
         Named::Registered(dataset) => Some(*dataset),
         Named::File(path, name) => {
             // The mode decides how the file is read.
-            fieldmark_node_core::contributor::supports(&joining.task, joining.mode)?;
+            fieldmark_node_core::series::contributor::supports(&joining.task, joining.mode)?;
             Some(dataset::register(
                 &joining.client,
                 (path, name),

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use fieldmark_api::challenges::ChallengeSpec;
 use fieldmark_api::contract::ColumnSpec;
-use fieldmark_node_core::spec_file::{Spec as _, SpecFile};
+use fieldmark_node_core::specs::spec_file::{Spec as _, SpecFile};
 use fieldmark_node_data::boolean;
 use fieldmark_prediction::{Decoder, Signature, binary_names};
 use serde_json::json;

@@ -5,9 +5,9 @@ use fieldmark_api::challenges::{
     ChallengeSpec, EpsilonRow, GroupsCost, Plan, PlanRow, PlannedSites, Stage, StatisticRow,
 };
 use fieldmark_fl::rehearsal::Assumed;
-use fieldmark_node_core::challenges::ranking::half_width_text;
-use fieldmark_node_core::challenges::{Draft, PlanOptions};
-use fieldmark_node_core::feedback::offers;
+use fieldmark_node_core::series::feedback::offers;
+use fieldmark_node_core::specs::challenges::ranking::half_width_text;
+use fieldmark_node_core::specs::challenges::{Draft, PlanOptions};
 use serde_json::json;
 
 use super::pose::{read, refusals, tell_withdrawn};

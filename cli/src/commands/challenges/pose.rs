@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use fieldmark_api::challenges::{
     ChallengeMistakes, ChallengeSpec, CreatedChallenge, Mistake, PinSpec, RunTime,
 };
-use fieldmark_node_core::challenges::Draft;
+use fieldmark_node_core::specs::challenges::Draft;
 use fieldmark_pipeline::SignedPrompt;
 use fieldmark_protocol::task::ExternalModel;
 use serde_json::json;

@@ -9,8 +9,8 @@ use fieldmark_api::challenges::{
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::failure::Refusal;
 use fieldmark_node::evaluate::conformance::Findings;
-use fieldmark_node_core::committee::UNCERTIFIED;
-use fieldmark_node_core::contributor;
+use fieldmark_node_core::aggregation::committee::UNCERTIFIED;
+use fieldmark_node_core::series::contributor;
 use fieldmark_supervisor::{FileAccess, IsolationLevel};
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fieldmark_api::challenges::{ChallengeDetail, ChallengeSpec, RunTime};
 use fieldmark_api::releases::ReleaseDetail;
-use fieldmark_node_core::challenges::Draft;
+use fieldmark_node_core::specs::challenges::Draft;
 
 use crate::answer::Answer;
 use crate::client::{Client, encoded};

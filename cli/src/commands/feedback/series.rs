@@ -5,10 +5,10 @@ use fieldmark_api::challenges::{
     ChallengeDetail, ChallengeSeat, ChallengeSpec, CreatedChallenge, Mistake, Mode, RunTime,
 };
 use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, FilledWindow, Forecast, Windows};
-use fieldmark_node_core::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
-use fieldmark_node_core::challenges::Draft;
-use fieldmark_node_core::feedback::offers::{self, SeriesRequest};
-use fieldmark_node_core::spec_file::SpecFile;
+use fieldmark_node_core::privacy::budgets::{DELTA_DEFAULT, EPSILON_DEFAULT};
+use fieldmark_node_core::series::feedback::offers::{self, SeriesRequest};
+use fieldmark_node_core::specs::challenges::Draft;
+use fieldmark_node_core::specs::spec_file::SpecFile;
 use fieldmark_protocol::task::Task;
 use serde_json::json;
 

@@ -2,8 +2,8 @@
 
 use fieldmark_fl::corrupt::Corruption;
 use fieldmark_node::evaluate::{self, Answers};
-use fieldmark_node_core::challenges::{ChallengeSpec, Draft, edges};
-use fieldmark_node_core::contributor;
+use fieldmark_node_core::series::contributor;
+use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, edges};
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, SliceRule, TargetKind, alike, open_with};
 use fieldmark_pipeline::models::Models;
 use fieldmark_pipeline::{Host, data as source};

@@ -8,7 +8,7 @@ use fieldmark_api::boards::RankingMetric;
 use fieldmark_api::challenges::{ChallengeSpec, SiteSpec};
 use fieldmark_fl::rehearsal::{Answers, Assumed, Division};
 use fieldmark_fl::schema::Schema;
-use fieldmark_node_core::challenges::{Draft, PlanOptions, ranking};
+use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, ranking};
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_simulations::{ASSUMED, Rehearsal, ShownReport, Study, StudyReport};
 use serde::{Deserialize, Serialize};

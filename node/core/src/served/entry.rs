@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use super::draw::Rate;
 use super::{Prediction, key, key_of, labels, prediction, put, read, view, write};
-use crate::context::Context;
-use crate::feedback::Series;
+use crate::kernel::context::Context;
+use crate::series::feedback::Series;
 
 /// Inputs dropped in one step, so that no step takes long.
 const DROPPED_AT_ONCE: usize = 1_024;

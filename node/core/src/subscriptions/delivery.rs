@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use fieldmark_protocol::id::ContentHash;
 
-use crate::news::News;
+use crate::views::news::News;
 
 /// Time after the first failure until an item is tried again, in milliseconds.
 pub const RETRY_MS_MIN: u64 = 1_000;

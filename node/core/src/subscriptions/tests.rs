@@ -9,9 +9,9 @@ use fieldmark_protocol::{PublicKey, SecretKey};
 
 use super::*;
 use crate::compute::JobResult;
-use crate::context::{Keys, Policy};
 use crate::driver::Driver;
 use crate::io::{Command, CommandError, Input, JobId, Output};
+use crate::kernel::context::{Keys, Policy};
 use crate::testing::release;
 use crate::{NodeCore, NodeOptions};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_node_core::board::{
+use fieldmark_node_core::views::board::{
     Board, Change, ContributorChange, Direction, Estimate, Groups, InUse, ModelTrend, Point, Range, Strength,
     Strengths, Trend, TrendWindow, Without, WithoutGroups,
 };

@@ -2,7 +2,7 @@
 
 use fieldmark_api::boards::Estimate;
 use fieldmark_api::campaigns::{Outcome, ScheduledRound, StepKind, Verdict};
-use fieldmark_node_core::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
+use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 
 use super::{MARCH, fixed, id, key};
 

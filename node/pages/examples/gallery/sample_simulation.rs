@@ -1,6 +1,6 @@
 //! A simulated challenge.
 
-use fieldmark_node_core::board::{Board, Trend};
+use fieldmark_node_core::views::board::{Board, Trend};
 use fieldmark_pages::{Comparison, HalfWidth, SimulationPage};
 
 /// Two models apart as planned, with a little less precision.

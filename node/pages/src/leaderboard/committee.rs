@@ -1,6 +1,6 @@
 //! Who added the shares up, and whom of them the reader trusts.
 
-use fieldmark_node_core::board::{Board, Seat};
+use fieldmark_node_core::views::board::{Board, Seat};
 use maud::{Markup, html};
 
 use crate::identity::{self, Identities};

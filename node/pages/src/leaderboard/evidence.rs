@@ -1,7 +1,7 @@
 //! What a reader needs to judge the numbers and to recompute them.
 
 use fieldmark_fl::rehearsal::Expected;
-use fieldmark_node_core::board::{Board, Cell, Fixed};
+use fieldmark_node_core::views::board::{Board, Cell, Fixed};
 use maud::{Markup, html};
 
 use super::Setting;

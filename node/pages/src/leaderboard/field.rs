@@ -1,6 +1,6 @@
 //! The field scores: one row per model with rank set, interval plot, and the way from the lab.
 
-use fieldmark_node_core::board::{Board, Cell, ModelRow};
+use fieldmark_node_core::views::board::{Board, Cell, ModelRow};
 use maud::{Markup, html};
 
 use super::scale::{self, Scale};

@@ -1,7 +1,7 @@
 //! Replicate groups: what every model would score without one of them, so that a reader sees whether one part
 //! of the contributors makes the result. Nothing where the task has none.
 
-use fieldmark_node_core::board::{Board, Groups, ModelRow, WithoutGroups};
+use fieldmark_node_core::views::board::{Board, Groups, ModelRow, WithoutGroups};
 use maud::{Markup, html};
 
 use super::Setting;

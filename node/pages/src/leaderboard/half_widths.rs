@@ -1,6 +1,6 @@
 //! How precise scores were planned to be and how precise they came, in a row for each setting.
 
-use fieldmark_node_core::board::Fixed;
+use fieldmark_node_core::views::board::Fixed;
 use maud::{Markup, html};
 
 use super::field::{axis, key};

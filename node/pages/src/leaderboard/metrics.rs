@@ -1,6 +1,6 @@
 //! Metrics beyond scores: one table of what holds for all slices together, the rest folded away.
 
-use fieldmark_node_core::board::{Board, MetricCell, ModelRow};
+use fieldmark_node_core::views::board::{Board, MetricCell, ModelRow};
 use maud::{Markup, html};
 
 use super::Setting;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use fieldmark_node_core::board::{Board, Fixed, ModelRow};
+use fieldmark_node_core::views::board::{Board, Fixed, ModelRow};
 use maud::{Markup, html};
 
 use super::{change, clean};

@@ -2,7 +2,7 @@
 //! the board.
 
 use fieldmark_api::campaigns::Outcome;
-use fieldmark_node_core::board::{Board, ModelRow};
+use fieldmark_node_core::views::board::{Board, ModelRow};
 use maud::{Markup, html};
 
 use super::Setting;

@@ -1,6 +1,6 @@
 //! What protects the contributors, and what does not: said on every board.
 
-use fieldmark_node_core::board::Board;
+use fieldmark_node_core::views::board::Board;
 use maud::{Markup, html};
 
 use crate::text;

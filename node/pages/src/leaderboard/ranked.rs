@@ -1,6 +1,6 @@
 //! Models that were compared on the same records: a row for each with its ranks, its score and the interval.
 
-use fieldmark_node_core::board::Fixed;
+use fieldmark_node_core::views::board::Fixed;
 use fieldmark_results::{LocalScores, MetricInfo};
 use maud::{Markup, html};
 

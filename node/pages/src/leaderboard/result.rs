@@ -1,6 +1,6 @@
 //! The result in one sentence. Who leads is said only as far as the rank sets carry it.
 
-use fieldmark_node_core::board::{Board, ModelRow};
+use fieldmark_node_core::views::board::{Board, ModelRow};
 use maud::{Markup, html};
 
 use crate::text;

@@ -1,7 +1,7 @@
 //! A linear scale of scores, in percent of a drawing's width: drawings have no width of their own, so
 //! they fit a phone and a wide screen without distorting their marks.
 
-use fieldmark_node_core::board::{Cell, Fixed};
+use fieldmark_node_core::views::board::{Cell, Fixed};
 
 /// Distances between grid lines, in millionths, and the range up to which each is used.
 const STEPS: [(i64, i64); 6] = [

@@ -1,7 +1,7 @@
 //! The table of slices: a score and a small interval per model and slice, tinted where scores are low.
 
 use fieldmark_fl::interval::CELL_RECORDS_MIN;
-use fieldmark_node_core::board::{Board, Cell, Estimate, ModelRow};
+use fieldmark_node_core::views::board::{Board, Cell, Estimate, ModelRow};
 use maud::{Markup, html};
 
 use super::field::interval;

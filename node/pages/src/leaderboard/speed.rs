@@ -1,6 +1,6 @@
 //! Latency, memory and energy beside the scores: of public inputs, on one machine, unprotected by need.
 
-use fieldmark_node_core::board::Board;
+use fieldmark_node_core::views::board::Board;
 use maud::{Markup, html};
 
 use super::Setting;

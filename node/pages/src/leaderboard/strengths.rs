@@ -1,6 +1,6 @@
 //! Bradley–Terry strengths: who wins against whom, on one scale.
 
-use fieldmark_node_core::board::{Board, Strength, Strengths};
+use fieldmark_node_core::views::board::{Board, Strength, Strengths};
 use maud::{Markup, html};
 
 use super::Setting;

@@ -1,6 +1,6 @@
 //! Scores over the windows of a challenge: one small drawing per model on a common scale, and below it one per slice.
 
-use fieldmark_node_core::board::{Board, Cell, Change, Direction, ModelTrend, Trend};
+use fieldmark_node_core::views::board::{Board, Cell, Change, Direction, ModelTrend, Trend};
 use maud::{Markup, html};
 
 use super::Setting;

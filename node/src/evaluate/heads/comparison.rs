@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use fieldmark_fl::head::{Label, Linear};
-use fieldmark_node_core::campaigns;
 use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::campaigns;
 use fieldmark_node_data::{SliceName, Source, Target, View};
 use fieldmark_pipeline::Output;
 use fieldmark_prediction::{Decoder, Signature};

@@ -1,7 +1,7 @@
 //! The ports of a head campaign with a real runner: the cache's life cycle, the comparison, and the result.
 
 use fieldmark_fl::head::Objective;
-use fieldmark_node_core::campaigns::Finished;
+use fieldmark_node_core::series::campaigns::Finished;
 use fieldmark_node_data::TargetKind;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::manifest::MANIFEST_FILE;

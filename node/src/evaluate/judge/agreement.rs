@@ -8,7 +8,7 @@ use fieldmark_fl::interval::Release;
 use fieldmark_fl::registry::released::Reader;
 use fieldmark_fl::registry::{Ranked, Tally};
 use fieldmark_fl::schema::{EntryKind, Schema, SchemaParams, Statistics};
-use fieldmark_node_core::params::extra_params;
+use fieldmark_node_core::aggregation::params::extra_params;
 use fieldmark_node_data::{DatasetFile, ReadOptions, TargetKind, open_with};
 use fieldmark_protocol::manifest::{self, Input, Role};
 use fieldmark_protocol::release::Threshold;

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chacha20poly1305::aead::{Aead as _, KeyInit as _};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
-use fieldmark_node_core::audit;
+use fieldmark_node_core::kernel::audit;
 use fieldmark_protocol::machine::{Batch, Column, Read, Store};
 use zeroize::Zeroizing;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_node_core::blobs;
 use fieldmark_node_core::io::{Command, Event, Reply};
+use fieldmark_node_core::registry::blobs;
 use fieldmark_package::PackageError;
 use fieldmark_store::{BlobError, BlobHash, Collected};
 use tokio::sync::broadcast::error::RecvError;

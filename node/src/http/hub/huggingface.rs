@@ -130,7 +130,7 @@ async fn worse(hub: &Hub, view: Arc<ReleaseView>) -> Result<Option<String>, Fail
         return Ok(None);
     }
     crate::http::read(&hub.node, move |store| {
-        let difference = fieldmark_node_core::campaigns::worse_than_parent(store, &view)?;
+        let difference = fieldmark_node_core::series::campaigns::worse_than_parent(store, &view)?;
         Ok(difference.map(|difference| fieldmark_api::campaigns::worse_warning(&view.label(), difference)))
     })
     .await
@@ -218,7 +218,7 @@ pub(super) fn error(failure: &Failure) -> Response {
         NO_REVISION => (failure.status, Some("RevisionNotFound")),
         NO_ENTRY => (failure.status, Some("EntryNotFound")),
         // For any other code, transformers reports that it could not connect.
-        "ambiguous" | "unauthorized" | "host" | fieldmark_node_core::blobs::NO_ACCESS => {
+        "ambiguous" | "unauthorized" | "host" | fieldmark_node_core::registry::blobs::NO_ACCESS => {
             (StatusCode::FORBIDDEN, Some("GatedRepo"))
         }
         _ => (failure.status, None),

@@ -7,7 +7,7 @@ use axum::http::header::{CONTENT_TYPE, LOCATION, RANGE};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse as _, Response};
 use fieldmark_ledger::catalogue::{self, ReleaseView};
-use fieldmark_node_core::held;
+use fieldmark_node_core::registry::inventory;
 use fieldmark_package::inspect::gguf;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::{RecordId, Runtime};
@@ -148,9 +148,9 @@ async fn locate(
     let found = crate::http::read(&hub.node, move |store| {
         let ids = match pinned {
             Some(id) => vec![id],
-            None => held::complete(store)?
+            None => inventory::complete(store)?
                 .into_iter()
-                .chain(held::unfinished(store)?)
+                .chain(inventory::unfinished(store)?)
                 .collect(),
         };
         for id in ids {

@@ -383,7 +383,7 @@ async fn a_request_waits_for_its_download_within_the_quota() {
     let small = hub.sign("1", vec![artifact("m.onnx", b"late")], None).await;
     let url = format!("/AUTHOR/m/resolve/{}/m.onnx", commit(small));
     assert_eq!(hub.send("HEAD", &url, &[]).await.header("content-length"), "4");
-    let unfinished = || fieldmark_node_core::held::unfinished(&hub.node.store).unwrap();
+    let unfinished = || fieldmark_node_core::registry::inventory::unfinished(&hub.node.store).unwrap();
     assert!(unfinished().is_empty());
     let arrive = async {
         while !unfinished().contains(&small) {

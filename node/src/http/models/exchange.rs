@@ -9,8 +9,8 @@ use axum::extract::State;
 use fieldmark_api::releases::{Publish, Published, Pull, Pulled, ReleasePreview};
 use fieldmark_api::runs::Inferred;
 use fieldmark_ledger::catalogue;
-use fieldmark_node_core::author;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
+use fieldmark_node_core::kernel::author;
 use fieldmark_package::{self as package, Packed};
 use fieldmark_prediction::{output_tensors, predictions};
 use fieldmark_protocol::RecordId;
@@ -136,7 +136,7 @@ pub(in crate::http) async fn pull(
 ) -> Result<Json<Pulled>, Failure> {
     let view = read(&handle, move |store| {
         let view = known(store, &catalogue::newest(store, &pull.release)?)?;
-        let worse = fieldmark_node_core::campaigns::worse_than_parent(store, &view)?;
+        let worse = fieldmark_node_core::series::campaigns::worse_than_parent(store, &view)?;
         Ok((view, worse))
     });
     let (view, worse_than_parent) = view.await?;

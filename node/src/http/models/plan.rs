@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fieldmark_api::releases::Publish;
 use fieldmark_node_core::io::Command;
-use fieldmark_node_core::publishing::{self, Intent, Terms};
+use fieldmark_node_core::registry::publishing::{self, Intent, Terms};
 use fieldmark_package::{Package, Packed};
 use fieldmark_protocol::release::{Access, MIRRORS_MAX, Release};
 

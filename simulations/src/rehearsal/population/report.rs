@@ -2,7 +2,7 @@
 
 use fieldmark_fl::board::{Series, SeriesWindow, WindowScores, field_change};
 use fieldmark_fl::bradley_terry::Fit;
-use fieldmark_node_core::paper::{self, PaperWindow};
+use fieldmark_node_core::views::simulated::{self, PaperWindow};
 use fieldmark_pages::{Comparison, SimulationPage};
 use fieldmark_tables::{Table, TableError, Values};
 
@@ -211,7 +211,7 @@ impl FieldReport {
     /// A page of its own: the true scores beside the simulated ones, and the board and trend that a challenge like this would have.
     #[must_use]
     pub fn html(&self) -> String {
-        let boards = paper::boards(&self.posed.0, &self.posed.1);
+        let boards = simulated::boards(&self.posed.0, &self.posed.1);
         let facts = [
             ("Clients", thousands(self.clients.into())),
             ("Records in all windows", thousands(self.records)),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use fieldmark_fl::schema::{Extra, Schema, SchemaParams, Statistics};
-use fieldmark_node_core::challenges::{ChallengeSpec, SliceSpec};
+use fieldmark_node_core::specs::challenges::{ChallengeSpec, SliceSpec};
 use serde::Deserialize;
 
 use super::FieldError;

@@ -1,8 +1,8 @@
 //! An operator who hides a window: aborts it, and leaves it out of a proof.
 
 use fieldmark_api::challenges::NextWindow;
-use fieldmark_node_core::board::Requirements;
-use fieldmark_node_core::challenges::{self, Next};
+use fieldmark_node_core::specs::challenges::{self, Next};
+use fieldmark_node_core::views::board::Requirements;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::proof::{Entry, Proof};
 use fieldmark_protocol::record::Header;

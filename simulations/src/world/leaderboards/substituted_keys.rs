@@ -1,6 +1,6 @@
 //! An operator who lists the trusted aggregators' identities beside its own keys, to read every report without noise.
 
-use fieldmark_node_core::committee::UNCERTIFIED;
+use fieldmark_node_core::aggregation::committee::UNCERTIFIED;
 use fieldmark_protocol::address::{NodeCertificate, Roles};
 use fieldmark_protocol::machine::Topic;
 use fieldmark_protocol::{SecretKey, wire};

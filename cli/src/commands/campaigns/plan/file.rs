@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_api::challenges::Mistake;
 use fieldmark_fl::head::Scoring;
-use fieldmark_node_core::campaigns::comparison_metric;
-use fieldmark_node_core::spec_file::Spec as _;
+use fieldmark_node_core::series::campaigns::comparison_metric;
+use fieldmark_node_core::specs::spec_file::Spec as _;
 use fieldmark_protocol::task::Extra;
 
 use super::Args;
@@ -240,7 +240,7 @@ pub(super) fn next_step(file: Option<&Path>, spec: &CampaignSpec) -> String {
 
 #[cfg(test)]
 mod tests {
-    use fieldmark_node_core::spec_file::SpecFile;
+    use fieldmark_node_core::specs::spec_file::SpecFile;
 
     use super::super::parsed;
     use super::*;

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use fieldmark_fl::seal;
 use fieldmark_ledger::store::MemoryStore;
-use fieldmark_node_core::context::{Keys, Policy};
 use fieldmark_node_core::driver::Driver;
 use fieldmark_node_core::io::{Command, CommandError, Input, Output, Reply};
-use fieldmark_node_core::peers::Connections;
-use fieldmark_node_core::{NodeCore, NodeOptions, own_log, rpc};
+use fieldmark_node_core::kernel::context::{Keys, Policy};
+use fieldmark_node_core::replication::peers::Connections;
+use fieldmark_node_core::{NodeCore, NodeOptions, kernel::rpc, replication::own_log};
 use fieldmark_protocol::address::Roles;
 use fieldmark_protocol::machine::{Batch, Column, Read as _, Store as _};
 use fieldmark_protocol::wire::{rpc_request, rpc_response};

@@ -1,7 +1,7 @@
 //! Replayed, forged and excessive statements.
 
 use fieldmark_ledger::log::{self, Ingest};
-use fieldmark_node_core::access::{
+use fieldmark_node_core::registry::access::{
     CLAIMS_MAX, DENIALS_MAX, PENDING_MAX, PENDING_MS, REQUESTS_MAX, REQUESTS_WINDOW_MS, STATEMENTS_MAX,
 };
 use fieldmark_protocol::access::{Acceptance, Body, Claim, Content, ReportProof, Request, Statement};

@@ -1,0 +1,9 @@
+//! The committee's work, from the first report of a batch to its release.
+
+pub mod committee;
+pub mod helper;
+pub mod leader;
+pub mod member;
+pub mod params;
+pub mod reveal;
+pub mod shares;

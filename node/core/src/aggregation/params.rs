@@ -1,0 +1,248 @@
+//! From a task's fields to the parameters of `fl`, and the check that they belong together.
+
+use fieldmark_fl::gradient;
+use fieldmark_fl::privacy::{self, Delta, Epsilon, PrivacyError, Relation, Rho};
+use fieldmark_fl::registry::Ranked;
+use fieldmark_fl::schema::{self, Schema, SchemaError, SchemaParams, Statistics};
+use fieldmark_protocol::task::{self, Privacy, Task};
+
+use crate::compute::{Form, Shape, gradient_shape};
+
+/// A task whose numbers do not belong together.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ParamsError {
+    /// The statistics do not make a schema.
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
+    /// ε, δ or the scale is out of range.
+    #[error(transparent)]
+    Privacy(#[from] PrivacyError),
+    /// The sensitivity in the task is not that of its statistics.
+    #[error("the task declares a squared sensitivity of {stated}, but its statistics have {computed}")]
+    Sensitivity {
+        /// In the task.
+        stated: u64,
+        /// From the schema.
+        computed: u64,
+    },
+    /// The groups' shares do not fit into one record.
+    #[error(
+        "{groups} replicate groups of {entries} values each exceed the share limit of {max} values; use fewer groups or \
+         collect fewer statistics",
+        max = schema::ENTRIES_MAX
+    )]
+    Groups {
+        groups: u32,
+        /// Numbers in the vector of each.
+        entries: usize,
+    },
+    /// A round of training whose gradients fit no report.
+    #[error(
+        "a round trains {length} parameters with a report norm of at most {norm_max} steps of 1/{steps}; its protocol version \
+         supports 1 to {length_max} parameters, a norm of {steps} to {} steps, and grids of 1/{} to 1/{} that are powers of two",
+        gradient::NORM_MAX,
+        gradient::STEPS,
+        gradient::steps_for(gradient::LENGTH_MAX)
+    )]
+    Gradient {
+        /// Numbers of a gradient.
+        length: u32,
+        /// Largest norm of a report.
+        norm_max: u32,
+        /// Steps of the grid in one clip norm.
+        steps: u32,
+        /// Most parameters in a round of this version.
+        length_max: u32,
+    },
+    /// The noise is too small for the promise.
+    #[error("the task declares epsilon {promised}, but its noise gives {computed:.6}")]
+    Noise {
+        /// In the task.
+        promised: f64,
+        /// From sensitivity and scale.
+        computed: f64,
+    },
+}
+
+/// The schema parameters of a task's statistics.
+#[must_use]
+pub fn schema_params(task: &Task) -> SchemaParams {
+    statistics_params(&task.statistics)
+}
+
+/// The schema parameters of statistics.
+#[must_use]
+pub fn statistics_params(statistics: &task::Statistics) -> SchemaParams {
+    SchemaParams {
+        models: narrow(statistics.models().len()),
+        slices: narrow(statistics.slices.len()),
+        cap: statistics.records_max,
+        statistics: Statistics {
+            paired: statistics.paired,
+            calibration: statistics.calibration,
+            extra: extra_params(&statistics.extra),
+        },
+    }
+}
+
+/// The choices of a task in the words of the schema.
+#[must_use]
+pub fn extra_params(extra: &task::Extra) -> schema::Extra {
+    schema::Extra {
+        score: extra.score,
+        ranked: Ranked::of(extra),
+        missing_views: extra.missing_views,
+        by_slice: extra.by_slice,
+        collected: extra.collected.iter().copied().collect(),
+        classes: narrow(extra.classes.len()),
+        bins: u16::try_from(extra.bins).unwrap_or(u16::MAX),
+        groups: narrow(extra.groups.len()),
+    }
+}
+
+fn narrow(count: usize) -> u16 {
+    u16::try_from(count).unwrap_or(u16::MAX)
+}
+
+/// What the reports of a task hold, and its committee.
+#[must_use]
+pub fn shape(task: &Task) -> Shape {
+    let aggregators = u8::try_from(task.committee.len()).unwrap_or(u8::MAX);
+    let form = match task.round() {
+        Some(round) => Form::Gradient {
+            length: round.length,
+            norm_max: round.norm_max,
+            steps: round.steps,
+        },
+        None => Form::Statistics(schema_params(task)),
+    };
+    Shape { form, aggregators }
+}
+
+/// Full noises in the total of a batch: one of every aggregator in every replicate group.
+#[must_use]
+pub fn noises(task: &Task) -> u8 {
+    let members = u32::try_from(task.committee.len()).unwrap_or(u32::MAX);
+    u8::try_from(members.saturating_mul(task.replicate_groups)).unwrap_or(u8::MAX)
+}
+
+/// How many reports a release needs, in words.
+pub(crate) fn reports_needed_words(task: &Task) -> String {
+    let needed = task.reports_needed();
+    if task.has_groups() {
+        let (groups, each) = (task.replicate_groups, task.min_batch);
+        format!("{needed} reports ({groups} groups of at least {each})")
+    } else {
+        format!("{needed} reports")
+    }
+}
+
+/// The neighbour relation under which a task's cost is meant: one record of the source is there or not. That a served
+/// prediction makes room for another when it goes is in the cost of feedback windows.
+#[must_use]
+pub fn relation(_task: &Task) -> Relation {
+    Relation::AddOrRemoveOneRecord
+}
+
+/// A promise of (ε, δ), rounded to what a task can carry, with the noise that keeps it over so many releases of values that one
+/// record moves by the square root of `l2_squared` at most.
+///
+/// # Errors
+/// [`PrivacyError`] for ε or δ out of range, and where no noise keeps the promise.
+pub fn promise(
+    (epsilon, delta): (f64, f64),
+    l2_squared: u64,
+    releases: u32,
+) -> Result<Privacy, PrivacyError> {
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "checked to be small and positive"
+    )]
+    let whole = |number: f64| number.round() as u64;
+    let mut privacy = Privacy {
+        epsilon_micro: whole(Epsilon::new(epsilon)?.value() * 1e6),
+        delta_pico: whole(Delta::new(delta)?.value() * 1e12),
+        sigma_squared: 1,
+        l2_squared,
+    };
+    let promised = (Epsilon::new(privacy.epsilon())?, Delta::new(privacy.delta())?);
+    let all = l2_squared.saturating_mul(releases.into());
+    privacy.sigma_squared = privacy::calibrate(all, promised.0, promised.1)?.sigma_squared;
+    Ok(privacy)
+}
+
+/// The squared sensitivity that a task must state.
+#[must_use]
+pub fn sensitivity_squared(task: &Task, schema: &Schema) -> u64 {
+    // Equal records are held out together, so a comparison can exceed its cap. One record then displaces another.
+    let is_capped = task.training.is_some() && task.version >= task::HEAD_VERSION;
+    if task.covers_exchange() || is_capped {
+        schema.l2_exchange_squared()
+    } else {
+        schema.l2_sensitivity_squared()
+    }
+}
+
+/// Squared sensitivities of a task: the one that it must state, and that of what a record can change.
+fn sensitivities(task: &Task) -> Result<(u64, u64), ParamsError> {
+    if let Some(round) = task.round() {
+        let (length, norm_max, steps) = (round.length, round.norm_max, round.steps);
+        let length_max = if task.has_share_blobs() {
+            gradient::LENGTH_MAX
+        } else {
+            gradient::INLINE_LENGTH_MAX
+        };
+        let shape = gradient_shape(length, norm_max, steps).filter(|_| length <= length_max);
+        let shape = shape.ok_or(ParamsError::Gradient {
+            length,
+            norm_max,
+            steps,
+            length_max,
+        })?;
+        return Ok([shape.l2_sensitivity_squared(); 2].into());
+    }
+    let schema = Schema::new(&schema_params(task))?;
+    let (groups, most) = (task.replicate_groups, schema::ENTRIES_MAX);
+    let entries = schema.len();
+    if entries.saturating_mul(usize::try_from(groups).unwrap_or(usize::MAX)) > most {
+        return Err(ParamsError::Groups { groups, entries });
+    }
+    let stated = sensitivity_squared(task, &schema);
+    let changed = match task.recurrence {
+        Some(_) => schema.l2_exchange_squared(),
+        None => stated,
+    };
+    Ok((stated, changed))
+}
+
+/// Checks that sensitivity, noise and promise of a task belong together, and returns what taking
+/// part costs. A round of training costs its part of the promise, which is that of all rounds. A feedback window of an earlier
+/// version than [`task::EXCHANGE_VERSION`] costs more than it promises, because its noise was made for less than one prediction
+/// can change.
+///
+/// From [`task::HEAD_VERSION`] on, rounds may differ in noise, so a round is checked alone. [`crate::series::campaigns::Cost::of`] checks
+/// their sum, and a contributor runs it before every step.
+///
+/// # Errors
+/// [`ParamsError`] naming what differs.
+pub fn check(task: &Task) -> Result<Rho, ParamsError> {
+    let (computed, changed) = sensitivities(task)?;
+    let stated = task.privacy.l2_squared;
+    if stated != computed {
+        return Err(ParamsError::Sensitivity { stated, computed });
+    }
+    Epsilon::new(task.privacy.epsilon())?;
+    let delta = Delta::new(task.privacy.delta())?;
+    let equal_rounds = task.round().filter(|_| task.version < task::HEAD_VERSION);
+    let rounds = equal_rounds.map_or(1, |round| u64::from(round.rounds));
+    let computed = privacy::epsilon_at(stated.saturating_mul(rounds), task.privacy.sigma_squared, delta);
+    if computed > task.privacy.epsilon() {
+        return Err(ParamsError::Noise {
+            promised: task.privacy.epsilon(),
+            computed,
+        });
+    }
+    Ok(Rho::of_gaussian(changed, task.privacy.sigma_squared)?)
+}

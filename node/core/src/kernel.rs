@@ -1,0 +1,7 @@
+//! What every state machine uses. It knows no feature.
+
+pub mod audit;
+pub mod author;
+pub mod context;
+pub mod limits;
+pub mod rpc;

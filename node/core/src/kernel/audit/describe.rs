@@ -1,0 +1,295 @@
+//! The entries for records, reports and changes to budgets.
+
+use std::collections::BTreeSet;
+
+use fieldmark_api::audit::AuditEvent;
+use fieldmark_fl::budget::{Charge, ChargeId, ChargeState, Filter};
+use fieldmark_ledger::payload::Body;
+use fieldmark_ledger::{campaigns, catalogue, tasks};
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::machine::{Column, Read, StoreError};
+use fieldmark_protocol::task::Task;
+use fieldmark_protocol::{Record, RecordId, wire};
+
+use super::entry::{Action, Cause, Entry};
+use crate::series::contributor::{self, Contribution, charge_id};
+use crate::{privacy::budgets, privacy::datasets};
+
+/// The name of the standing consent to a feedback series.
+pub(crate) fn series_consent(name: &str) -> String {
+    format!("feedback series '{name}'")
+}
+
+/// The name of the standing consent to a campaign.
+pub(crate) fn campaign_consent(campaign: &RecordId) -> String {
+    format!("campaign {}", campaign.short())
+}
+
+/// The standing consent under which a node creates or joins a task by itself.
+pub(crate) fn consent_of(task: &Task) -> Option<Cause> {
+    let series = task.recurrence.map(|_| series_consent(&task.name));
+    let campaign = task
+        .training
+        .as_ref()
+        .map(|training| campaign_consent(&training.campaign));
+    campaign.or(series).map(Cause::Consent)
+}
+
+/// A damaged value only costs the entry a name. Whoever needs the value itself has it repaired.
+fn readable<T>(read: Result<Option<T>, StoreError>) -> Result<Option<T>, StoreError> {
+    match read {
+        Err(StoreError::Damaged(_)) => Ok(None),
+        read => read,
+    }
+}
+
+fn release_name(store: &dyn Read, id: &RecordId) -> Result<String, StoreError> {
+    let view = readable(catalogue::release(store, id))?;
+    Ok(view.map_or_else(
+        || id.short(),
+        |view| format!("{}@{}", view.release.name, view.release.version),
+    ))
+}
+
+fn task_name(task: &Task) -> String {
+    match (task.round(), task.recurrence) {
+        (Some(_), _) => format!("a training round of '{}'", task.name),
+        (_, Some(_)) => format!("window {} of '{}'", task.window, task.name),
+        _ => format!("'{}'", task.name),
+    }
+}
+
+/// A record that this node signed.
+pub(super) fn record(store: &dyn Read, record: &Record, user: Option<Cause>) -> Result<Entry, StoreError> {
+    let (kind, body) = (record.header().kind, Body::of(record));
+    let task_id = match &body {
+        Some(Body::Task(_)) => Some(record.id()),
+        Some(Body::Challenge(challenge)) => Some(challenge.task),
+        body => body.as_ref().and_then(Body::batch).map(|batch| batch.task),
+    };
+    let task = task_id
+        .map(|id| readable(tasks::task(store, &id)))
+        .transpose()?
+        .flatten();
+    let what = match (&body, &task) {
+        (Some(Body::Cosignature(_)), Some(view)) => {
+            format!("cosignature of the result of {}", task_name(&view.task))
+        }
+        (_, Some(view)) => format!("{} for {}", kind.name(), task_name(&view.task)),
+        (Some(body), None) => summary(store, body)?.unwrap_or_else(|| kind.name().to_owned()),
+        (None, None) => kind.name().to_owned(),
+    };
+    let consent = match (&body, &task) {
+        (Some(Body::Task(_) | Body::Challenge(_)), Some(view)) => consent_of(&view.task),
+        _ => None,
+    };
+    let mut entry = Entry::new(Action::Record(kind), what).id(record.id());
+    entry.fields.task = task_id;
+    entry.fields.to = vec!["public".to_owned()];
+    Ok(entry.or_cause(user.or(consent)))
+}
+
+/// What a record is about, without its free text.
+fn summary(store: &dyn Read, body: &Body) -> Result<Option<String>, StoreError> {
+    Ok(Some(match body {
+        Body::Profile(profile) => format!("display name '{}'", profile.name),
+        Body::Certificate(certificate) => format!("certificate of node {}", certificate.node_key.short()),
+        Body::Revocation(revocation) => format!("revocation of node {}", revocation.node_key.short()),
+        Body::Release(release) => format!("release {}@{}", release.name, release.version),
+        Body::Withdrawal(withdrawal) => {
+            format!("withdrawal of {}", release_name(store, &withdrawal.release)?)
+        }
+        Body::Issue(issue) => format!("issue on {}", release_name(store, &issue.release)?),
+        Body::Comment(comment) => format!("comment on issue {}", comment.issue.short()),
+        Body::Endorsement(endorsement) => {
+            let verb = if endorsement.revoked {
+                "revoked the endorsement of"
+            } else {
+                "endorsed"
+            };
+            format!("{verb} {} as {}", endorsement.subject.short(), endorsement.role)
+        }
+        Body::Submission(submission) => format!(
+            "submission of {} to challenge {}",
+            release_name(store, &submission.release)?,
+            submission.challenge.short()
+        ),
+        Body::Decision(decision) => {
+            let verb = if decision.accepted { "accepted" } else { "refused" };
+            format!("{verb} submission {}", decision.submission.short())
+        }
+        Body::Campaign(campaign) => format!("campaign '{}'", campaign.name()),
+        Body::Participation(participation) => {
+            let view = readable(campaigns::campaign(store, &participation.campaign))?;
+            let name = view.map_or_else(
+                || participation.campaign.short(),
+                |view| view.campaign.name().to_owned(),
+            );
+            let verb = if participation.leaves { "left" } else { "joined" };
+            format!("{verb} campaign '{name}'")
+        }
+        _ => return Ok(None),
+    }))
+}
+
+/// An entry with the dataset, mode and privacy parameters of a contribution.
+fn about(mut entry: Entry, contribution: &Contribution, task: Option<&Task>) -> Entry {
+    if let Some(task) = task {
+        entry = entry.privacy(task.privacy.epsilon(), task.privacy.delta());
+    }
+    entry.fields.source = Some(contribution.source.clone());
+    entry.fields.isolation = contribution.isolation;
+    entry
+        .task(contribution.task)
+        .dataset(&contribution.dataset, &contribution.version)
+        .mode(contribution.mode)
+}
+
+/// Why a contribution was started. Those of earlier versions do not say.
+fn origin(contribution: &Contribution, task: Option<&Task>) -> Cause {
+    let cause = contribution.cause.clone();
+    cause.or_else(|| task.and_then(consent_of)).unwrap_or_default()
+}
+
+/// Whether a task is the first round of a head campaign.
+fn releases_sums(store: &dyn Read, task: &Task) -> Result<bool, StoreError> {
+    let is_first = task.round().is_some_and(|round| round.number == 0);
+    let Some(training) = task.training.as_ref().filter(|_| is_first) else {
+        return Ok(false);
+    };
+    let view = readable(campaigns::campaign(store, &training.campaign))?;
+    Ok(view.is_some_and(|view| view.campaign.head.is_some()))
+}
+
+/// A report that is about to leave for the first time.
+pub(super) fn report(store: &dyn Read, metadata: &wire::ReportMetadata) -> Result<Entry, StoreError> {
+    let (mut view, mut contribution) = (None, None);
+    if let Ok(batch) = BatchId::from_wire(&metadata.task, metadata.window) {
+        (view, contribution) = (tasks::task(store, &batch.task)?, contributor::kept(store, batch)?);
+    }
+    let task = view.as_ref().map(|view| &view.task);
+    let (action, content) = match task {
+        Some(task) if releases_sums(store, task)? => (Action::Gradient, "sums of features"),
+        Some(task) if task.round().is_some() => (Action::Gradient, "gradient"),
+        Some(task) if task.recurrence.is_some() => (Action::Feedback, "report"),
+        _ => (Action::Report, "report"),
+    };
+    let name = task.map_or_else(|| "an unknown task".to_owned(), task_name);
+    let committee = task
+        .iter()
+        .flat_map(|task| &task.committee)
+        .map(|seat| seat.identity);
+    let entry = Entry::new(action, format!("encrypted {content} for {name}"));
+    let entry = entry.id(hex::encode(&metadata.report_id)).to(committee);
+    Ok(match contribution {
+        Some(contribution) => about(entry, &contribution, task).cause(origin(&contribution, task)),
+        None => entry,
+    })
+}
+
+/// The differences between a budget before and after an input.
+pub(super) fn budget(
+    before: &dyn Read,
+    after: &dyn Read,
+    key: &[u8],
+    user: Option<&Cause>,
+) -> Result<Vec<Entry>, StoreError> {
+    let filter = |store: &dyn Read| {
+        let value = store.get(Column::Budgets, key)?;
+        Ok::<_, StoreError>(value.and_then(|value| Filter::decode(&value).ok()))
+    };
+    let (old, new) = (filter(before)?, filter(after)?);
+    let source = (key != budgets::ORGANISATION).then(|| String::from_utf8_lossy(key).into_owned());
+    let mut entries = Vec::from_iter(limit(source.as_deref(), old.as_ref(), new.as_ref()));
+    let Some(new) = new else {
+        return Ok(entries);
+    };
+    let all = old.iter().chain([&new]).flat_map(Filter::charges);
+    for id in all.map(|(id, _)| id).collect::<BTreeSet<_>>() {
+        let change = (old.as_ref().and_then(|old| old.charge(id)), new.charge(id));
+        entries.extend(charge(after, id, change, user)?);
+    }
+    for entry in &mut entries {
+        entry.fields.source.clone_from(&source);
+    }
+    Ok(entries)
+}
+
+fn limit(source: Option<&str>, old: Option<&Filter>, new: Option<&Filter>) -> Option<Entry> {
+    let promise = |filter: &Filter| (filter.epsilon().value(), filter.delta().value());
+    let whose = source.map_or_else(
+        || "the organisation".to_owned(),
+        |source| format!("data source '{source}'"),
+    );
+    let (what, (epsilon, delta)) = match (old.map(promise), new.map(promise)) {
+        (None, Some(new)) => (format!("created the budget of {whose}"), new),
+        (Some(old), Some(new)) if old != new => (
+            format!(
+                "changed the budget of {whose} from epsilon {} at delta {:e}",
+                old.0, old.1
+            ),
+            new,
+        ),
+        (Some(old), None) => (format!("removed the unused budget of {whose}"), old),
+        _ => return None,
+    };
+    Some(Entry::new(Action::Budget, what).privacy(epsilon, delta))
+}
+
+/// A charge that starts or stops counting against its budget.
+fn charge(
+    store: &dyn Read,
+    id: &ChargeId,
+    (old, new): (Option<Charge>, Option<Charge>),
+    user: Option<&Cause>,
+) -> Result<Option<Entry>, StoreError> {
+    let counting = |charge: Option<Charge>| charge.filter(|charge| charge.state != ChargeState::Refunded);
+    let (action, verb, charge) = match (counting(old), counting(new)) {
+        (None, Some(new)) if new.state == ChargeState::ChargedAgain => (Action::Charge, "charged again", new),
+        (None, Some(new)) => (Action::Charge, "charged", new),
+        (Some(old), None) => (Action::Refund, "refunded", old),
+        _ => return Ok(None),
+    };
+    let all = readable(contributor::contributions(store).map(Some))?.unwrap_or_default();
+    let contribution = all.into_iter().find(|one| charge_id(one.batch()) == *id);
+    let view = contribution
+        .as_ref()
+        .map(|one| readable(tasks::task(store, &one.task)));
+    let task = view.transpose()?.flatten().map(|view| view.task);
+    let name = task
+        .as_ref()
+        .map_or_else(|| "an unknown task".to_owned(), task_name);
+    let mut entry = Entry::new(action, format!("{verb} for {name}")).or_cause(user.cloned());
+    entry.fields.rho = Some(charge.rho.value());
+    let Some(contribution) = contribution else {
+        return Ok(Some(entry));
+    };
+    let is_first_charge = action == Action::Charge && charge.state != ChargeState::ChargedAgain;
+    let cause = is_first_charge.then(|| origin(&contribution, task.as_ref()));
+    Ok(Some(about(entry, &contribution, task.as_ref()).or_cause(cause)))
+}
+
+/// An event that a command reports. Changes to the settings files have their own entries.
+pub(super) fn event(store: &dyn Read, event: &AuditEvent) -> Result<Option<Entry>, StoreError> {
+    Ok(match event {
+        AuditEvent::Settings | AuditEvent::Trust { .. } => None,
+        AuditEvent::Backup => Some(Entry::new(
+            Action::Backup,
+            "started a backup of the identity key".to_owned(),
+        )),
+        AuditEvent::DataTransfer {
+            command,
+            hosts,
+            dataset,
+        } => {
+            let what = format!("allowed '{command}' to send records to a model server");
+            let mut entry = Entry::new(Action::DataTransfer, what);
+            entry.fields.to.clone_from(hosts);
+            if let Some(name) = dataset {
+                let known = readable(datasets::dataset(store, name))?;
+                entry = entry.dataset(name, known.as_ref().map_or("", |known| &known.version));
+            }
+            Some(entry)
+        }
+    })
+}

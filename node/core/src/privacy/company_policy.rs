@@ -1,0 +1,318 @@
+//! `policy.toml`: which licences, publishers and runtimes a company allows, whether it permits trusted mode, and
+//! which isolation level it requires.
+//!
+//! A rule that is absent allows everything. A file that cannot be read allows nothing, so a typo never lifts a rule.
+
+use fieldmark_api::challenges::Mode;
+use fieldmark_api::releases::ReleaseRow;
+use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::release::{HubOrigin, Release};
+use fieldmark_protocol::runtime::Runtime;
+use fieldmark_protocol::task::Task;
+use fieldmark_protocol::{PublicKey, RecordId, card};
+use fieldmark_results::isolation::{FileAccess, IsolationLevel};
+use serde::{Deserialize, Serialize};
+
+use crate::io::{CommandError, Reply};
+use crate::kernel::context::Context;
+
+/// Name of the file in a data directory.
+pub const POLICY_FILE: &str = "policy.toml";
+/// The code of every refusal.
+pub const REFUSED: &str = "policy";
+/// In `licenses`: every standard open licence.
+const OPEN: &str = "open";
+/// Prefixes of the entries of `publishers` that are not identities.
+const HUBS: [&str; 2] = ["hf:", "ollama:"];
+
+/// The keys of the file.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rules {
+    /// Licence identifiers as in model cards, or `open`.
+    #[serde(alias = "licences")]
+    pub licenses: Option<Vec<String>>,
+    /// Identities; for models imported here, also `hf:OWNER`, `hf:OWNER/NAME` and `ollama:NAME`.
+    pub publishers: Option<Vec<String>>,
+    /// Names of runtimes.
+    pub runtimes: Option<Vec<String>>,
+    /// Whether private records may be scored in trusted mode.
+    pub trusted_mode: Option<bool>,
+    /// The weakest isolation level at which models may run.
+    pub isolation: Option<IsolationLevel>,
+}
+
+/// The rules in force, or why they cannot be read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CompanyPolicy {
+    /// The file, as messages name it.
+    path: String,
+    rules: Result<Rules, String>,
+}
+
+impl Default for CompanyPolicy {
+    fn default() -> Self {
+        Self::parse(POLICY_FILE, "")
+    }
+}
+
+/// What the rules look at in a model.
+#[derive(Debug, Clone)]
+pub struct Subject<'m> {
+    title: String,
+    license: &'m str,
+    runtime: &'m str,
+    /// `None` for a local package and for this identity's own releases.
+    publisher: Option<PublicKey>,
+    origin: Option<&'m HubOrigin>,
+}
+
+impl<'m> Subject<'m> {
+    /// A local package.
+    #[must_use]
+    pub fn package(release: &'m Release) -> Self {
+        Self {
+            title: format!("{}@{}", release.name, release.version),
+            license: &release.license,
+            runtime: release.runtime.name(),
+            publisher: None,
+            origin: release.origin.as_ref(),
+        }
+    }
+
+    /// A release, for the identity `me`.
+    #[must_use]
+    pub fn release(view: &'m ReleaseView, me: &PublicKey) -> Self {
+        Self {
+            publisher: Some(view.author).filter(|author| author != me),
+            ..Self::package(&view.release)
+        }
+    }
+
+    /// A release as the API returns it, for the identity `me`.
+    #[must_use]
+    pub fn row(row: &'m ReleaseRow, me: &PublicKey) -> Self {
+        Self {
+            title: format!("{}@{}", row.name, row.version),
+            license: &row.license,
+            runtime: &row.runtime,
+            publisher: Some(row.author).filter(|author| author != me),
+            origin: row.origin.as_ref(),
+        }
+    }
+
+    /// Its publisher as an entry of `publishers`, unless `allowed` has it. The origin of another identity's release is only
+    /// that identity's claim, so it never admits the release.
+    fn unlisted_publisher(&self, allowed: &[String]) -> Option<String> {
+        let source = match (self.publisher, self.origin) {
+            (Some(identity), _) => identity.to_string(),
+            (None, Some(origin)) => origin.source.clone(),
+            (None, None) => return None,
+        };
+        let covers = |entry: &String| {
+            let (source, entry) = (source.to_lowercase(), entry.to_lowercase());
+            let rest = source.strip_prefix(&entry);
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', ':']))
+        };
+        (!allowed.iter().any(covers)).then_some(source)
+    }
+}
+
+impl Rules {
+    /// Rejects entries that can never match, which are mistakes.
+    fn validated(self) -> Result<Self, String> {
+        let is_hub = |entry: &str| {
+            HUBS.iter()
+                .any(|hub| entry.len() > hub.len() && entry.starts_with(hub))
+        };
+        let mut publishers = self.publishers.iter().flatten();
+        if let Some(entry) = publishers.find(|entry| !is_hub(entry) && entry.parse::<PublicKey>().is_err()) {
+            return Err(format!(
+                "`publishers` has '{entry}', which is neither an identity (64 hex digits, shown by `fieldmark show MODEL`) nor \
+                 hf:OWNER or ollama:NAME. Names are not unique, so they cannot be used"
+            ));
+        }
+        let known: Vec<&str> = Runtime::known().iter().map(|facts| facts.name).collect();
+        let mut runtimes = self.runtimes.iter().flatten();
+        if let Some(entry) = runtimes.find(|entry| !known.iter().any(|name| name.eq_ignore_ascii_case(entry)))
+        {
+            return Err(format!(
+                "`runtimes` has '{entry}'; the runtimes are {}",
+                known.join(", ")
+            ));
+        }
+        Ok(self)
+    }
+}
+
+impl CompanyPolicy {
+    /// The policy with this text, from the file at `path`.
+    #[must_use]
+    pub fn parse(path: &str, text: &str) -> Self {
+        let located = |error: toml::de::Error| {
+            let before = error.span().and_then(|span| text.get(..span.start));
+            let line = before.unwrap_or_default().split('\n').count();
+            format!("line {line}: {}", error.message().trim_end())
+        };
+        Self {
+            path: path.to_owned(),
+            rules: toml::from_str(text).map_err(located).and_then(Rules::validated),
+        }
+    }
+
+    /// The policy of a file that exists but cannot be read.
+    #[must_use]
+    pub fn unreadable(path: &str, cause: String) -> Self {
+        Self {
+            path: path.to_owned(),
+            rules: Err(cause),
+        }
+    }
+
+    /// # Errors
+    /// `policy`, with the mistake in the file.
+    pub fn rules(&self) -> Result<&Rules, CommandError> {
+        self.rules.as_ref().map_err(|cause| {
+            let message = format!(
+                "{}: {cause}; no model is allowed until the file is fixed",
+                self.path
+            );
+            CommandError::new(REFUSED, message)
+        })
+    }
+
+    /// Whether the model may be downloaded and run.
+    ///
+    /// # Errors
+    /// `policy`, naming the rule.
+    pub fn allows(&self, model: &Subject<'_>) -> Result<(), CommandError> {
+        let (rules, title) = (self.rules()?, &model.title);
+        let has = |list: &[String], name: &str| list.iter().any(|entry| entry.eq_ignore_ascii_case(name));
+        if let Some(allowed) = &rules.licenses {
+            let is_allowed = |name: &str| match name.eq_ignore_ascii_case(OPEN) {
+                // Anybody can call a licence "open".
+                true => false,
+                false => has(allowed, name) || has(allowed, OPEN) && card::is_open_license(name),
+            };
+            if !model.license.split(" AND ").all(is_allowed) {
+                return Err(self.refusal(
+                    &format!("{title} has the licence '{}'", model.license),
+                    "licenses",
+                    allowed,
+                ));
+            }
+        }
+        if let Some(allowed) = &rules.publishers
+            && let Some(publisher) = model.unlisted_publisher(allowed)
+        {
+            return Err(self.refusal(&format!("{title} comes from {publisher}"), "publishers", allowed));
+        }
+        match &rules.runtimes {
+            Some(allowed) if !has(allowed, model.runtime) => Err(self.refusal(
+                &format!("{title} uses the runtime '{}'", model.runtime),
+                "runtimes",
+                allowed,
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether private records may be scored in this mode.
+    ///
+    /// # Errors
+    /// `policy`, naming the rule.
+    pub fn allows_mode(&self, mode: Mode) -> Result<(), CommandError> {
+        if self.rules()?.trusted_mode != Some(false) || mode == Mode::Isolated {
+            return Ok(());
+        }
+        let message = format!(
+            "trusted mode is forbidden by the rule `trusted_mode = false` in {}; join in isolated mode (without --trust-models \
+             and --scores), or ask whoever maintains the policy",
+            self.path
+        );
+        Err(CommandError::new(REFUSED, message))
+    }
+
+    /// Whether models may run at this isolation level.
+    ///
+    /// # Errors
+    /// `policy`, naming the rule.
+    pub fn allows_level(&self, level: IsolationLevel) -> Result<(), CommandError> {
+        if level == IsolationLevel::Full {
+            return Ok(());
+        }
+        let Some(required) = self.rules()?.isolation.filter(|required| level < *required) else {
+            return Ok(());
+        };
+        let message = format!(
+            "the isolation level is {level}, which the rule `isolation = \"{required}\"` in {} does not allow; `fieldmark doctor` \
+             shows what is missing",
+            self.path
+        );
+        Err(CommandError::new(REFUSED, message))
+    }
+
+    fn refusal(&self, finding: &str, rule: &str, allowed: &[String]) -> CommandError {
+        let allowed = match allowed.len() {
+            0 => "nothing".to_owned(),
+            count if rule == "publishers" || count > 10 => format!("{count} listed"),
+            _ => allowed.join(", "),
+        };
+        let message = format!(
+            "{finding}, which the rule `{rule}` in {} does not allow (allowed: {allowed}); choose another model, or ask whoever \
+             maintains the policy",
+            self.path
+        );
+        CommandError::new(REFUSED, message)
+    }
+}
+
+/// Replaces this node's policy.
+pub(crate) fn set(ctx: &mut Context<'_>, policy: CompanyPolicy) -> Reply {
+    ctx.shared.policy.company = policy;
+    Reply::Recorded(Vec::new())
+}
+
+/// Whether this node's policy allows a release. One that is not known yet cannot be fetched either, and is checked when it is.
+pub(crate) fn release(ctx: &Context<'_>, id: &RecordId) -> Result<Result<(), CommandError>, StoreError> {
+    let (policy, me) = (&ctx.shared.policy.company, ctx.identity());
+    let view = catalogue::release(&ctx.view, id)?;
+    Ok(view.map_or(Ok(()), |view| policy.allows(&Subject::release(&view, &me))))
+}
+
+/// Whether this node's policy allows the mode, and every release of the task.
+pub(crate) fn task(
+    ctx: &Context<'_>,
+    task: &Task,
+    mode: Mode,
+) -> Result<Result<(), CommandError>, StoreError> {
+    let mut verdict = ctx.shared.policy.company.allows_mode(mode);
+    for id in &task.statistics.releases {
+        verdict = verdict.and(release(ctx, id)?);
+        if runs_models(task, mode) {
+            verdict = verdict.and(isolation(ctx, id)?);
+        }
+    }
+    Ok(verdict)
+}
+
+/// Whether the node itself runs a task's models. In trusted mode the command does, in its own sandbox, except for feedback windows.
+pub(crate) fn runs_models(task: &Task, mode: Mode) -> bool {
+    mode == Mode::Isolated || task.recurrence.is_some() && !task.reports_ratings()
+}
+
+/// Whether this node may run a release at its isolation level.
+fn isolation(ctx: &Context<'_>, id: &RecordId) -> Result<Result<(), CommandError>, StoreError> {
+    let policy = &ctx.shared.policy;
+    let view = catalogue::release(&ctx.view, id)?;
+    let access = view.map_or(FileAccess::None, |view| FileAccess::of(&view.release.runtime));
+    let admitted = policy
+        .sandbox
+        .admits(access)
+        .map_err(|error| CommandError::new("refused", error.to_string()));
+    Ok(policy.company.allows_level(policy.sandbox.level()).and(admitted))
+}
+
+#[cfg(test)]
+mod tests;

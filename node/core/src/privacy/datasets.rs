@@ -1,0 +1,238 @@
+//! The datasets of a node, and the data source that each is drawn from.
+//!
+//! A source owns a budget ([`crate::privacy::budgets`]), and a record that is in two sources loses the sum of both budgets. So
+//! whatever is the same data goes on with its budget:
+//!
+//! - a new version under a known name, and data whose content hash is known;
+//! - data that shares rows with a known source, whatever its ids, labels and slices;
+//! - data with the ids of a known source and values that agree there, so that a column more, rounded or rescaled values,
+//!   or ids written another way open no new budget.
+//!
+//! Doubt is for the budget. Where only the ids agree, as in tables numbered from 1, the data is a source of its own, and
+//! the answer names the known one. Data that belongs to several sources is refused: its owner divides it. That is also
+//! how to deal with sources that overlap by design, such as departments that see the same people.
+//!
+//! `datasets/copies.rs` compares, and says what each source keeps for that. While any of it cannot be read, no data is
+//! added: it could be that source's.
+
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::text;
+
+use crate::io::{CommandError, Dataset, DatasetSketch, Reply, SourceBudget};
+use crate::kernel::context::{CommandResult, Context};
+use crate::privacy::budgets;
+
+mod copies;
+
+pub use copies::{SHARED_MIN, overlapping_source, source_with_any_row};
+pub(crate) use copies::{is_sketch, unreadable};
+
+/// A dataset as it was when this node joined a task with it. What its source is charged for is read from this version of it
+/// alone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Pinned {
+    pub name: String,
+    /// Its data source, which is charged.
+    pub source: String,
+    /// Its version; empty in notes of old, which do not say it.
+    pub version: String,
+}
+
+impl Pinned {
+    fn is(&self, dataset: &Dataset) -> bool {
+        self.version.is_empty() || (&self.source, &self.version) == (&dataset.source, &dataset.version)
+    }
+}
+
+/// The datasets, by name.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn datasets(store: &dyn Read) -> Result<Vec<Dataset>, StoreError> {
+    let decode = |(key, value): (Vec<u8>, Vec<u8>)| {
+        serde_json::from_slice(&value).map_err(|e| StoreError::damaged(Column::Datasets, &key, e))
+    };
+    store
+        .scan_all(Column::Datasets, &[])?
+        .into_iter()
+        .filter(|(key, _)| key.first().is_some_and(|first| first.is_ascii_graphic()))
+        .map(decode)
+        .collect()
+}
+
+/// The dataset with this name.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn dataset(store: &dyn Read, name: &str) -> Result<Option<Dataset>, StoreError> {
+    Ok(datasets(store)?.into_iter().find(|d| d.name == name))
+}
+
+/// The dataset that a task was joined with. It is refused where it is gone, or has another version or source by now.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn pinned(store: &dyn Read, joined: &Pinned) -> Result<Result<Dataset, CommandError>, StoreError> {
+    let name = &joined.name;
+    Ok(match dataset(store, name)? {
+        Some(found) if joined.is(&found) => Ok(found),
+        Some(_) => Err(CommandError::new(
+            "conflict",
+            format!("dataset '{name}' has changed since this node joined the task with it"),
+        )),
+        None => Err(CommandError::new(
+            "not-found",
+            format!("dataset '{name}', which this node joined the task with, is no longer registered"),
+        )),
+    })
+}
+
+/// The datasets of sources that only earlier programs saw. Data whose rows read otherwise today is not found in those until
+/// their files are looked at again: adding them as they are does that.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn seen_by_earlier_programs(store: &dyn Read) -> Result<Vec<Dataset>, StoreError> {
+    let sources = copies::without_cells(store)?;
+    let mut datasets = datasets(store)?;
+    datasets.retain(|dataset| sources.contains(&dataset.source));
+    Ok(datasets)
+}
+
+/// Takes note of a dataset. A new version of a known source goes on with its budget.
+pub(crate) fn add(
+    ctx: &mut Context<'_>,
+    dataset: &Dataset,
+    sketch: &DatasetSketch,
+    budget: &SourceBudget,
+) -> CommandResult {
+    for (what, name) in [
+        ("the dataset name", &dataset.name),
+        ("the data source name", &dataset.source),
+    ] {
+        if let Err(error) = text::name(what, name) {
+            return Ok(Err(CommandError::new("invalid", error.to_string())));
+        }
+    }
+    let known = datasets(&ctx.view)?;
+    let SourceAssignment { source, left } = match assign(&ctx.view, &known, dataset)? {
+        Ok(assigned) => assigned,
+        Err(error) => return Ok(Err(error)),
+    };
+    let owner = copies::owner(&ctx.view, &source, sketch, left.as_deref());
+    let (source, mut warnings) = match budgets::closed(owner)?.flatten() {
+        Ok(owner) => (owner.source, owner.warnings),
+        Err(error) => return Ok(Err(error)),
+    };
+    let (filter, known_source) = match budgets::of_source(&ctx.view, &source, budget)? {
+        Ok(found) => found,
+        Err(error) if source != dataset.source => {
+            let message = format!(
+                "the data shares records with source '{source}': {}",
+                error.message
+            );
+            return Ok(Err(CommandError::new(error.code, message)));
+        }
+        Err(error) => return Ok(Err(error)),
+    };
+    let mut batch = Batch::new();
+    if let Some(left) = &left {
+        budgets::delete_filter(&mut batch, left);
+        copies::forget(&mut batch, left);
+    }
+    if !known_source {
+        budgets::put_filter(&mut batch, &source, &filter);
+    }
+    copies::remember(&ctx.view, &mut batch, &source, sketch)?;
+    if let Some(before) = known.iter().find(|known| known.name == dataset.name)
+        && before.path != dataset.path
+    {
+        let (name, from, to) = (&dataset.name, &before.path, &dataset.path);
+        warnings.push(format!(
+            "dataset '{name}' was read from {from} and is now read from {to}"
+        ));
+    }
+    let others = known.iter().filter(|known| known.name != dataset.name);
+    warnings.extend(others.filter_map(|other| reordered(other, dataset)).next());
+    let dataset = Dataset {
+        source,
+        ..dataset.clone()
+    };
+    let json = serde_json::to_vec(&dataset).unwrap_or_default();
+    batch.put(Column::Datasets, dataset.name.as_bytes(), json);
+    ctx.persist(batch);
+    Ok(Ok(Reply::DatasetAdded {
+        known_source,
+        warnings,
+    }))
+}
+
+/// What to know where two datasets have the same columns in another order.
+fn reordered(known: &Dataset, added: &Dataset) -> Option<String> {
+    let sorted = |dataset: &Dataset| {
+        let mut columns = dataset.columns.clone();
+        columns.sort_unstable();
+        columns
+    };
+    let differ = known.columns.len() == added.columns.len() && known.columns != added.columns;
+    (differ && sorted(known) == sorted(added)).then(|| {
+        format!(
+            "it has the same columns as dataset '{}' in a different order: a model without column names reads columns by \
+             position, so its predictions can be valid for only one of the two datasets",
+            known.name
+        )
+    })
+}
+
+/// The data source that a dataset belongs to by its name and content hash.
+struct SourceAssignment {
+    source: String,
+    /// The source that it leaves, which nothing else needs.
+    left: Option<String>,
+}
+
+fn assign(
+    store: &dyn Read,
+    known: &[Dataset],
+    dataset: &Dataset,
+) -> Result<Result<SourceAssignment, CommandError>, StoreError> {
+    let before = known.iter().find(|known| known.name == dataset.name);
+    let mut assigned = SourceAssignment {
+        source: dataset.source.clone(),
+        left: None,
+    };
+    if let Some(before) = before.filter(|before| before.source != dataset.source) {
+        if dataset.source == dataset.name {
+            // No source was stated: the dataset stays where it is.
+            assigned.source.clone_from(&before.source);
+        } else if is_unused(store, known, before)? {
+            assigned.left = Some(before.source.clone());
+        } else {
+            let (name, source) = (&before.name, &before.source);
+            let message = format!(
+                "dataset '{name}' belongs to source '{source}', whose budget is in use; to replace the data, omit --source \
+                 or set it to '{source}'; to keep both, give the new data a different --name"
+            );
+            return Ok(Err(CommandError::new("conflict", message)));
+        }
+    }
+    // The same content under another source would be a second budget for the same records.
+    let same = known
+        .iter()
+        .rfind(|known| known.version == dataset.version && assigned.left.as_ref() != Some(&known.source));
+    if let Some(same) = same {
+        assigned.source.clone_from(&same.source);
+    }
+    Ok(Ok(assigned))
+}
+
+/// Whether nothing was ever charged to a dataset's source, and no other dataset is drawn from it.
+fn is_unused(store: &dyn Read, known: &[Dataset], dataset: &Dataset) -> Result<bool, StoreError> {
+    let others = known.iter().filter(|known| known.name != dataset.name);
+    let is_alone = others.into_iter().all(|known| known.source != dataset.source);
+    let filter = budgets::closed(budgets::filter(store, &dataset.source))?;
+    Ok(is_alone && matches!(filter, Ok(Some(filter)) if filter.charges().next().is_none()))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,6 @@
+//! Peers, their addresses, and the exchange of records.
+
+pub mod addresses;
+pub mod own_log;
+pub mod peers;
+pub mod sync;

@@ -1,0 +1,204 @@
+//! Recovery of this node's own logs after it lost its ledger: it signs nothing until it has fetched them from peers.
+//!
+//! A log that has two records for one place has forked, which ends it for everybody. A data folder that was made from
+//! the backup of an identity holds nothing of the identity's log, and one that was put back from a copy an old part of
+//! it: whoever made the folder writes a mark ([`put_back`]). While it stands, the node asks every connected peer for
+//! what follows in its logs. It signs again, after the last record that it learned, once
+//! - it holds some of the identity's log, and at least as much as the backup knew of,
+//! - every connected peer has said that it has no more, or has not answered for [`PATIENCE_MS`],
+//! - and nothing new has come for [`SETTLE_MS`], neither a record nor a peer.
+//!
+//! What no peer ever received cannot be learned. It contradicts what is signed now only if the lost folder's node runs
+//! again, so a node whose key was revoked signs nothing either.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fieldmark_ledger::effect::Effects;
+use fieldmark_ledger::log;
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::wire::{rpc_request, rpc_response};
+use fieldmark_protocol::{PublicKey, wire};
+
+use crate::kernel::author::{self, Introduction};
+use crate::kernel::context::{Context, Purpose};
+use crate::replication::sync::RECORDS_MAX;
+
+/// Time without news after which the logs are taken to be whole, in milliseconds.
+pub const SETTLE_MS: u64 = 5_000;
+/// Longest time that a peer is waited for, in milliseconds.
+pub const PATIENCE_MS: u64 = 30_000;
+/// Time between two questions to one peer, in milliseconds.
+const ASK_MS: u64 = 1_000;
+/// The mark in `Column::Meta`: how many records of the identity's log there are at least.
+const MARK: &[u8] = b"put-back";
+
+/// Why nothing is signed while the mark stands.
+const WAITING: &str = "this data directory was restored, and its node has not yet recovered its previously signed records \
+    from other nodes: keep it running and connect it to a node that knows its identity with `fieldmark join LINE`; \
+    `fieldmark identity show` shows the progress";
+/// Why a node with a revoked key signs nothing.
+const REVOKED: &str = "this node's key was revoked by its identity, so the node can no longer sign; to use the identity on \
+    this machine, create a new data directory with `fieldmark identity restore`";
+
+/// Marks a data folder as put back: its identity had signed at least `records` records.
+pub fn put_back(writes: &mut Batch, records: u64) {
+    writes.put(Column::Meta, MARK, records.to_be_bytes());
+}
+
+/// Removes the mark, once nothing that this node signed is missing here.
+pub fn nothing_missing(writes: &mut Batch) {
+    writes.delete(Column::Meta, MARK);
+}
+
+/// How many records of the identity's log are waited for at least; `None` when nothing is.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn awaited(store: &dyn Read) -> Result<Option<u64>, StoreError> {
+    let mark = store.get(Column::Meta, MARK)?;
+    // A mark that cannot be read is one all the same: without it the log would fork.
+    Ok(mark.map(|mark| <[u8; 8]>::try_from(mark.as_slice()).map_or(0, u64::from_be_bytes)))
+}
+
+/// Records held in the chain of a log.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn length(store: &dyn Read, log: &PublicKey) -> Result<u64, StoreError> {
+    Ok(log::last(store, log)?.map_or(0, |(seq, _)| seq.saturating_add(1)))
+}
+
+/// Why this node may not sign now, if it may not.
+pub(crate) fn silence(ctx: &Context<'_>) -> Result<Option<&'static str>, StoreError> {
+    if awaited(&ctx.view)?.is_some() {
+        return Ok(Some(WAITING));
+    }
+    let revoked = is_revoked(&ctx.view, &ctx.identity(), &ctx.node_key())?;
+    Ok(revoked.then_some(REVOKED))
+}
+
+/// Whether an identity has certified a node and revoked it since.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn is_revoked(store: &dyn Read, identity: &PublicKey, node: &PublicKey) -> Result<bool, StoreError> {
+    let effects = Effects::new(store);
+    let fork = log::fork(store, node)?.unwrap_or(u64::MAX);
+    Ok(effects.certified(identity, node)? && effects.end(identity, node)? < fork)
+}
+
+/// What is known of one peer.
+#[derive(Debug, Default)]
+struct Asked {
+    since: u64,
+    again_at: u64,
+    /// This node's logs of which it has no more than is held.
+    ended: BTreeSet<PublicKey>,
+}
+
+/// The machine that waits.
+#[derive(Debug, Default)]
+pub(crate) struct OwnLog {
+    waits: bool,
+    /// The identity's and the node's.
+    logs: Vec<PublicKey>,
+    peers: BTreeMap<PublicKey, Asked>,
+    held: u64,
+    /// When a record or a peer came last.
+    news_at: u64,
+}
+
+impl OwnLog {
+    pub(crate) fn start(&mut self, ctx: &Context<'_>) -> Result<(), StoreError> {
+        self.waits = awaited(&ctx.view)?.is_some();
+        self.logs = vec![ctx.identity(), ctx.node_key()];
+        self.news_at = ctx.now;
+        Ok(())
+    }
+
+    /// Asks all connected peers, and publishes profile and certificate once there is nothing left to learn.
+    pub(crate) fn tick(
+        &mut self,
+        ctx: &mut Context<'_>,
+        introduction: &Introduction,
+    ) -> Result<(), StoreError> {
+        if !self.waits {
+            return Ok(());
+        }
+        let least = awaited(&ctx.view)?.unwrap_or(0);
+        let held = length(&ctx.view, &ctx.identity())?;
+        if held != self.held {
+            (self.held, self.news_at) = (held, ctx.now);
+            // Whoever had no more than this node may have learned of more with it.
+            self.peers.values_mut().for_each(|asked| asked.ended.clear());
+        }
+        self.ask(ctx)?;
+        if held == 0 || held < least || !self.is_told(ctx.now) {
+            return Ok(());
+        }
+        let mut writes = Batch::new();
+        nothing_missing(&mut writes);
+        ctx.persist(writes);
+        self.waits = false;
+        author::introduce(ctx, introduction)
+    }
+
+    fn ask(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
+        self.peers.retain(|peer, _| ctx.connected(peer));
+        for peer in ctx.shared.connected.clone() {
+            let asked = self.peers.entry(peer).or_insert_with(|| {
+                self.news_at = ctx.now;
+                Asked {
+                    since: ctx.now,
+                    ..Asked::default()
+                }
+            });
+            if ctx.now < asked.again_at {
+                continue;
+            }
+            asked.again_at = ctx.now + ASK_MS;
+            for log in self.logs.iter().filter(|log| !asked.ended.contains(log)) {
+                let range = wire::FetchRange {
+                    log: log.to_vec(),
+                    from: length(&ctx.view, log)?,
+                    limit: RECORDS_MAX,
+                };
+                ctx.send(
+                    peer,
+                    rpc_request::Body::FetchRange(range),
+                    Purpose::Range { log: *log },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks at an answer before the sync machine takes its records: one without any says that there are no more.
+    pub(crate) fn answered(&mut self, peer: &PublicKey, purpose: Purpose, body: Option<&rpc_response::Body>) {
+        if let Purpose::Range { log } = purpose
+            && self.logs.contains(&log)
+            && let Some(rpc_response::Body::Records(records)) = body
+            && records.records.is_empty()
+            && let Some(asked) = self.peers.get_mut(peer)
+        {
+            asked.ended.insert(log);
+        }
+    }
+
+    /// Whether those who are connected have told all they have.
+    fn is_told(&self, now: u64) -> bool {
+        let told = |asked: &Asked| asked.ended.len() == self.logs.len();
+        let waited_for = |asked: &Asked| !told(asked) && now < asked.since.saturating_add(PATIENCE_MS);
+        self.peers.values().any(told)
+            && !self.peers.values().any(waited_for)
+            && now >= self.news_at.saturating_add(SETTLE_MS)
+    }
+
+    pub(crate) fn deadline(&self) -> u64 {
+        let soonest = self.peers.values().map(|asked| asked.again_at).min();
+        soonest.filter(|_| self.waits).unwrap_or(u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests;

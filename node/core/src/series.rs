@@ -1,0 +1,7 @@
+//! Challenges, feedback series and campaigns: sequences of tasks under one set of terms.
+
+pub mod campaigns;
+pub mod consent;
+pub mod contributor;
+pub mod feedback;
+pub(crate) mod witness;

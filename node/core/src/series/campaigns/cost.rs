@@ -1,0 +1,116 @@
+//! What a campaign costs a record, and whether its terms hold.
+
+use fieldmark_fl::interval::Release;
+use fieldmark_fl::privacy::{self, Delta, Rho};
+use fieldmark_fl::rehearsal::Expected;
+use fieldmark_fl::schema::{EntryKind, Schema};
+use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::campaign::{Campaign, Loss, TaskPosition};
+use fieldmark_protocol::task::HEAD_VERSION;
+
+use crate::aggregation::params::{self, ParamsError};
+use crate::specs::challenges::ranking;
+
+/// What taking part costs one record, if no step is repeated.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cost {
+    /// Of each round, in order.
+    pub rounds: Vec<Rho>,
+    pub comparison: Rho,
+}
+
+impl Cost {
+    /// What a campaign costs.
+    ///
+    /// # Errors
+    /// [`ParamsError`] if a step is invalid, or the rounds together exceed the campaign's ε.
+    pub fn of(campaign: &Campaign) -> Result<Self, ParamsError> {
+        let first = TaskPosition::default();
+        let mut rounds: Vec<Rho> = Vec::new();
+        let plan = |number| campaign.head.as_ref().and_then(|head| head.round(number));
+        for number in 0..campaign.rounds() {
+            let rho = match rounds.last() {
+                Some(rho) if plan(number) == plan(number - 1) => *rho,
+                _ => params::check(&campaign.task(&TaskPosition { number, ..first }))?,
+            };
+            rounds.push(rho);
+        }
+        // Below this version all rounds are equal, and the check of one covers them all.
+        if campaign.round.version >= HEAD_VERSION {
+            let promised = campaign.round.privacy.epsilon();
+            let computed = epsilon(campaign, sum(rounds.iter().copied()));
+            if computed > promised {
+                return Err(ParamsError::Noise { promised, computed });
+            }
+        }
+        let comparison = params::check(&campaign.compared(&first, RecordId::new([0xff; 32])))?;
+        Ok(Self { rounds, comparison })
+    }
+
+    /// Of all steps together.
+    #[must_use]
+    pub fn total(&self) -> Rho {
+        sum(self.rounds.iter().copied().chain([self.comparison]))
+    }
+}
+
+/// The saturating sum of costs.
+pub(super) fn sum(costs: impl IntoIterator<Item = Rho>) -> Rho {
+    Rho::from_units(costs.into_iter().map(Rho::units).fold(0, u64::saturating_add))
+}
+
+/// ε of a sum of costs at the campaign's δ.
+#[must_use]
+pub fn epsilon(campaign: &Campaign, spent: Rho) -> f64 {
+    Delta::new(campaign.round.privacy.delta())
+        .map_or(f64::INFINITY, |delta| privacy::epsilon_of(spent, delta))
+}
+
+/// Why a campaign cannot train its base release, as far as the two records show.
+pub(super) fn mismatch(campaign: &Campaign, base: &ReleaseView) -> Option<String> {
+    let (label, release) = (base.label(), &base.release);
+    let length = campaign.round.round().map_or(0, |round| round.length);
+    let outputs = u32::try_from(release.labels.len().max(1)).unwrap_or(u32::MAX);
+    match (campaign.head.is_some(), release.has_head()) {
+        (false, true) => Some(format!(
+            "{label} has a head, so the parameters inside its model cannot be trained"
+        )),
+        (false, false) if !release.runtime.has_gradients() => Some(format!(
+            "{label} uses the runtime '{}'; gradients can only be computed for TorchScript models",
+            release.runtime
+        )),
+        (true, false) => Some(format!("the campaign trains a head, but {label} has none")),
+        (true, true) if release.labels.is_empty() != (campaign.loss == Loss::SquaredError) => Some(format!(
+            "the campaign's loss, {}, does not fit the head of {label}",
+            campaign.loss.name()
+        )),
+        (true, true) if !length.is_multiple_of(outputs) || length / outputs < 2 => Some(format!(
+            "the campaign trains {length} parameters, which does not fit the {outputs} outputs of {label}"
+        )),
+        _ => None,
+    }
+}
+
+/// About how many held-out records the comparison needs, from all companies together, to show scores despite its noise.
+#[must_use]
+pub fn held_out_needed(campaign: &Campaign) -> Option<u32> {
+    let task = campaign.compared(&TaskPosition::default(), RecordId::new([0xff; 32]));
+    let schema = Schema::new(&params::schema_params(&task)).ok()?;
+    let position = schema.position(EntryKind::Records)?;
+    let weight = i128::from(schema.entries().get(position)?.weight);
+    let shows = |records: &u32| {
+        let entry = |at| i128::from(at == position) * weight * i128::from(*records);
+        let vector: Vec<i128> = (0..schema.len()).map(entry).collect();
+        let release = Release::new(
+            &schema,
+            &vector,
+            task.privacy.sigma_squared,
+            params::noises(&task),
+        );
+        release.is_ok_and(|release| release.shows_any())
+            && ranking::expected(&task, f64::from(*records))
+                .is_none_or(|expected| !Expected::is_hidden(expected.field))
+    };
+    std::iter::successors(Some(1_u32), |records| records.checked_add(records / 20 + 1)).find(shows)
+}

@@ -1,0 +1,478 @@
+//! How far a campaign is, and the weights that follow from its released rounds.
+//!
+//! Stage, the chain of released rounds and the result follow from the ledger alone. Only the sums need the shares, which may be in
+//! blobs. The chain is the one that the author's latest round builds on, so a share that arrives after its round was repeated
+//! changes nothing.
+
+use fieldmark_fl::gradient;
+use fieldmark_fl::head::{Objective, Start};
+use fieldmark_fl::training::Recipe;
+use fieldmark_ledger::batch::{self as ledger_batch, BatchView, Phase};
+use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
+use fieldmark_ledger::catalogue;
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::campaign::{Loss, TaskPosition};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::{Round, Step, Task, Training};
+use fieldmark_protocol::{PublicKey, RecordId};
+
+use crate::compute::gradient_shape;
+use crate::{aggregation::member, aggregation::reveal};
+
+/// A round that was released.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Released {
+    pub task: TaskView,
+    /// Reports in it.
+    pub contributors: u64,
+    /// The sum of their reports with the committee's noise, in steps of the grid. `None` while the blob of a share is not here,
+    /// and always in the result of [`progress`].
+    pub values: Option<Vec<i128>>,
+}
+
+/// What gradients are taken of, and at which weights.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Lesson {
+    pub campaign: RecordId,
+    /// The release that the campaign began from.
+    pub base: RecordId,
+    /// Names of the trained parameters.
+    pub parameters: Vec<String>,
+    /// What gradients are of.
+    pub loss: Loss,
+    /// How released vectors move the weights.
+    pub recipe: Recipe,
+    /// Numbers of a gradient.
+    pub length: u32,
+    /// Largest norm of a report to this round, in steps of the grid.
+    pub norm_max: u32,
+    /// The vectors released so far, in their order.
+    pub released: Vec<Vec<i128>>,
+    /// How the first round becomes a head; `None` if parameters inside the model are trained.
+    pub head: Option<Start>,
+}
+
+impl Lesson {
+    /// The shape of a report to this round; `None` if it is outside the limits.
+    #[must_use]
+    pub fn shape(&self) -> Option<gradient::Shape> {
+        gradient_shape(self.length, self.norm_max, self.recipe.steps)
+    }
+}
+
+/// A campaign whose rounds were all released.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Finished {
+    /// The Task record of its last round, from which everything before it follows.
+    pub last: RecordId,
+    /// Version of the release that comes of it.
+    pub version: String,
+    /// All that its weights follow from.
+    pub lesson: Lesson,
+}
+
+/// The round `last` and those that it builds on, oldest first; `None` if one is unknown here or not a round of the campaign.
+fn ancestry(
+    store: &dyn Read,
+    campaign: &CampaignView,
+    last: Option<RecordId>,
+) -> Result<Option<Vec<TaskView>>, StoreError> {
+    let (mut rounds, mut next, mut expected) = (Vec::new(), last, None::<u32>);
+    while let Some(id) = next {
+        let Some(task) = tasks::task(store, &id)? else {
+            return Ok(None);
+        };
+        let fits = |round: &&Round| expected.is_none_or(|number| number == round.number);
+        let Some(round) = task
+            .task
+            .round()
+            .filter(fits)
+            .filter(|_| follows(campaign, &task))
+        else {
+            return Ok(None);
+        };
+        (next, expected) = (round.previous, round.number.checked_sub(1));
+        rounds.push(task);
+    }
+    rounds.reverse();
+    Ok(Some(rounds))
+}
+
+/// The released rounds among `last` and those that it builds on, oldest first, without their sums.
+fn released(
+    store: &dyn Read,
+    campaign: &CampaignView,
+    last: Option<RecordId>,
+) -> Result<Vec<Released>, StoreError> {
+    let mut rounds = Vec::new();
+    for task in ancestry(store, campaign, last)?.unwrap_or_default() {
+        let batch = ledger_batch::batch(store, task.batch())?;
+        // Nobody reports to the next round without the sum, so only the shares of the last need a check.
+        if batch.phase != Phase::Released || (Some(task.id) == last && !is_over(&task, &batch)) {
+            break;
+        }
+        rounds.push(Released {
+            contributors: batch.transcript().map_or(0, |transcript| transcript.count),
+            values: None,
+            task,
+        });
+    }
+    Ok(rounds)
+}
+
+fn sum(store: &dyn Read, round: &TaskView) -> Result<Option<Vec<i128>>, StoreError> {
+    reveal::round_sum(store, &round.task, &ledger_batch::batch(store, round.batch())?)
+}
+
+/// The sums of `count` rounds that end with `last`, oldest first; `None` while one is missing, or if `last` is another round.
+fn sums(
+    store: &dyn Read,
+    campaign: &CampaignView,
+    last: Option<RecordId>,
+    count: u32,
+) -> Result<Option<Vec<Vec<i128>>>, StoreError> {
+    // A contributor that waits for the last round asks after every input.
+    if let Some(last) = last {
+        let Some(last) = tasks::task(store, &last)? else {
+            return Ok(None);
+        };
+        if sum(store, &last)?.is_none() {
+            return Ok(None);
+        }
+    }
+    let rounds = ancestry(store, campaign, last)?;
+    let Some(rounds) = rounds.filter(|rounds| u32::try_from(rounds.len()) == Ok(count)) else {
+        return Ok(None);
+    };
+    let mut sums = Vec::new();
+    for round in &rounds {
+        let Some(values) = sum(store, round)? else {
+            return Ok(None);
+        };
+        sums.push(values);
+    }
+    Ok(Some(sums))
+}
+
+/// Whether a task that says it belongs to a campaign follows from it; so do all that belong to none.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn is_step(store: &dyn Read, task: &TaskView) -> Result<bool, StoreError> {
+    let Some(training) = &task.task.training else {
+        return Ok(true);
+    };
+    let campaign = ledger::campaign(store, &training.campaign)?;
+    Ok(campaign.is_some_and(|campaign| follows(&campaign, task)))
+}
+
+pub(super) fn follows(campaign: &CampaignView, view: &TaskView) -> bool {
+    let task = &view.task;
+    let Some(training) = task.training.as_ref().filter(|_| view.author == campaign.author) else {
+        return false;
+    };
+    let mut position = TaskPosition {
+        campaign: campaign.id,
+        window: task.window,
+        reports_expected: task.reports_expected,
+        opens_at_ms: task.opens_at_ms,
+        ..TaskPosition::default()
+    };
+    let expected = match &training.step {
+        Step::Round(round) => {
+            (position.number, position.previous) = (round.number, round.previous);
+            campaign.campaign.task(&position)
+        }
+        Step::Comparison => match task.statistics.releases.as_slice() {
+            [_, result] => campaign.campaign.compared(&position, *result),
+            _ => return false,
+        },
+    };
+    *task == expected
+}
+
+/// What a round of training asks for; nothing while a round before it is not all here.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn lesson(store: &dyn Read, task: &Task) -> Result<Option<Lesson>, StoreError> {
+    let (Some(Training { campaign, .. }), Some(round)) = (&task.training, task.round()) else {
+        return Ok(None);
+    };
+    let Some(campaign) = ledger::campaign(store, campaign)? else {
+        return Ok(None);
+    };
+    let before = sums(store, &campaign, round.previous, round.number)?;
+    Ok(before.and_then(|before| learnt(&campaign, round, before)))
+}
+
+/// Length, bound and grid are those of `round`, from which its charge and its proof follow too.
+fn learnt(view: &CampaignView, round: &Round, released: Vec<Vec<i128>>) -> Option<Lesson> {
+    let campaign = &view.campaign;
+    let micro = |number: u64| number as f64 / 1e6;
+    let objective = match campaign.round.statistics.extra.target_range {
+        Some(range) => {
+            let (low, high) = range.ends();
+            Objective::Value { low, high }
+        }
+        None => Objective::Classes,
+    };
+    Some(Lesson {
+        campaign: view.id,
+        base: campaign.base()?,
+        parameters: campaign.parameters.clone(),
+        loss: campaign.loss,
+        recipe: Recipe {
+            clip: micro(campaign.clip_micro),
+            learning_rate: micro(campaign.learning_rate_micro),
+            records: campaign.records,
+            rounds: round.rounds,
+            steps: round.steps,
+        },
+        length: round.length,
+        norm_max: round.norm_max,
+        released,
+        head: campaign.head.as_ref().map(|head| Start {
+            objective,
+            scale: micro(head.scale_micro),
+            prior: micro(head.prior_micro),
+        }),
+    })
+}
+
+/// What a campaign came to by a last round; nothing unless that is its last, and all sums are here.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn finished(
+    store: &dyn Read,
+    campaign: &CampaignView,
+    last: RecordId,
+) -> Result<Option<Finished>, StoreError> {
+    let sums = sums(store, campaign, Some(last), campaign.campaign.rounds())?;
+    let all = campaign.campaign.round.round().zip(sums);
+    let lesson = all.and_then(|(round, sums)| learnt(campaign, round, sums));
+    Ok(lesson.map(|lesson| Finished {
+        last,
+        version: campaign.campaign.version.clone(),
+        lesson,
+    }))
+}
+
+/// The rounds that the new release of a comparison claims to follow from; `None` for other tasks, and while the release or a sum
+/// is not here.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn outcome(store: &dyn Read, comparison: &Task) -> Result<Option<Finished>, StoreError> {
+    let (Some(training), [_, result]) = (&comparison.training, comparison.statistics.releases.as_slice())
+    else {
+        return Ok(None);
+    };
+    let last = catalogue::release(store, result)?.and_then(|view| view.release.trained);
+    match (ledger::campaign(store, &training.campaign)?, last) {
+        (Some(campaign), Some(last)) => finished(store, &campaign, last),
+        _ => Ok(None),
+    }
+}
+
+/// Whether a task is the comparison of a head campaign whose result cannot be recomputed here yet. A company checks the result
+/// before it scores it on its cached features.
+pub(crate) fn awaits_outcome(store: &dyn Read, task: &Task) -> Result<bool, StoreError> {
+    let Some(training) = task.training.as_ref().filter(|_| task.round().is_none()) else {
+        return Ok(false);
+    };
+    let campaign = ledger::campaign(store, &training.campaign)?;
+    Ok(campaign.is_some_and(|view| view.campaign.head.is_some()) && outcome(store, task)?.is_none())
+}
+
+/// Where a campaign stands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    /// It waits for companies that take part.
+    Gathering,
+    /// Its rounds are held.
+    Training,
+    /// Its rounds are over, and the release is made and compared.
+    Comparing,
+    /// The comparison is released.
+    Finished,
+    /// Its author stopped it.
+    Stopped,
+}
+
+impl Stage {
+    /// Its word in output.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Gathering => "gathering",
+            Self::Training => "training",
+            Self::Comparing => "comparing",
+            Self::Finished => "finished",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
+/// A campaign from its record to its result.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Course {
+    /// Where it stands.
+    pub stage: Stage,
+    /// All its tasks, those that were not released too.
+    pub steps: Vec<TaskView>,
+    /// The rounds that its next one builds on, or its result.
+    pub released: Vec<Released>,
+    /// The release that came of it.
+    pub result: Option<RecordId>,
+}
+
+/// Whether a step was released, as far as the ledger shows. A round whose shares do not fit together was not.
+pub(super) fn is_over(step: &TaskView, batch: &BatchView) -> bool {
+    batch.phase == Phase::Released && (step.task.round().is_none() || reveal::is_summable(&step.task, batch))
+}
+
+/// Whether the comparison is among the steps, and released.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub(super) fn is_compared(store: &dyn Read, steps: &[TaskView]) -> Result<bool, StoreError> {
+    for step in steps.iter().filter(|step| step.task.round().is_none()) {
+        if is_over(step, &ledger_batch::batch(store, step.batch())?) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Who takes part in a campaign and may.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub(super) fn members(
+    store: &dyn Read,
+    campaign: &CampaignView,
+    now_ms: u64,
+) -> Result<Vec<PublicKey>, StoreError> {
+    let round = campaign.campaign.task(&TaskPosition {
+        campaign: campaign.id,
+        opens_at_ms: now_ms,
+        ..TaskPosition::default()
+    });
+    let mut members = Vec::new();
+    for one in ledger::participants(store, &campaign.id)? {
+        if member::eligible(store, &round, &one)? == Some(true) {
+            members.push(one);
+        }
+    }
+    Ok(members)
+}
+
+/// The campaign of this name that its author still holds, and where it stands.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn under_way(
+    store: &dyn Read,
+    author: &PublicKey,
+    name: &str,
+) -> Result<Option<(RecordId, Stage)>, StoreError> {
+    for view in ledger::campaigns(store)? {
+        if view.author == *author && view.campaign.name() == name {
+            let stage = progress(store, &view)?.stage;
+            if !matches!(stage, Stage::Finished | Stage::Stopped) {
+                return Ok(Some((view.id, stage)));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// How far a campaign is, with the sums of the rounds whose shares are here.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn course(store: &dyn Read, campaign: &CampaignView) -> Result<Course, StoreError> {
+    let mut course = progress(store, campaign)?;
+    for round in &mut course.released {
+        round.values = sum(store, &round.task)?;
+    }
+    Ok(course)
+}
+
+/// How far a campaign is, from the ledger alone and without any sums.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn progress(store: &dyn Read, campaign: &CampaignView) -> Result<Course, StoreError> {
+    let steps = ledger::steps(store, campaign)?;
+    let is_round = |step: &&TaskView| step.task.round().is_some() && follows(campaign, step);
+    let last = match compared(store, campaign, &steps)? {
+        Some((_, last)) => Some(last),
+        None => steps.iter().rev().find(is_round).map(|step| step.id),
+    };
+    let released = released(store, campaign, last)?;
+    let is_trained = u32::try_from(released.len()) == Ok(campaign.campaign.rounds());
+    let result = match last {
+        Some(last) if is_trained => result(store, campaign, &steps, last)?,
+        _ => None,
+    };
+    let stage = if is_compared(store, &steps)? {
+        Stage::Finished
+    } else if campaign.stopped.is_some() {
+        Stage::Stopped
+    } else if is_trained {
+        Stage::Comparing
+    } else if steps.is_empty() {
+        Stage::Gathering
+    } else {
+        Stage::Training
+    };
+    Ok(Course {
+        stage,
+        steps,
+        released,
+        result,
+    })
+}
+
+/// The author's release in the first released comparison, or else in the latest, with the last round that it claims. Whatever
+/// the author signs afterwards does not replace it.
+fn compared(
+    store: &dyn Read,
+    campaign: &CampaignView,
+    steps: &[TaskView],
+) -> Result<Option<(RecordId, RecordId)>, StoreError> {
+    let is_comparison = |step: &&TaskView| step.task.round().is_none() && follows(campaign, step);
+    let mut chosen = None;
+    for step in steps.iter().filter(is_comparison) {
+        chosen = step.task.statistics.releases.last();
+        if ledger_batch::batch(store, step.batch())?.phase == Phase::Released {
+            break;
+        }
+    }
+    let Some(id) = chosen else {
+        return Ok(None);
+    };
+    let release = catalogue::release(store, id)?.filter(|view| view.author == campaign.author);
+    Ok(release.and_then(|view| view.release.trained.map(|last| (view.id, last))))
+}
+
+/// The release that the author made of a campaign with this last round.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub(super) fn result(
+    store: &dyn Read,
+    campaign: &CampaignView,
+    steps: &[TaskView],
+    last: RecordId,
+) -> Result<Option<RecordId>, StoreError> {
+    if let Some((release, _)) = compared(store, campaign, steps)?.filter(|(_, of)| *of == last) {
+        return Ok(Some(release));
+    }
+    let of_author = catalogue::by_author(store, &campaign.author)?;
+    let found = of_author.iter().find(|view| view.release.trained == Some(last));
+    Ok(found.map(|view| view.id))
+}

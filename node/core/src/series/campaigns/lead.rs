@@ -1,0 +1,264 @@
+//! The author of a campaign: signs it, holds one step after the other, and ends it.
+
+use fieldmark_ledger::batch::{self as ledger_batch, Phase};
+use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
+use fieldmark_ledger::catalogue;
+use fieldmark_ledger::payload::Withdrawal;
+use fieldmark_ledger::tasks::TaskView;
+use fieldmark_protocol::campaign::{Campaign, TaskPosition};
+use fieldmark_protocol::challenge::{Challenge, Slice};
+use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::task::SKEW_MS;
+use fieldmark_protocol::{Kind, RecordId};
+
+use super::cost::mismatch;
+use super::{Cost, PUBLISH_RETRY_MS, Stage, course, finished, progress};
+use crate::aggregation::committee::CertifiedCommittee;
+use crate::compute::Job;
+use crate::io::Event;
+use crate::kernel::author::{self, Signer};
+use crate::kernel::context::{CommandResult, Context, Work, refuse};
+use crate::registry::access::earned::challenges::untrainable;
+use crate::{aggregation::reveal, aggregation::shares};
+
+/// Signs a campaign.
+pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResult {
+    if let Err(error) = Campaign::decode(&campaign.encode()) {
+        return refuse("invalid", error.to_string());
+    }
+    if let Err(error) = Cost::of(campaign) {
+        return refuse("invalid", error.to_string());
+    }
+    let base = match campaign.base() {
+        Some(base) => catalogue::release(&ctx.view, &base)?,
+        None => None,
+    };
+    let Some(base) = base else {
+        return refuse(
+            "not-found",
+            "the campaign's base release was not found on this node",
+        );
+    };
+    if let Some(message) = untrainable(&base) {
+        return refuse("refused", message);
+    }
+    if let Some(message) = mismatch(campaign, &base) {
+        return refuse("invalid", message);
+    }
+    let mine = catalogue::by_author(&ctx.view, &ctx.identity())?;
+    let taken = |view: &catalogue::ReleaseView| {
+        view.release.name == base.release.name && view.release.version == campaign.version
+    };
+    if mine.iter().any(taken) {
+        let message = format!(
+            "{}@{} is already published; choose a different version for the result",
+            base.release.name, campaign.version
+        );
+        return refuse("conflict", message);
+    }
+    if let Err(error) = CertifiedCommittee::check(&ctx.view, &campaign.round)? {
+        return refuse("invalid", error.to_string());
+    }
+    let signed = author::append(ctx, Signer::Identity, Kind::Campaign, campaign.encode())?;
+    Ok(author::recorded(signed))
+}
+
+/// Ends a campaign of this identity. The batch that is under way is aborted if no share of it is public.
+pub(super) fn stop(ctx: &mut Context<'_>, campaign: &RecordId, reason: &str) -> CommandResult {
+    let Some(view) = ledger::campaign(&ctx.view, campaign)? else {
+        return refuse(
+            "not-found",
+            format!("campaign {} not found on this node", campaign.short()),
+        );
+    };
+    if view.author != ctx.identity() {
+        return refuse(
+            "refused",
+            "only its author can stop a campaign; to stop contributing, run `fieldmark campaign leave CAMPAIGN`",
+        );
+    }
+    if view.stopped.is_some() {
+        return refuse("conflict", "the campaign is already stopped");
+    }
+    if progress(&ctx.view, &view)?.stage == Stage::Finished {
+        return refuse("conflict", "the campaign is already finished");
+    }
+    let word = Withdrawal {
+        release: *campaign,
+        reason: reason.to_owned(),
+    };
+    if let Err(error) = Withdrawal::decode(&word.encode()) {
+        return refuse("invalid", error.to_string());
+    }
+    let signed = author::append(ctx, Signer::Identity, Kind::Withdrawal, word.encode())?;
+    if signed.is_ok()
+        && let Some(last) = ledger::steps(&ctx.view, &view)?.last()
+    {
+        // One that has ended stays as it is.
+        let _ended = author::abort(ctx, last.batch(), "the campaign was stopped")?;
+    }
+    Ok(author::recorded(signed))
+}
+
+/// Signs the next step of a campaign of this identity, if it is time. Answers with the time to look again; nothing once the
+/// campaign is over.
+pub(super) fn lead(ctx: &mut Context<'_>, id: &RecordId) -> Result<Option<u64>, StoreError> {
+    let view = ledger::campaign(&ctx.view, id)?;
+    let Some(view) = view.filter(|view| view.stopped.is_none()) else {
+        return Ok(None);
+    };
+    let round = &view.campaign.round;
+    let members = course::members(&ctx.view, &view, ctx.now)?;
+    let joined = u32::try_from(members.len()).unwrap_or(u32::MAX);
+    let steps = ledger::steps(&ctx.view, &view)?;
+    let position = TaskPosition {
+        campaign: *id,
+        window: steps.last().map_or(0, |last| last.task.window.saturating_add(1)),
+        reports_expected: joined,
+        opens_at_ms: ctx.now,
+        ..TaskPosition::default()
+    };
+    let enough = joined >= round.min_batch;
+    let Some(last) = steps.last() else {
+        let all = joined >= round.reports_expected.max(round.min_batch);
+        let waited = ctx.now >= view.campaign.gathers_until_ms;
+        return if all || (waited && enough) {
+            open(ctx, &view, &position)
+        } else {
+            // Whoever joins is a reason to look again.
+            Ok(Some(if waited {
+                u64::MAX
+            } else {
+                view.campaign.gathers_until_ms
+            }))
+        };
+    };
+    let batch = ledger_batch::batch(&ctx.view, last.batch())?;
+    let is_over = course::is_over(last, &batch);
+    if is_over && last.task.has_share_blobs() && reveal::round_sum(&ctx.view, &last.task, &batch)?.is_none() {
+        // A blob that arrives, or is found withheld once the round is due, is a reason to look again.
+        if shares::is_awaited(&ctx.view, last)? {
+            return Ok(Some(u64::MAX));
+        }
+    } else if is_over {
+        return match last.task.round() {
+            None => Ok(None),
+            Some(round) if round.number.saturating_add(1) < round.rounds => {
+                let position = TaskPosition {
+                    number: round.number.saturating_add(1),
+                    previous: Some(last.id),
+                    ..position
+                };
+                open(ctx, &view, &position)
+            }
+            Some(_) => conclude(ctx, &view, (&steps, last.id), (&position, false)),
+        };
+    }
+    repeat(ctx, &view, (&steps, last, batch.phase), position)
+}
+
+/// Holds a step again that was not released or lacks the blob of a share, once its time is over, with as many as there are.
+fn repeat(
+    ctx: &mut Context<'_>,
+    view: &CampaignView,
+    (steps, last, phase): (&[TaskView], &TaskView, Phase),
+    position: TaskPosition,
+) -> Result<Option<u64>, StoreError> {
+    let ended = matches!(phase, Phase::Aborted | Phase::Disagreement);
+    let again_at_ms = if ended {
+        last.task.closes_at_ms
+    } else {
+        last.task.due_at_ms().saturating_add(SKEW_MS)
+    };
+    if ctx.now < again_at_ms {
+        return Ok(Some(again_at_ms));
+    }
+    // Whoever joins is a reason to look again.
+    if position.reports_expected < view.campaign.round.min_batch {
+        return Ok(Some(u64::MAX));
+    }
+    match last.task.round() {
+        Some(round) => {
+            let position = TaskPosition {
+                number: round.number,
+                previous: round.previous,
+                ..position
+            };
+            open(ctx, view, &position)
+        }
+        None => {
+            let last_round = steps.iter().rev().find(|step| step.task.round().is_some());
+            match last_round.map(|step| step.id) {
+                Some(last_round) => conclude(ctx, view, (steps, last_round), (&position, true)),
+                None => Ok(None),
+            }
+        }
+    }
+}
+
+/// Signs the task of a round.
+fn open(
+    ctx: &mut Context<'_>,
+    view: &CampaignView,
+    position: &TaskPosition,
+) -> Result<Option<u64>, StoreError> {
+    let task = view.campaign.task(position);
+    author::say(ctx, Signer::Identity, Kind::Task, task.encode())?;
+    Ok(Some(task.closes_at_ms))
+}
+
+/// Has the release made that came of a campaign, then opens its comparison with the base, perhaps `again`.
+fn conclude(
+    ctx: &mut Context<'_>,
+    view: &CampaignView,
+    (steps, last): (&[TaskView], RecordId),
+    (position, again): (&TaskPosition, bool),
+) -> Result<Option<u64>, StoreError> {
+    let Some(result) = course::result(&ctx.view, view, steps, last)? else {
+        if !ctx.working_on(Work::Improve(view.id))
+            && let Some(finished) = finished(&ctx.view, view, last)?
+        {
+            ctx.compute(Job::Improve(Box::new(finished)), Work::Improve(view.id));
+        }
+        return Ok(Some(u64::MAX));
+    };
+    let task = view.campaign.compared(position, result);
+    let mut challenge = comparison(view, &task.name);
+    if again {
+        challenge.name = format!("{}-{}", task.name, position.window);
+    }
+    match author::create_challenge(ctx, &task, &challenge)? {
+        Ok(_) => Ok(Some(task.closes_at_ms)),
+        Err(error) => {
+            ctx.event(Event::Unsigned {
+                kind: Kind::Challenge.name().to_owned(),
+                detail: error.message,
+            });
+            Ok(Some(ctx.now.saturating_add(PUBLISH_RETRY_MS)))
+        }
+    }
+}
+
+/// The challenge that shows what a campaign came to.
+fn comparison(view: &CampaignView, name: &str) -> Challenge {
+    let statistics = &view.campaign.round.statistics;
+    let slice = |name: &String| Slice {
+        name: name.clone(),
+        description: String::new(),
+    };
+    Challenge {
+        name: name.to_owned(),
+        scenario: format!(
+            "The result of the campaign '{}' compared with its base release, on held-out records.",
+            view.campaign.name()
+        ),
+        // Filled in when the task is signed.
+        task: RecordId::new([0; 32]),
+        slices: statistics.slices.iter().map(slice).collect(),
+        clean_slice: statistics.slices.first().cloned().unwrap_or_default(),
+        metric: statistics.extra.score.name().to_owned(),
+        previous: None,
+        witnesses: Vec::new(),
+        submissions: fieldmark_protocol::submission::Rule::default(),
+    }
+}

@@ -1,0 +1,231 @@
+//! A campaign as programs and pages show it.
+
+pub use fieldmark_api::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant};
+use fieldmark_api::campaigns::{ScheduledRound, StepKind};
+use fieldmark_ledger::batch as ledger_batch;
+use fieldmark_ledger::campaigns::CampaignView;
+use fieldmark_ledger::catalogue::ReleaseView;
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_ledger::{catalogue, identity};
+use fieldmark_protocol::campaign::{Campaign, RoundPlan};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Eligibility;
+use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{PublicKey, RecordId};
+
+use super::cost::{self, Cost};
+use super::course::{self, Course};
+use super::verdict::{campaign_of, of_campaign};
+use crate::aggregation::shares;
+use crate::io::phase_name;
+
+/// The campaign that produced a release; `None` for a release that claims so wrongly.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn origin(store: &dyn Read, release: &ReleaseView) -> Result<Option<Origin>, StoreError> {
+    let Some(campaign) = campaign_of(store, release)? else {
+        return Ok(None);
+    };
+    let course = course::progress(store, &campaign)?;
+    let last = course.released.last();
+    let Some(last) = last.filter(|_| course.result == Some(release.id)) else {
+        return Ok(None);
+    };
+    Ok(Some(Origin {
+        campaign: campaign.id,
+        name: campaign.campaign.name().to_owned(),
+        rounds: campaign.campaign.rounds(),
+        contributors: last.contributors,
+        epsilon: paid(store, &campaign.campaign, &course)?,
+        delta: campaign.campaign.round.privacy.delta(),
+    }))
+}
+
+/// ε of all rounds of which a share is public.
+fn paid(store: &dyn Read, campaign: &Campaign, course: &Course) -> Result<f64, StoreError> {
+    let mut numbers = Vec::new();
+    for step in &course.steps {
+        if let Some(round) = step.task.round()
+            && ledger_batch::batch(store, step.batch())?.any_share()
+        {
+            numbers.extend(usize::try_from(round.number));
+        }
+    }
+    Ok(match Cost::of(campaign) {
+        _ if numbers.is_empty() => 0.0,
+        Ok(Cost { rounds, .. }) => {
+            let costs = numbers.iter().filter_map(|number| rounds.get(*number).copied());
+            cost::epsilon(campaign, cost::sum(costs))
+        }
+        Err(_) => f64::INFINITY,
+    })
+}
+
+/// A campaign for a reader with this trust policy.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn summary(
+    store: &dyn Read,
+    view: &CampaignView,
+    trust: &TrustPolicy,
+) -> Result<CampaignSummary, StoreError> {
+    let (campaign, course) = (&view.campaign, course::course(store, view)?);
+    let round = &campaign.round;
+    let micro = |number: u64| number as f64 / 1e6;
+    let total = Cost::of(campaign).ok().map(|cost| cost.total());
+    let last = course.steps.last();
+    let as_of_ms = last.map_or(view.created_at_ms, |step| step.task.opens_at_ms);
+    let (verdict, schedule) = (of_campaign(store, &course.steps, trust)?, schedule(campaign));
+    // The verdict and the result must be of the same release.
+    let result = verdict.as_ref().map(|verdict| verdict.release).or(course.result);
+    let first_bound = round
+        .round()
+        .map_or(0.0, |first| mean(campaign, first.norm_max.into()));
+    Ok(CampaignSummary {
+        ranking: crate::specs::challenges::ranking::describe(&view.campaign.round.statistics.extra),
+        id: view.id,
+        name: campaign.name().to_owned(),
+        about: campaign.about.clone(),
+        contract: fieldmark_api::contract::DataContract::of(round),
+        author: view.author,
+        author_name: view.author_name.clone(),
+        stage: course.stage.name().to_owned(),
+        stopped: view.stopped.as_ref().map(|stopped| stopped.reason.clone()),
+        base: campaign.base().map(|id| named(store, id)).transpose()?,
+        result: result.map(|id| named(store, id)).transpose()?,
+        comparison: comparison(store, &course, verdict.as_ref().map(|verdict| verdict.task))?,
+        parameters: campaign.parameters.clone(),
+        numbers: round.round().map_or(0, |round| round.length),
+        loss: campaign.loss.name().to_owned(),
+        clip: micro(campaign.clip_micro),
+        learning_rate: micro(campaign.learning_rate_micro),
+        records: campaign.records,
+        records_max: round.statistics.records_max,
+        slices: round.statistics.slices.clone(),
+        rounds: campaign.rounds(),
+        released: course.released.len(),
+        epsilon: round.privacy.epsilon(),
+        delta: round.privacy.delta(),
+        epsilon_released: paid(store, campaign, &course)?,
+        epsilon_comparison: campaign.comparison.epsilon(),
+        epsilon_total: total.map_or(f64::INFINITY, |rho| cost::epsilon(campaign, rho)),
+        participants: participants(store, course::members(store, view, as_of_ms)?)?,
+        participants_expected: round.reports_expected,
+        min_batch: round.min_batch,
+        gathers_until_ms: campaign.gathers_until_ms,
+        round_seconds: round.closes_at_ms as f64 / 1e3,
+        committee: participants(store, round.committee.iter().map(|seat| seat.identity))?,
+        steps: steps(store, campaign, &course)?,
+        rehearsed: campaign
+            .rehearsed_micro
+            .map(|scores| scores.map(|score| micro(score.into()))),
+        influence: schedule
+            .iter()
+            .map(|round| round.bound)
+            .fold(first_bound, f64::max),
+        head: campaign.head.is_some(),
+        schedule,
+        eligibility: round.eligibility.name().to_owned(),
+        eligible: match &round.eligibility {
+            Eligibility::List(keys) | Eligibility::EndorsedBy(keys) => {
+                participants(store, keys.iter().copied())?
+            }
+            _ => Vec::new(),
+        },
+        verdict,
+    })
+}
+
+pub(super) fn named(store: &dyn Read, release: RecordId) -> Result<NamedRelease, StoreError> {
+    let name = catalogue::release(store, &release)?.map(|view| view.label());
+    Ok(NamedRelease { release, name })
+}
+
+fn participants(
+    store: &dyn Read,
+    identities: impl IntoIterator<Item = PublicKey>,
+) -> Result<Vec<Participant>, StoreError> {
+    let participant = |identity: PublicKey| {
+        let name = identity::name(store, &identity)?;
+        Ok(Participant { identity, name })
+    };
+    identities.into_iter().map(participant).collect()
+}
+
+/// The challenge of the comparison that gave the verdict, or else of the latest one.
+fn comparison(
+    store: &dyn Read,
+    course: &Course,
+    decisive: Option<RecordId>,
+) -> Result<Option<RecordId>, StoreError> {
+    let latest = course.steps.iter().rev().find(|step| step.task.round().is_none());
+    let Some(task) = decisive.or(latest.map(|step| step.id)) else {
+        return Ok(None);
+    };
+    Ok(tasks::challenges_of(store, &task)?.first().map(|view| view.id))
+}
+
+fn schedule(campaign: &Campaign) -> Vec<ScheduledRound> {
+    let scheduled = |(plan, number): (&RoundPlan, u32)| ScheduledRound {
+        round: number.saturating_add(1),
+        kind: kind(campaign, Some(number)),
+        bound: mean(campaign, plan.norm_max.into()),
+        noise: noise(campaign, plan.sigma_squared),
+    };
+    let plans = campaign.head.iter().flat_map(|head| &head.rounds);
+    plans.zip(0..).map(scheduled).collect()
+}
+
+/// What the round with this number, starting at 0, releases.
+fn kind(campaign: &Campaign, number: Option<u32>) -> StepKind {
+    match number {
+        None => StepKind::Comparison,
+        Some(0) if campaign.head.is_some() => StepKind::Sums,
+        Some(_) => StepKind::Gradients,
+    }
+}
+
+fn steps(store: &dyn Read, campaign: &Campaign, course: &Course) -> Result<Vec<CampaignStep>, StoreError> {
+    let number = |step: &TaskView| step.task.round().map(|round| round.number);
+    let row = |(at, step): (usize, &TaskView)| {
+        let batch = ledger_batch::batch(store, step.batch())?;
+        let released = course.released.iter().find(|round| round.task.id == step.id);
+        let values = released.and_then(|round| round.values.as_deref());
+        let mut later = course.steps.iter().skip(at + 1);
+        Ok(CampaignStep {
+            task: step.id,
+            round: number(step).map(|number| number.saturating_add(1)),
+            phase: phase_name(&batch.phase).to_owned(),
+            contributors: batch.transcript().map_or(0, |transcript| transcript.count),
+            length: values.map(|values| mean(campaign, norm(values))),
+            noise: released.map(|_| noise(campaign, step.task.privacy.sigma_squared)),
+            kind: kind(campaign, number(step)),
+            repeated: later.any(|other| number(other) == number(step)),
+            withheld: participants(store, shares::withheld(store, step)?)?,
+        })
+    };
+    course.steps.iter().enumerate().map(row).collect()
+}
+
+fn norm(values: &[i128]) -> f64 {
+    let squares = values.iter().map(|value| (*value as f64).powi(2));
+    squares.sum::<f64>().sqrt()
+}
+
+/// Converts the norm of a sum, in steps of the grid, to the norm of the mean, in clip norms.
+fn mean(campaign: &Campaign, norm: f64) -> f64 {
+    let first = campaign.round.round();
+    first.map_or(0.0, |first| {
+        norm / f64::from(first.steps) / f64::from(campaign.records)
+    })
+}
+
+/// Expected norm of all aggregators' noise in the mean, in clip norms.
+fn noise(campaign: &Campaign, sigma_squared: u64) -> f64 {
+    let task = &campaign.round;
+    let variance = sigma_squared as f64 * task.committee.len() as f64;
+    let length = task.round().map_or(0, |round| round.length);
+    mean(campaign, (variance * f64::from(length)).sqrt())
+}

@@ -1,0 +1,290 @@
+//! A company in a campaign of somebody else, whose steps it joins and leaves.
+
+use fieldmark_api::challenges::Mode;
+use fieldmark_ledger::campaigns as ledger;
+use fieldmark_protocol::campaign::{Loss, TaskPosition};
+use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_protocol::release::Artifact;
+use fieldmark_protocol::task::{Eligibility, Extra, Statistics, TRAINING_VERSION};
+use fieldmark_protocol::{Kind, SecretKey};
+
+use super::*;
+use crate::compute::{Job, JobResult};
+use crate::io::{Command, Dataset, DatasetSketch, Input, JobId, Output, Reply, SourceBudget};
+use crate::lone_node::{Node, committee};
+use crate::series::contributor::{self, State};
+
+mod chain;
+mod heads;
+
+const OPENS_AT_MS: u64 = 100_000;
+
+/// A campaign of one round.
+fn campaign(node: &Node) -> Campaign {
+    compose(wishes(node.release)).unwrap()
+}
+
+fn wishes(base: RecordId) -> Wishes {
+    Wishes {
+        name: "cats-on-tills".into(),
+        about: String::new(),
+        parameters: vec!["head.weight".into()],
+        length: 4,
+        loss: Loss::CrossEntropy,
+        clip: 1.0,
+        learning_rate: 0.5,
+        records: 100,
+        rounds: 1,
+        training: (2.0, 1e-6),
+        comparison: (2.0, 1e-6),
+        statistics: Statistics {
+            releases: vec![base],
+            slices: vec!["field".into()],
+            records_max: 50,
+            paired: false,
+            calibration: false,
+            extra: Extra::default(),
+        },
+        committee: committee(),
+        eligibility: Eligibility::Open,
+        min_batch: 2,
+        contributors: 2,
+        gathers_until_ms: OPENS_AT_MS,
+        round_ms: 60_000,
+        patience_ms: 0,
+        version: "1.1.0".into(),
+        rehearsed: None,
+        head: None,
+    }
+}
+
+/// A head of two outputs and dimension 4.
+fn head_wishes(base: RecordId, rounds: u32) -> Wishes {
+    Wishes {
+        length: 10,
+        rounds,
+        head: Some(HeadWishes {
+            sums_share: 0.6,
+            scale: 20.0,
+            prior: 0.5,
+            bounds: vec![0.5, 0.1],
+            first_round_ms: 3_600_000,
+        }),
+        ..wishes(base)
+    }
+}
+
+/// The same release with a head file.
+pub(super) fn with_head(mut release: Release) -> Release {
+    let head = Artifact {
+        path: HEAD_FILE.into(),
+        ..release.artifacts[0].clone()
+    };
+    release.artifacts.insert(0, head);
+    release.measured_from = fieldmark_protocol::task::HEAD_VERSION;
+    release
+}
+
+/// Publishes a release with a head, and returns a campaign that trains it.
+fn head_campaign(node: &mut Node, rounds: u32) -> Campaign {
+    let release = with_head(Release::example().with_name("pets", "1.0.0"));
+    let base = recorded(node, Command::Publish(release));
+    compose(head_wishes(base, rounds)).unwrap()
+}
+
+fn recorded(node: &mut Node, command: Command) -> RecordId {
+    match node.command(command).unwrap() {
+        Reply::Recorded(ids) => ids[0],
+        _ => panic!("the command signs a record"),
+    }
+}
+
+fn author() -> SecretKey {
+    SecretKey::from_seed(&[77; 32])
+}
+
+/// A company with the dataset `july`. Its policy takes effect with its next start.
+fn with_data() -> Node {
+    let mut node = Node::keeping(0, 1_000_000);
+    node.options.policy.trust.aggregators = [committee()[0].identity].into();
+    node.options.policy.epsilon_max = 10.0;
+    node.command(Command::AddDataset {
+        dataset: Dataset {
+            name: "july".into(),
+            source: "july".into(),
+            version: "1".into(),
+            records: 40,
+            slices: vec!["field".into()],
+            ..Dataset::default()
+        },
+        sketch: DatasetSketch::default(),
+        budget: SourceBudget {
+            epsilon: Some(20.0),
+            ..SourceBudget::default()
+        },
+    })
+    .unwrap();
+    node
+}
+
+/// A node with data, in the campaign of somebody else, with no more ε than that costs. Its round was opened twice.
+fn enrolled() -> (Node, RecordId, Vec<RecordId>) {
+    let mut node = with_data();
+    let (author, campaign) = (author(), campaign(&node));
+    let id = node.learn(&author, Kind::Campaign, campaign.encode());
+    let wish = Enrolment {
+        campaign: id,
+        dataset: "july".into(),
+        epsilon_max: epsilon(&campaign, Cost::of(&campaign).unwrap().total()) + 0.01,
+        mode: Mode::Isolated,
+    };
+    node.command(Command::Campaign(Request::Join(wish))).unwrap();
+    let steps = (0..2).map(|window| {
+        let position = TaskPosition {
+            campaign: id,
+            window,
+            reports_expected: 2,
+            opens_at_ms: OPENS_AT_MS,
+            ..TaskPosition::default()
+        };
+        node.learn(&author, Kind::Task, campaign.task(&position).encode())
+    });
+    let steps = steps.collect();
+    (node, id, steps)
+}
+
+/// Joins all steps; answers with the trials that they wait for.
+fn join(node: &mut Node, steps: &[RecordId]) -> BTreeMap<RecordId, JobId> {
+    let mut trials = BTreeMap::new();
+    for task in steps {
+        let join = Command::Join {
+            task: *task,
+            dataset: "july".into(),
+        };
+        let command = Box::new(join);
+        for output in node
+            .driver
+            .step([(node.now, Input::Command { id: 1, command })])
+            .unwrap()
+        {
+            if let Output::Compute { job, work } = output
+                && let Job::Trial { batch, .. } = *work
+            {
+                trials.insert(batch.task, job);
+            }
+        }
+    }
+    trials
+}
+
+#[test]
+fn steps_that_were_joined_keep_to_what_was_allowed_after_the_company_left() {
+    let (mut node, campaign, steps) = enrolled();
+    let view = ledger::campaign(node.store(), &campaign).unwrap().unwrap();
+    assert_eq!(ledger::steps(node.store(), &view).unwrap().len(), 2);
+    node.now = OPENS_AT_MS;
+    let trials = join(&mut node, &steps);
+    // Answers with the job that follows.
+    let done = |node: &mut Node, job, result| {
+        let outputs = node.driver.step([(node.now, Input::Done { job, result })]);
+        outputs.unwrap().into_iter().find_map(|output| match output {
+            Output::Compute { job, work } if !matches!(*work, Job::Shard { .. }) => Some(job),
+            _ => None,
+        })
+    };
+    let learning = done(&mut node, trials[&steps[0]], JobResult::Tried(Ok(500))).unwrap();
+    node.command(Command::Campaign(Request::Leave { campaign }))
+        .unwrap();
+    node.now = OPENS_AT_MS + 500;
+    let trial = done(
+        &mut node,
+        learning,
+        JobResult::Evaluated(Err("no records".into())),
+    )
+    .unwrap();
+    done(&mut node, trial, JobResult::Tried(Ok(500)));
+    let found = contributor::contributions(node.store()).unwrap();
+    let of = |step: RecordId| found.iter().find(|held| held.task == step).unwrap();
+    assert!(matches!(of(steps[0]).state, State::Charged { .. }));
+    let second = of(steps[1]);
+    assert_eq!(second.state, State::Failed, "{}", second.detail);
+    assert!(
+        second.detail.contains("per record, but your limit is"),
+        "{}",
+        second.detail
+    );
+    assert_eq!(
+        crate::privacy::spending::budgets(node.store()).unwrap()[0].charges,
+        1
+    );
+}
+
+#[test]
+fn nodes_that_know_no_smaller_comparison_derive_the_same_rounds() {
+    let node = Node::keeping(0, 1_000_000);
+    let now = campaign(&node);
+    let before = Campaign {
+        counts_held_out: false,
+        ..now.clone()
+    };
+    assert!(now.counts_held_out);
+    for window in 0..3 {
+        let position = TaskPosition {
+            campaign: RecordId::new([5; 32]),
+            window,
+            previous: (window > 0).then(|| RecordId::new([6; 32])),
+            reports_expected: 2,
+            opens_at_ms: OPENS_AT_MS,
+            ..TaskPosition::default()
+        };
+        assert_eq!(now.task(&position).encode(), before.task(&position).encode());
+        assert_eq!(now.task(&position).version, TRAINING_VERSION);
+    }
+    assert_eq!(Cost::of(&now).unwrap(), Cost::of(&before).unwrap());
+}
+
+#[test]
+fn a_company_takes_part_in_the_comparison_that_follows_from_the_campaign_alone() {
+    let (mut node, id, _) = enrolled();
+    node.now = OPENS_AT_MS;
+    let now = campaign(&node);
+    let before = Campaign {
+        counts_held_out: false,
+        ..now.clone()
+    };
+    let mut join = |campaign: &Campaign, window| {
+        let position = TaskPosition {
+            campaign: id,
+            window,
+            reports_expected: 2,
+            opens_at_ms: OPENS_AT_MS,
+            ..TaskPosition::default()
+        };
+        let task = campaign.compared(&position, RecordId::new([8; 32]));
+        let records_max = task.statistics.records_max;
+        let task = node.learn(&author(), Kind::Task, task.encode());
+        let dataset = "july".into();
+        (records_max, node.command(Command::Join { task, dataset }))
+    };
+    let (most, refused) = join(&before, 2);
+    assert_eq!(most, 50);
+    assert!(refused.unwrap_err().message.contains("but does not match it"));
+    // The dataset has 40 records, of which some never trained.
+    let (most, joined) = join(&now, 3);
+    assert_eq!(most, 37);
+    joined.unwrap();
+}
+
+#[test]
+fn a_company_leaves_a_campaign_with_a_revoked_key_and_cannot_join_again() {
+    let (mut node, campaign, _) = enrolled();
+    let wish = enrolment(node.store(), &campaign).unwrap().unwrap();
+    node.revoke_helper();
+    node.now = OPENS_AT_MS;
+    node.driver.step([(node.now, Input::Timer)]).unwrap();
+    assert_eq!(contributor::contributions(node.store()).unwrap(), []);
+    for request in [Request::Check(wish.clone()), Request::Join(wish)] {
+        let refusal = node.command(Command::Campaign(request)).unwrap_err();
+        assert!(refusal.message.contains("was revoked"), "{refusal:?}");
+    }
+}

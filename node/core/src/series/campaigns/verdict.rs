@@ -1,0 +1,171 @@
+//! Whether a campaign's result is better or worse than its parent: a pure function of the released comparisons.
+//!
+//! The difference is that of the comparison's leaderboard. The author cannot remove a `worse` verdict by signing more:
+//! - It is read from the Task record and the shares, so it needs no Challenge record and survives a withdrawal or a fork.
+//! - Of several released comparisons, the least favourable counts. Its interval is not widened for their number, because the
+//!   author decides how many there are.
+//! - It also applies to every other release of the author that claims to be the same result.
+//!
+//! The reader's trust policy never hides a verdict. It only sets [`Verdict::trusted`].
+
+use fieldmark_api::boards::{Estimate, Fixed};
+use fieldmark_api::campaigns::{Outcome, Verdict};
+use fieldmark_fl::interval::Release as Aggregate;
+use fieldmark_fl::rank;
+use fieldmark_fl::schema::Schema;
+use fieldmark_ledger::batch::{self as ledger_batch, BatchView};
+use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
+use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Task;
+use fieldmark_protocol::trust::TrustPolicy;
+
+use super::course;
+use super::summary::named;
+use crate::aggregation::params::{noises, schema_params};
+use crate::{aggregation::reveal, views::board};
+
+/// The held-out comparison of a release with its parent. `None`, without any read, unless the release is a campaign's result.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn verdict(
+    store: &dyn Read,
+    release: &ReleaseView,
+    trust: &TrustPolicy,
+) -> Result<Option<Verdict>, StoreError> {
+    if release.release.trained.is_none() {
+        return Ok(None);
+    }
+    let Some(campaign) = campaign_of(store, release)? else {
+        return without_campaign(store, release, trust);
+    };
+    let mut applicable = Vec::new();
+    for found in of_steps(store, &ledger::steps(store, &campaign)?, trust)? {
+        let is_same_result = |other: ReleaseView| other.release.trained == release.release.trained;
+        let applies = found.release == release.id
+            || (found.outcome == Outcome::Worse
+                && catalogue::release(store, &found.release)?.is_some_and(is_same_result));
+        applicable.extend(applies.then_some(found));
+    }
+    Ok(least_favourable(applicable))
+}
+
+/// A release's score minus its parent's, if its [`verdict`] is `worse`. It is the same for every reader.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn worse_than_parent(store: &dyn Read, release: &ReleaseView) -> Result<Option<Estimate>, StoreError> {
+    let found = verdict(store, release, &TrustPolicy::default())?;
+    Ok(found.and_then(|found| found.worse_than_parent()))
+}
+
+/// The verdict of a campaign with these steps.
+pub(super) fn of_campaign(
+    store: &dyn Read,
+    steps: &[TaskView],
+    trust: &TrustPolicy,
+) -> Result<Option<Verdict>, StoreError> {
+    Ok(least_favourable(of_steps(store, steps, trust)?))
+}
+
+/// The campaign whose last round a release names, if both have the same author.
+pub(super) fn campaign_of(
+    store: &dyn Read,
+    release: &ReleaseView,
+) -> Result<Option<CampaignView>, StoreError> {
+    let Some(last) = &release.release.trained else {
+        return Ok(None);
+    };
+    let Some(training) = tasks::task(store, last)?.and_then(|last| last.task.training) else {
+        return Ok(None);
+    };
+    let campaign = ledger::campaign(store, &training.campaign)?;
+    Ok(campaign.filter(|campaign| campaign.author == release.author))
+}
+
+/// A fork can void a Campaign record, but not a released task. Such a task cannot be checked against its campaign, so it counts
+/// only against its author.
+fn without_campaign(
+    store: &dyn Read,
+    release: &ReleaseView,
+    trust: &TrustPolicy,
+) -> Result<Option<Verdict>, StoreError> {
+    let mut found = Vec::new();
+    for id in tasks::tasks_of(store, &release.id)? {
+        let step = tasks::task(store, &id)?;
+        if let Some(step) = step.filter(|step| step.author == release.author && is_comparison(&step.task)) {
+            found.extend(of_comparison(store, &step, trust)?);
+        }
+    }
+    found.retain(|found| found.release == release.id && found.outcome == Outcome::Worse);
+    Ok(least_favourable(found))
+}
+
+fn least_favourable(verdicts: Vec<Verdict>) -> Option<Verdict> {
+    let order = |verdict: &Verdict| {
+        (
+            verdict.outcome,
+            verdict.difference.value.merit(verdict.ranking.as_ref()),
+            verdict.task,
+        )
+    };
+    verdicts.into_iter().min_by_key(order)
+}
+
+fn is_comparison(task: &Task) -> bool {
+    task.training.is_some() && task.round().is_none()
+}
+
+/// The verdicts of the released comparisons that follow from their campaign.
+fn of_steps(store: &dyn Read, steps: &[TaskView], trust: &TrustPolicy) -> Result<Vec<Verdict>, StoreError> {
+    let mut found = Vec::new();
+    for step in steps.iter().filter(|step| is_comparison(&step.task)) {
+        if course::is_step(store, step)? {
+            found.extend(of_comparison(store, step, trust)?);
+        }
+    }
+    Ok(found)
+}
+
+fn of_comparison(
+    store: &dyn Read,
+    step: &TaskView,
+    trust: &TrustPolicy,
+) -> Result<Option<Verdict>, StoreError> {
+    let [parent, release] = step.task.statistics.releases.as_slice() else {
+        return Ok(None);
+    };
+    let batch = ledger_batch::batch(store, step.batch())?;
+    let Some(difference) = difference(&step.task, &batch) else {
+        return Ok(None);
+    };
+    let ranking = crate::specs::challenges::ranking::describe(&step.task.statistics.extra);
+    Ok(Some(Verdict {
+        outcome: Outcome::of(&difference, ranking.as_ref()),
+        ranking,
+        difference,
+        release: *release,
+        parent: named(store, *parent)?,
+        task: step.id,
+        trusted: board::ranks(store, trust, step, &batch)?,
+    }))
+}
+
+/// The second model's field score minus the first's; `None` before the release, and if the leaderboard hides the scores.
+fn difference(task: &Task, batch: &BatchView) -> Option<Estimate> {
+    let sum = reveal::sum(task, batch)?;
+    let schema = Schema::new(&schema_params(task)).ok()?;
+    let aggregate = Aggregate::new(&schema, &sum, task.privacy.sigma_squared, noises(task)).ok();
+    let aggregate = aggregate.filter(Aggregate::shows_any)?;
+    let (value, interval) = board::between(&rank::rank(&aggregate).comparisons, 1, 0)?;
+    Some(Estimate {
+        value: Fixed(value.0),
+        lo: Fixed(interval.low.0),
+        hi: Fixed(interval.high.0),
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,613 @@
+//! A contributor: evaluates the task's models on a dataset, charges the budget, and uploads one report.
+//!
+//! Order: the models pass their public samples, the budget is reserved, then the first record is read. The
+//! report is durable before it is uploaded, and leaves at a time that was fixed with the charge
+//! ([`Schedule`]). A charge is given back only for the aborts that [`refund`] asks for, or if the report never left.
+//! A crash at any point repeats work, never a charge. In trusted mode the records are scored before the node is asked, and their
+//! sums are stored in the same write as the charge.
+
+mod admission;
+mod charge;
+mod inclusion;
+mod measure;
+mod preview;
+mod refund;
+mod schedule;
+mod settle;
+mod upload;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
+use fieldmark_ledger::batch as ledger_batch;
+use fieldmark_ledger::tasks;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::report::{Metadata, Report};
+use fieldmark_protocol::task::{SKEW_MS, Task};
+use fieldmark_protocol::wire::rpc_response;
+use fieldmark_protocol::{PublicKey, RecordId, ReportId, wire};
+use fieldmark_results::isolation::IsolationLevel;
+use prost::Message;
+use serde::{Deserialize, Serialize};
+
+use crate::aggregation::committee::CertifiedCommittee;
+use crate::compute::Job;
+use crate::io::{CommandError, Event, Reply};
+use crate::kernel::audit::{self, Cause};
+use crate::kernel::context::{CommandResult, Context, Work};
+use crate::registry::blobs::Blobs;
+use crate::{aggregation::params, replication::own_log, series::campaigns};
+
+pub(crate) use admission::{affordable, reportable, suited, unchanged};
+pub use admission::{counts, describes, fitting, has_column, measurable, supports, target};
+pub use inclusion::{Included, Proof, proof};
+pub(crate) use inclusion::{report_id, report_proof, verified as verified_inclusion};
+pub(crate) use preview::preview;
+pub use preview::{Preview, Price};
+pub use schedule::{Schedule, available_ms, free_at};
+
+use inclusion::Asking;
+
+/// Wait before an upload is tried again, in milliseconds.
+pub const RETRY_MS: u64 = 1_000;
+
+const STATE: u8 = b's';
+const OUTBOX: u8 = b'o';
+
+/// How far a contribution has come.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "state", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum State {
+    /// The models are fetched and tried on their public samples.
+    Joined,
+    /// The budget is reserved, the models are evaluated.
+    Reserved,
+    /// The models are evaluated, the report is being made.
+    Charged {
+        /// The measurement. Private: it never leaves this store in the clear.
+        values: Vec<u64>,
+    },
+    /// The report is in the outbox.
+    Outbox,
+    /// The leader has it durably.
+    Uploaded {
+        /// The leader's time of receipt.
+        received_at_ms: u64,
+    },
+    /// The leader refused the report. The leader holds it all the same, so the charge stays until the batch
+    /// ends: aborts give it back.
+    Refused,
+    /// The batch was released with this report, and that is proven.
+    Counted,
+    /// The batch was aborted before any share was public, and the charge was given back.
+    Refunded,
+    /// It ended without a report.
+    Failed,
+    /// What was kept of it could not be read. What was charged stays charged.
+    Lost,
+}
+
+impl State {
+    /// Whether nothing more happens to the contribution.
+    const fn ended(&self) -> bool {
+        matches!(self, Self::Counted | Self::Refunded | Self::Failed | Self::Lost)
+    }
+}
+
+/// One contribution of this node.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Contribution {
+    pub task: RecordId,
+    /// Number of the window.
+    pub window: u64,
+    /// Name of the dataset.
+    pub dataset: String,
+    /// Its data source, which is charged.
+    pub source: String,
+    /// Its version, which is read; empty in notes of old.
+    #[serde(default)]
+    pub version: String,
+    /// Most ε that the whole campaign may cost a record, where the task is a step of one that this node takes part in; nothing
+    /// in notes of old.
+    #[serde(default)]
+    pub epsilon_max: Option<f64>,
+    /// The campaign that the task is a step of; absent in contributions of earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub campaign: Option<RecordId>,
+    /// How far it has come.
+    #[serde(flatten)]
+    pub state: State,
+    /// When its report leaves; nothing is planned in notes of old.
+    #[serde(default)]
+    pub schedule: Schedule,
+    /// More for people, e.g. why it failed.
+    pub detail: String,
+    /// What keeps its report from the leader; empty where nothing does, and in notes of old.
+    #[serde(default)]
+    pub obstacle: String,
+    /// Aggregators of the committee that this node trusted when it took part; none in notes of old.
+    #[serde(default)]
+    pub trusted: BTreeSet<PublicKey>,
+    /// How its records are scored.
+    #[serde(default)]
+    pub mode: Mode,
+    /// The isolation level at which models ran, once the records are scored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub isolation: Option<IsolationLevel>,
+    /// Exact counts of failures, once the records are scored. Private, like the measurement.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counts: Option<LocalCounts>,
+    /// The user or standing consent that started it, for the audit log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
+}
+
+impl Contribution {
+    /// The batch it is for.
+    #[must_use]
+    pub fn batch(&self) -> BatchId {
+        BatchId {
+            task: self.task,
+            window: self.window,
+        }
+    }
+
+    fn put(&self, writes: &mut Batch) {
+        // Serialising plain owned data to memory has no way to fail.
+        let json = serde_json::to_vec(self).unwrap_or_default();
+        writes.put(Column::Contributions, key(self.batch(), STATE), json);
+    }
+
+    /// Name of its state in output.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self.state {
+            State::Joined => "joined",
+            State::Reserved => "reserved",
+            State::Charged { .. } => "charged",
+            State::Outbox => "outbox",
+            State::Uploaded { .. } => "uploaded",
+            State::Refused => "refused",
+            State::Counted => "counted",
+            State::Refunded => "refunded",
+            State::Failed => "failed",
+            State::Lost => "lost",
+        }
+    }
+
+    /// Whether its report has still to reach the leader.
+    #[must_use]
+    pub const fn waits(&self) -> bool {
+        matches!(
+            self.state,
+            State::Joined | State::Reserved | State::Charged { .. } | State::Outbox
+        )
+    }
+
+    /// More for people: its detail, and what keeps its report from the leader.
+    #[must_use]
+    pub fn explained(&self) -> String {
+        if !self.waits() || self.obstacle.is_empty() {
+            return self.detail.clone();
+        }
+        let lasts = if self.schedule.held_back {
+            " so far; the node retries until the window closes"
+        } else {
+            ""
+        };
+        let before = if self.detail.is_empty() { "" } else { "; " };
+        format!("{}{before}{}{lasts}", self.detail, self.obstacle)
+    }
+
+    /// That this node took part in a challenge, what became of it, and how to see the proof.
+    #[must_use]
+    pub fn describe(&self, challenge: &str) -> String {
+        let (became, has_report) = match self.state {
+            State::Joined => (
+                "the models are being fetched and tested on their sample inputs",
+                false,
+            ),
+            State::Reserved => (
+                "the budget is reserved, and the models are being evaluated",
+                false,
+            ),
+            State::Charged { .. } => ("the budget is charged, and the report is being prepared", false),
+            State::Outbox => ("the report is ready and will be sent at its scheduled time", true),
+            State::Uploaded { .. } => ("the leader received the report", true),
+            State::Refused => ("the leader rejected the report", true),
+            State::Counted => ("the report was counted", true),
+            State::Refunded => ("the challenge was aborted and the budget was refunded", false),
+            State::Failed => ("the contribution ended without a report", false),
+            State::Lost => return format!("you already took part in '{challenge}': {}", self.detail),
+        };
+        let detail = self.explained();
+        let mut text = format!(
+            "you already took part in '{challenge}' with dataset '{}': {became}",
+            self.dataset
+        );
+        if !detail.is_empty() {
+            text.push_str(&format!(" ({detail})"));
+        }
+        if has_report {
+            text.push_str(&format!(
+                "; `fieldmark challenge receipt {challenge}` shows the proof"
+            ));
+        }
+        text
+    }
+}
+
+/// What happened, with its cause where that is known.
+fn because(what: &str, cause: &str) -> String {
+    match cause {
+        "" => what.to_owned(),
+        cause => format!("{what}: {cause}"),
+    }
+}
+
+fn key(batch: BatchId, tag: u8) -> Vec<u8> {
+    [&[tag][..], &batch.key()].concat()
+}
+
+/// Takes out a value of a contribution that cannot be read. Without its state or report the contribution has ended: a
+/// second report under the same charge would tell more than was paid for.
+pub(crate) fn give_up(writes: &mut Batch, batch: BatchId, damaged: &[u8]) {
+    if ![STATE, OUTBOX].contains(damaged.first().unwrap_or(&STATE)) {
+        return;
+    }
+    let lost = Contribution {
+        task: batch.task,
+        window: batch.window,
+        dataset: String::new(),
+        source: String::new(),
+        version: String::new(),
+        epsilon_max: None,
+        campaign: None,
+        state: State::Lost,
+        schedule: Schedule::default(),
+        detail:
+            "the stored state of this node's report for this batch was unreadable, so the node will not report again"
+                .to_owned(),
+        obstacle: String::new(),
+        trusted: BTreeSet::new(),
+        mode: Mode::default(),
+        isolation: None,
+counts: None,
+        cause: None,
+    };
+    lost.put(writes);
+}
+
+/// The id of the report that was made for a batch, if one was.
+fn uploaded_id(store: &dyn Read, batch: BatchId) -> Result<Option<ReportId>, StoreError> {
+    let Some(bytes) = store.get(Column::Contributions, &key(batch, OUTBOX))? else {
+        return Ok(None);
+    };
+    let report = wire::Report::decode(bytes.as_slice())
+        .map_err(|e| StoreError::damaged(Column::Contributions, &key(batch, OUTBOX), e))?;
+    let metadata = report.metadata.unwrap_or_default();
+    Ok(ReportId::from_slice(&metadata.report_id).ok())
+}
+
+/// What a batch charges a filter under: the same for every try.
+#[must_use]
+pub fn charge_id(batch: BatchId) -> [u8; 32] {
+    *ContentHash::of(&[b"fieldmark/v1/charge\0".as_slice(), &batch.key()].concat()).as_bytes()
+}
+
+/// This node's contributions.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn contributions(store: &dyn Read) -> Result<Vec<Contribution>, StoreError> {
+    let decode = |(key, value): (Vec<u8>, Vec<u8>)| {
+        serde_json::from_slice(&value).map_err(|e| StoreError::damaged(Column::Contributions, &key, e))
+    };
+    store
+        .scan_all(Column::Contributions, &[STATE])?
+        .into_iter()
+        .map(decode)
+        .collect()
+}
+
+/// This node's contribution to a batch.
+///
+/// # Errors
+/// [`StoreError`] when the store fails or is damaged.
+pub fn kept(store: &dyn Read, batch: BatchId) -> Result<Option<Contribution>, StoreError> {
+    let key = key(batch, STATE);
+    let decode = |bytes: Vec<u8>| {
+        serde_json::from_slice(&bytes).map_err(|e| StoreError::damaged(Column::Contributions, &key, e))
+    };
+    store.get(Column::Contributions, &key)?.map(decode).transpose()
+}
+
+/// The contributor machine.
+#[derive(Debug, Default)]
+pub(crate) struct Contributor {
+    active: BTreeMap<BatchId, Contribution>,
+    /// When an upload is tried again.
+    upload_at: BTreeMap<BatchId, u64>,
+    /// How often the leader of a report that is due was not connected.
+    unreached: BTreeMap<BatchId, u32>,
+    asking: Asking,
+}
+
+impl Contributor {
+    /// Resumes what was under way.
+    pub(crate) fn start(&mut self, ctx: &mut Context<'_>, blobs: &mut Blobs) -> Result<(), StoreError> {
+        for contribution in contributions(&ctx.view)? {
+            if contribution.state.ended() {
+                self.look_back(ctx, contribution.batch())?;
+            } else {
+                self.active.insert(contribution.batch(), contribution);
+            }
+        }
+        for batch in self.batches() {
+            self.advance(ctx, blobs, batch)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn batches(&self) -> Vec<BatchId> {
+        self.active.keys().copied().collect()
+    }
+
+    /// Takes part in a task in isolated mode, after every check that needs no data.
+    pub(crate) fn join(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        task: RecordId,
+        dataset: &str,
+    ) -> CommandResult {
+        self.join_in(ctx, blobs, (task, dataset), (Mode::Isolated, None))
+    }
+
+    /// The same in either mode. In trusted mode, a challenge's records are already `scored`, the trial scores those of a
+    /// feedback window, and the steps of a campaign read cached features.
+    pub(crate) fn join_in(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        (task, dataset): (RecordId, &str),
+        (mode, scored): (Mode, Option<ScoredSums>),
+    ) -> CommandResult {
+        let Some(view) = tasks::task(&ctx.view, &task)? else {
+            let message = format!("task {} not found on this node", task.short());
+            return Ok(Err(CommandError::new("not-found", message)));
+        };
+        if scored.is_some()
+            && view.task.training.is_some()
+            && let Err(error) = supports(&view.task, Mode::Trusted)
+        {
+            return Ok(Err(error));
+        }
+        let batch = view.batch();
+        if let Some(before) = kept(&ctx.view, batch)?.filter(|b| b.state != State::Failed) {
+            if before.state != State::Lost && before.dataset == dataset {
+                return Ok(Ok(Reply::JoinedBefore(Box::new(before))));
+            }
+            return Ok(Err(CommandError::new(
+                "conflict",
+                before.describe(&view.task.name),
+            )));
+        }
+        // The report of a node that is still unknown to others would be refused, and its charge wasted.
+        if let Some(why) = own_log::silence(ctx)? {
+            return Ok(Err(CommandError::new("refused", why)));
+        }
+        let data = match admission::admissible(ctx, &view, dataset, mode)? {
+            Ok(data) => data,
+            Err(error) => return Ok(Err(error)),
+        };
+        let trusted = ctx.shared.policy.trust.trusted(&view.task);
+        let contribution = Contribution {
+            task,
+            window: view.task.window,
+            dataset: dataset.to_owned(),
+            source: data.source,
+            version: data.version,
+            epsilon_max: campaigns::epsilon_max(&ctx.view, &view.task)?,
+            campaign: view.task.training.as_ref().map(|training| training.campaign),
+            state: State::Joined,
+            schedule: Schedule::default(),
+            detail: String::new(),
+            obstacle: String::new(),
+            trusted: trusted.into_iter().copied().collect(),
+            mode,
+            isolation: None,
+            counts: None,
+            cause: ctx.trail.user.clone().or_else(|| audit::consent_of(&view.task)),
+        };
+        match scored {
+            None => self.save(ctx, contribution, Batch::new()),
+            Some(scored) => {
+                if let Err(error) = self.charge_scored(ctx, &view, contribution, scored)? {
+                    return Ok(Err(error));
+                }
+            }
+        }
+        // The way to it may take a while to find, and a report can leave at the last moment.
+        if let Some(leader) = view.task.leader() {
+            ctx.reach(&leader.node_key)?;
+        }
+        self.advance(ctx, blobs, batch)?;
+        Ok(Ok(Reply::Joined))
+    }
+
+    /// Writes a contribution's new state, with whatever belongs to the same step.
+    fn save(&mut self, ctx: &mut Context<'_>, contribution: Contribution, mut writes: Batch) {
+        let batch = contribution.batch();
+        contribution.put(&mut writes);
+        ctx.persist(writes);
+        let (state, detail) = (contribution.name().to_owned(), contribution.explained());
+        ctx.event(Event::Contribution {
+            task: contribution.task,
+            state,
+            detail,
+        });
+        if contribution.state.ended() {
+            self.active.remove(&batch);
+            self.upload_at.remove(&batch);
+            self.unreached.remove(&batch);
+            self.asking.forget(&batch);
+            // Its planned time is free for the next task.
+            ctx.cancel(|work| match work {
+                Work::Trial(of) | Work::Evaluate(of) => *of == batch,
+                Work::Shard(metadata) => metadata.batch == batch,
+                _ => false,
+            });
+        } else {
+            self.active.insert(batch, contribution);
+        }
+    }
+
+    fn fail(&mut self, ctx: &mut Context<'_>, batch: BatchId, detail: String) {
+        if let Some(contribution) = self.active.get(&batch).cloned() {
+            let failed = Contribution {
+                state: State::Failed,
+                detail,
+                ..contribution
+            };
+            self.save(ctx, failed, Batch::new());
+        }
+    }
+
+    /// Does the next thing a contribution needs, if it can be done now.
+    pub(crate) fn advance(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        batch: BatchId,
+    ) -> Result<(), StoreError> {
+        let Some(contribution) = self.active.get(&batch).cloned() else {
+            return self.look_back(ctx, batch);
+        };
+        let Some(view) = tasks::task(&ctx.view, &batch.task)? else {
+            return Ok(());
+        };
+        if self.gave_up(ctx, &view, &contribution)? || self.settle(ctx, &view, &contribution)? {
+            return Ok(());
+        }
+        let late = ctx.now + SKEW_MS >= view.task.closes_at_ms;
+        match &contribution.state {
+            State::Joined if late => {
+                let detail = "the window closed before the models passed the test on their sample inputs";
+                self.fail(ctx, batch, detail.into());
+                Ok(())
+            }
+            // What is charged waits for the end of the batch: only aborts give it back.
+            State::Charged { .. } if late => Ok(()),
+            State::Joined => self.try_models(ctx, blobs, &view, &contribution),
+            State::Reserved => measure::evaluate(ctx, &view.task, &contribution),
+            State::Charged { .. } if is_sharding(ctx, batch) => Ok(()),
+            State::Charged { values } => {
+                if let Some(recipients) = self.recipients(ctx, &view.task, batch)? {
+                    shard(ctx, &view.task, batch, recipients, values.clone());
+                }
+                Ok(())
+            }
+            State::Outbox => self.upload(ctx, &view.task, batch),
+            _ => Ok(()),
+        }
+    }
+
+    /// The shares are made: sign the report and put it into the outbox.
+    pub(crate) fn sharded(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        metadata: Metadata,
+        result: Result<(Vec<u8>, Vec<Vec<u8>>), String>,
+    ) -> Result<(), StoreError> {
+        let batch = metadata.batch;
+        let Some(contribution) = self.active.get(&batch).cloned() else {
+            return Ok(());
+        };
+        if !matches!(contribution.state, State::Charged { .. }) {
+            return Ok(());
+        }
+        match result {
+            Err(detail) => {
+                self.fail(ctx, batch, detail);
+                Ok(())
+            }
+            Ok((public_share, sealed)) => {
+                let report = Report::sign(&ctx.keys().node, metadata, public_share, sealed);
+                let mut writes = Batch::new();
+                writes.put(Column::Contributions, key(batch, OUTBOX), report.encode());
+                self.save(
+                    ctx,
+                    Contribution {
+                        state: State::Outbox,
+                        ..contribution
+                    },
+                    writes,
+                );
+                self.advance(ctx, blobs, batch)
+            }
+        }
+    }
+
+    /// An aggregator said whether a report was counted, or did not answer.
+    pub(crate) fn included(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        batch: BatchId,
+        seat: usize,
+        body: Option<rpc_response::Body>,
+    ) -> Result<(), StoreError> {
+        if !self.active.contains_key(&batch) {
+            return Ok(());
+        }
+        let Some(task) = tasks::task(&ctx.view, &batch.task)? else {
+            return Ok(());
+        };
+        let view = ledger_batch::batch(&ctx.view, batch)?;
+        self.asking.answer(ctx, (&task.task, &view), seat, body)?;
+        self.advance(ctx, blobs, batch)
+    }
+
+    /// When an upload or a question is due.
+    pub(crate) fn deadline(&self) -> u64 {
+        let upload = self.upload_at.values().copied().min().unwrap_or(u64::MAX);
+        upload.min(self.asking.deadline())
+    }
+}
+
+fn is_sharding(ctx: &Context<'_>, batch: BatchId) -> bool {
+    let sharding = |work: &Work| matches!(work, Work::Shard(m) if m.batch == batch);
+    ctx.shared.jobs.values().any(sharding)
+}
+
+/// Splits the measurement for the committee, with fresh randomness and a fresh report id.
+fn shard(
+    ctx: &mut Context<'_>,
+    task: &Task,
+    batch: BatchId,
+    recipients: CertifiedCommittee,
+    values: Vec<u64>,
+) {
+    let metadata = Metadata {
+        batch,
+        report_id: inclusion::draw_report_id(ctx, batch),
+        contributor: ctx.identity(),
+        node_key: ctx.node_key(),
+    };
+    let job = Job::Shard {
+        shape: params::shape(task),
+        metadata,
+        values,
+        recipients,
+        seed: ctx.random::<32>(),
+    };
+    ctx.compute(job, Work::Shard(metadata));
+}
+
+#[cfg(test)]
+mod tests;

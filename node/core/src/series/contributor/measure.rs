@@ -1,0 +1,351 @@
+//! From models to a measurement. Whatever can fail without a record's doing fails before the budget is reserved, and
+//! costs nothing; from then on there is a report, whatever the records do to the models.
+
+use fieldmark_api::challenges::{LocalCounts, Mode, ScoredSums};
+use fieldmark_fl::budget::ChargeState;
+use fieldmark_fl::schema::{Measurement, Schema};
+use fieldmark_ledger::batch::{self as ledger_batch, Phase};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::machine::{Batch, StoreError};
+use fieldmark_protocol::task::{SKEW_MS, Task};
+
+use super::{Contribution, Contributor, Schedule, State, admission, because, charge_id, free_at};
+use crate::aggregation::committee::CertifiedCommittee;
+use crate::compute::Job;
+use crate::io::{CommandError, Reply};
+use crate::kernel::context::{CommandResult, Context, Work};
+use crate::privacy::datasets::{self, Pinned};
+use crate::registry::blobs::{self, Blobs};
+use crate::series::campaigns::{self, Lesson};
+use crate::{aggregation::params, privacy::budgets, series::feedback};
+
+impl Contribution {
+    /// The dataset as it was joined with.
+    fn pinned(&self) -> Pinned {
+        Pinned {
+            name: self.dataset.clone(),
+            source: self.source.clone(),
+            version: self.version.clone(),
+        }
+    }
+}
+
+impl Contributor {
+    /// Fetches the models that are missing, and tries them on their public samples once all are here.
+    pub(super) fn try_models(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        view: &TaskView,
+        contribution: &Contribution,
+    ) -> Result<(), StoreError> {
+        let (batch, task) = (contribution.batch(), &view.task);
+        // The policy may have changed, or a release arrived, since the task was joined.
+        if let Err(error) = crate::privacy::company_policy::task(ctx, task, contribution.mode)? {
+            return self.refuse(ctx, contribution, &error.message);
+        }
+        if let Some(error) = crate::registry::access::earned::challenges::refusal(ctx, view)? {
+            return self.refuse(ctx, contribution, &error.message);
+        }
+        let mut complete = true;
+        for release in &task.statistics.releases {
+            if !blobs::is_complete(&ctx.view, release)? {
+                complete = false;
+                blobs.want(ctx, *release)?;
+            }
+        }
+        // One schedule for the node: no record of another task may delay this one, its trial included. The steps of a trusted
+        // campaign keep to it too: run beside an isolated task, their timing would reveal its load to the campaign's leader.
+        let is_working = |work: &Work| matches!(work, Work::Trial(_) | Work::Evaluate(_));
+        let is_taken = ctx.shared.jobs.values().any(is_working) || ctx.now < free_at(self.active.values());
+        if !complete || is_taken {
+            return Ok(());
+        }
+        let permitted = match feedback::agreed(&ctx.view, view)? {
+            Ok(()) if contribution.mode == Mode::Isolated => admission::checkable(ctx, task)?,
+            verdict => verdict,
+        };
+        if let Err(error) = permitted {
+            return self.refuse(ctx, contribution, &error.message);
+        }
+        let Some(lesson) = lesson(ctx, task)? else {
+            return Ok(());
+        };
+        let job = Job::Trial {
+            batch,
+            dataset: contribution.pinned(),
+            statistics: Box::new(task.statistics.clone()),
+            lesson,
+        };
+        ctx.compute(job, Work::Trial(batch));
+        Ok(())
+    }
+
+    /// Ends a contribution that cannot be made, before its charge.
+    fn refuse(
+        &mut self,
+        ctx: &mut Context<'_>,
+        contribution: &Contribution,
+        why: &str,
+    ) -> Result<(), StoreError> {
+        self.fail(ctx, contribution.batch(), why.to_owned());
+        campaigns::unable(ctx, contribution, why)
+    }
+
+    /// The models passed their samples: reserves the budget, in the same write as the time at which the report leaves.
+    pub(crate) fn tried(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        batch: BatchId,
+        result: Result<u64, String>,
+    ) -> Result<(), StoreError> {
+        let Some((contribution, view)) = self.waiting(ctx, batch, &State::Joined)? else {
+            return Ok(());
+        };
+        let planned = result.and_then(|work_ms| Schedule::new(ctx.now, work_ms, &view.task));
+        let reserved = match planned {
+            Ok(schedule) => charge(ctx, &view, &contribution)?.map(|writes| (schedule, writes)),
+            Err(detail) => Err(CommandError::new("refused", detail)),
+        };
+        match reserved {
+            Ok((schedule, writes)) => {
+                let reserved = Contribution {
+                    state: State::Reserved,
+                    schedule,
+                    ..contribution
+                };
+                self.save(ctx, reserved, writes);
+                self.advance(ctx, blobs, batch)
+            }
+            Err(error) => self.refuse(ctx, &contribution, &error.message),
+        }
+    }
+
+    /// Trusted mode: stores the sums of the scored records in the same write as their charge. The report leaves at once.
+    pub(super) fn charge_scored(
+        &mut self,
+        ctx: &mut Context<'_>,
+        view: &TaskView,
+        contribution: Contribution,
+        scored: ScoredSums,
+    ) -> Result<Result<(), CommandError>, StoreError> {
+        if (scored.task, &scored.version) != (view.id, &contribution.version) {
+            let message = "the dataset or the challenge's window changed while the records were scored; nothing was charged, so \
+                join again";
+            return Ok(Err(CommandError::new("conflict", message)));
+        }
+        let schema = Schema::new(&params::schema_params(&view.task)).map_err(|error| error.to_string());
+        let fitting = schema.and_then(|schema| {
+            Measurement::new(&schema, scored.values.clone())
+                .map_err(|error| format!("the sums do not fit the task: {error}"))
+        });
+        let schedule = match fitting.and_then(|_| Schedule::new(ctx.now, 0, &view.task)) {
+            Ok(schedule) => schedule,
+            Err(detail) => return Ok(Err(CommandError::new("invalid", detail))),
+        };
+        Ok(charge(ctx, view, &contribution)?.map(|writes| {
+            let charged = Contribution {
+                state: State::Charged {
+                    values: scored.values,
+                },
+                schedule,
+                isolation: scored.isolation,
+                counts: Some(scored.counts),
+                ..contribution
+            };
+            self.save(ctx, charged, writes);
+        }))
+    }
+
+    /// The models were evaluated. Where that failed, no record can have caused it, and a report of nothing takes the place
+    /// of the measurement: whether one comes tells nothing.
+    pub(crate) fn evaluated(
+        &mut self,
+        ctx: &mut Context<'_>,
+        blobs: &mut Blobs,
+        batch: BatchId,
+        (result, counts): (Result<Vec<u64>, String>, Option<LocalCounts>),
+    ) -> Result<(), StoreError> {
+        let Some((contribution, view)) = self.waiting(ctx, batch, &State::Reserved)? else {
+            return Ok(());
+        };
+        let (values, detail) = match result {
+            Ok(values) => (values, String::new()),
+            Err(cause) => {
+                let entries = match view.task.round() {
+                    Some(round) => usize::try_from(round.length).unwrap_or(0),
+                    None => Schema::new(&params::schema_params(&view.task)).map_or(0, |schema| schema.len()),
+                };
+                (
+                    vec![0; entries],
+                    format!("the report contains no records: {cause}"),
+                )
+            }
+        };
+        let charged = Contribution {
+            state: State::Charged { values },
+            schedule: contribution.schedule.done(ctx.now, &view.task),
+            detail,
+            isolation: crate::privacy::company_policy::runs_models(&view.task, contribution.mode)
+                .then(|| ctx.shared.policy.sandbox.level()),
+            counts,
+            ..contribution
+        };
+        self.save(ctx, charged, Batch::new());
+        self.advance(ctx, blobs, batch)
+    }
+
+    /// The contribution that a result is for, if it still waits for one.
+    fn waiting(
+        &self,
+        ctx: &Context<'_>,
+        batch: BatchId,
+        state: &State,
+    ) -> Result<Option<(Contribution, TaskView)>, StoreError> {
+        let waiting = self.active.get(&batch).filter(|held| held.state == *state);
+        let view = tasks::task(&ctx.view, &batch.task)?;
+        Ok(waiting.cloned().zip(view))
+    }
+
+    /// Ends a contribution whose report never left, once it never can, and gives its charge back; says whether it did.
+    pub(super) fn gave_up(
+        &mut self,
+        ctx: &mut Context<'_>,
+        view: &TaskView,
+        contribution: &Contribution,
+    ) -> Result<bool, StoreError> {
+        if !contribution.schedule.held_back {
+            return Ok(false);
+        }
+        let batch = contribution.batch();
+        let open = ledger_batch::batch(&ctx.view, batch)?.phase == Phase::Open;
+        if open && ctx.now + SKEW_MS < view.task.closes_at_ms {
+            return Ok(false);
+        }
+        let obstacle = self.obstacle(ctx, &view.task, contribution)?;
+        let what = "the window closed before the report was sent, so the charge was refunded";
+        self.withhold(ctx, contribution, because(what, &obstacle), false)?;
+        Ok(true)
+    }
+
+    /// The owner ends a contribution whose report has not left.
+    pub(crate) fn leave(&mut self, ctx: &mut Context<'_>, task: RecordId) -> CommandResult {
+        let Some(contribution) = self.active.values().find(|one| one.task == task).cloned() else {
+            let message = "this node has no contribution to this challenge under way";
+            return Ok(Err(CommandError::new("not-found", message)));
+        };
+        if contribution.state != State::Joined && !contribution.schedule.held_back {
+            let message = "the report has already been sent, so it cannot be withdrawn";
+            return Ok(Err(CommandError::new("conflict", message)));
+        }
+        let detail =
+            "you left before the report was sent, so nothing is charged; you can join again".to_owned();
+        self.withhold(ctx, &contribution, detail, true)?;
+        Ok(Ok(Reply::Refunded))
+    }
+
+    /// Ends a contribution of which nothing has left, and gives its charge back.
+    pub(super) fn withhold(
+        &mut self,
+        ctx: &mut Context<'_>,
+        contribution: &Contribution,
+        detail: String,
+        may_join_again: bool,
+    ) -> Result<(), StoreError> {
+        let mut writes = Batch::new();
+        // One that has only joined holds no charge of its own.
+        if contribution.schedule.held_back
+            && let Ok(Some(mut filter)) = budgets::closed(budgets::filter(&ctx.view, &contribution.source))?
+            // A later window of its series may rely on it.
+            && filter.charge(&charge_id(contribution.batch())).is_some_and(|charge| charge.state == ChargeState::Reserved)
+            && filter.refund(&charge_id(contribution.batch())).is_ok()
+        {
+            if may_join_again {
+                filter.forget_refunded(&charge_id(contribution.batch()));
+            }
+            budgets::put_filter(&mut writes, &contribution.source, &filter);
+        }
+        let ended = Contribution {
+            state: State::Failed,
+            detail,
+            ..contribution.clone()
+        };
+        self.save(ctx, ended, writes);
+        Ok(())
+    }
+}
+
+/// The write that charges a contribution to its source's budget, or why it cannot be charged.
+fn charge(
+    ctx: &Context<'_>,
+    view: &TaskView,
+    contribution: &Contribution,
+) -> Result<Result<Batch, CommandError>, StoreError> {
+    if let Err(error) = datasets::pinned(&ctx.view, &contribution.pinned())? {
+        return Ok(Err(error));
+    }
+    if let Err(error) = CertifiedCommittee::check(&ctx.view, &view.task)? {
+        return Ok(Err(error.into()));
+    }
+    // Several steps of a campaign may have been joined at once, and its owner may have left it.
+    let allowed = (
+        contribution.dataset.as_str(),
+        contribution.epsilon_max,
+        contribution.mode,
+    );
+    if let Err(detail) = campaigns::pays(ctx, view, allowed)? {
+        return Ok(Err(CommandError::new("refused", detail)));
+    }
+    let filter = super::charge::reserved(&ctx.view, view, &contribution.source)?;
+    Ok(filter.map(|filter| {
+        let mut writes = Batch::new();
+        budgets::put_filter(&mut writes, &contribution.source, &filter);
+        writes
+    }))
+}
+
+/// What a round of training asks for, with the weights that it begins from; nothing inside where the task is none, nothing at
+/// all while a round that the task needs is not all here.
+fn lesson(ctx: &Context<'_>, task: &Task) -> Result<Option<Option<Box<Lesson>>>, StoreError> {
+    if task.round().is_none() {
+        return Ok((!campaigns::awaits_outcome(&ctx.view, task)?).then_some(None));
+    }
+    let lesson = campaigns::lesson(&ctx.view, task)?;
+    Ok(lesson.map(|lesson| Some(Box::new(lesson))))
+}
+
+/// Has the models evaluated on the dataset, or its gradients summed up.
+pub(super) fn evaluate(
+    ctx: &mut Context<'_>,
+    task: &Task,
+    contribution: &Contribution,
+) -> Result<(), StoreError> {
+    let batch = contribution.batch();
+    if ctx.working_on(Work::Evaluate(batch)) {
+        return Ok(());
+    }
+    let dataset = contribution.pinned();
+    let job = match lesson(ctx, task)? {
+        None => return Ok(()),
+        Some(Some(lesson)) => Job::Learn {
+            batch,
+            dataset,
+            statistics: Box::new(task.statistics.clone()),
+            lesson,
+        },
+        Some(None) => Job::Evaluate {
+            batch,
+            dataset,
+            releases: task.statistics.releases.clone(),
+            slices: task.statistics.slices.clone(),
+            schema: params::schema_params(task),
+            extra: Box::new(task.statistics.extra.clone()),
+            is_held_out: task.training.is_some(),
+        },
+    };
+    ctx.compute(job, Work::Evaluate(batch));
+    Ok(())
+}

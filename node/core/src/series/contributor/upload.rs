@@ -1,0 +1,218 @@
+//! A report on its way to the leader: sent again until it is answered, and what the answer means.
+
+use fieldmark_ledger::{identity, tasks};
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
+use fieldmark_protocol::report::Receipt;
+use fieldmark_protocol::task::Task;
+use fieldmark_protocol::wire;
+use fieldmark_protocol::wire::{rpc_request, rpc_response};
+use prost::Message;
+
+use super::{Contribution, Contributor, OUTBOX, RETRY_MS, State, inclusion, key, uploaded_id};
+use crate::aggregation::committee::{Cause, CertifiedCommittee};
+use crate::kernel::context::{Context, Purpose};
+use crate::kernel::rpc::RefusalCode;
+
+/// Tries, one a second, after which people are told that the leader cannot be reached.
+const TRIES_UNTOLD: u32 = 5;
+/// Longest part of a refusal that is kept, in characters.
+const REFUSAL_MAX: usize = 200;
+
+impl Contributor {
+    pub(super) fn upload(
+        &mut self,
+        ctx: &mut Context<'_>,
+        task: &Task,
+        batch: BatchId,
+    ) -> Result<(), StoreError> {
+        let waiting = ctx
+            .shared
+            .requests
+            .values()
+            .any(|(_, p)| *p == Purpose::Upload(batch));
+        let planned = self.active.get(&batch).map(|held| held.schedule);
+        let leaves_at_ms = planned.map_or(0, |plan| plan.leaves_at_ms);
+        let due = self
+            .upload_at
+            .get(&batch)
+            .copied()
+            .unwrap_or(0)
+            .max(task.opens_at_ms)
+            .max(leaves_at_ms);
+        if waiting {
+            return Ok(());
+        }
+        if ctx.now < due {
+            self.upload_at.insert(batch, due);
+            return Ok(());
+        }
+        self.upload_at.insert(batch, ctx.now + RETRY_MS);
+        let Some(leader) = self
+            .recipients(ctx, task, batch)?
+            .and_then(|committee| committee.leader())
+        else {
+            return Ok(());
+        };
+        if !ctx.reach(&leader)? {
+            return self.not_reached(ctx, task, batch);
+        }
+        let bytes = ctx
+            .view
+            .get(Column::Contributions, &key(batch, OUTBOX))?
+            .unwrap_or_default();
+        let report = wire::Report::decode(bytes.as_slice())
+            .map_err(|e| StoreError::damaged(Column::Contributions, &key(batch, OUTBOX), e))?;
+        self.leaves(ctx, batch);
+        ctx.send(leader, rpc_request::Body::Upload(report), Purpose::Upload(batch));
+        Ok(())
+    }
+
+    /// The committee, if its keys are still valid. Otherwise a report that never left is dropped and refunded, and one that may
+    /// have arrived stays charged. A missing certificate can still sync, so the report waits for it.
+    pub(super) fn recipients(
+        &mut self,
+        ctx: &mut Context<'_>,
+        task: &Task,
+        batch: BatchId,
+    ) -> Result<Option<CertifiedCommittee>, StoreError> {
+        let error = match CertifiedCommittee::check(&ctx.view, task)? {
+            Ok(committee) => return Ok(Some(committee)),
+            Err(error) => error,
+        };
+        match self.active.get(&batch).cloned() {
+            Some(held) if held.schedule.held_back && error.cause != Cause::NoCertificate => {
+                let detail = format!("the report was not sent, so the charge was refunded: {error}");
+                self.withhold(ctx, &held, detail, true)?;
+            }
+            _ => self.hindered(ctx, batch, format!("uploading is suspended ({error})")),
+        }
+        Ok(None)
+    }
+
+    /// The leader is not connected. That is told once it is no matter of a moment.
+    fn not_reached(&mut self, ctx: &mut Context<'_>, task: &Task, batch: BatchId) -> Result<(), StoreError> {
+        let tries = self.unreached.entry(batch).or_default();
+        *tries = tries.saturating_add(1);
+        if *tries >= TRIES_UNTOLD {
+            let obstacle = unreachable(&ctx.view, task)?;
+            self.hindered(ctx, batch, obstacle);
+        }
+        Ok(())
+    }
+
+    /// Keeps what is in a report's way, for people.
+    fn hindered(&mut self, ctx: &mut Context<'_>, batch: BatchId, obstacle: String) {
+        let waits = |held: &&Contribution| held.waits() && held.obstacle != obstacle;
+        if let Some(held) = self.active.get(&batch).filter(waits).cloned() {
+            self.save(ctx, Contribution { obstacle, ..held }, Batch::new());
+        }
+    }
+
+    /// What was in the way of a report that never left; empty where nothing is known to have been.
+    pub(super) fn obstacle(
+        &self,
+        ctx: &Context<'_>,
+        task: &Task,
+        held: &Contribution,
+    ) -> Result<String, StoreError> {
+        if held.obstacle.is_empty() && self.unreached.contains_key(&held.batch()) {
+            return unreachable(&ctx.view, task);
+        }
+        Ok(held.obstacle.clone())
+    }
+
+    /// Notes, before anything is sent, that the report leaves: its charge no longer returns by itself.
+    fn leaves(&mut self, ctx: &mut Context<'_>, batch: BatchId) {
+        self.unreached.remove(&batch);
+        if let Some(held) = self.active.get_mut(&batch)
+            && std::mem::take(&mut held.schedule.held_back)
+        {
+            held.obstacle.clear();
+            let mut writes = Batch::new();
+            held.put(&mut writes);
+            ctx.persist(writes);
+        }
+    }
+
+    /// The leader answered an upload, or did not.
+    pub(crate) fn uploaded(
+        &mut self,
+        ctx: &mut Context<'_>,
+        batch: BatchId,
+        body: Option<rpc_response::Body>,
+    ) -> Result<(), StoreError> {
+        let Some(contribution) = self.active.get(&batch).cloned() else {
+            return Ok(());
+        };
+        let Some(view) = tasks::task(&ctx.view, &batch.task)? else {
+            return Ok(());
+        };
+        let leader = view.task.leader().map(|l| l.node_key);
+        match (body, leader) {
+            (Some(rpc_response::Body::Receipt(receipt)), Some(leader)) => {
+                if let Ok(receipt) = Receipt::check(receipt, leader)
+                    && receipt.batch == batch
+                    && Some(receipt.report_id) == uploaded_id(&ctx.view, batch)?
+                    && contribution.state == State::Outbox
+                {
+                    let received_at_ms = receipt.received_at_ms;
+                    let state = State::Uploaded { received_at_ms };
+                    self.upload_at.remove(&batch);
+                    let mut writes = Batch::new();
+                    inclusion::keep_receipt(&mut writes, &receipt);
+                    self.save(
+                        ctx,
+                        Contribution {
+                            state,
+                            ..contribution
+                        },
+                        writes,
+                    );
+                }
+            }
+            (Some(rpc_response::Body::Refusal(refusal)), _)
+                if RefusalCode::from_number(refusal.code) == RefusalCode::Rejected
+                    && contribution.state == State::Outbox =>
+            {
+                let detail = shown(&refusal.detail);
+                let refused = Contribution {
+                    state: State::Refused,
+                    detail: format!(
+                        "the leader rejected the report: {detail}; the leader still has the report, so the charge stays \
+                         unless every aggregator that you trust aborts the batch"
+                    ),
+                    ..contribution
+                };
+                self.upload_at.remove(&batch);
+                self.save(ctx, refused, Batch::new());
+            }
+            (Some(rpc_response::Body::Refusal(refusal)), _) => {
+                // A leader that has the report says so even after the close; one that has not never takes it.
+                if RefusalCode::from_number(refusal.code) == RefusalCode::Closed {
+                    self.upload_at.insert(batch, u64::MAX);
+                }
+                let why = shown(&refusal.detail);
+                let obstacle = format!("the leader did not accept the report ({why})");
+                self.hindered(ctx, batch, obstacle);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+/// A peer's words as far as they are kept.
+fn shown(detail: &str) -> String {
+    let visible = detail.chars().filter(|c| !c.is_control());
+    visible.take(REFUSAL_MAX).collect()
+}
+
+/// That the leader of a task is not reached, with its name.
+fn unreachable(store: &dyn Read, task: &Task) -> Result<String, StoreError> {
+    let name = match task.leader() {
+        Some(leader) => identity::name(store, &leader.identity)?.unwrap_or_else(|| leader.identity.short()),
+        None => String::new(),
+    };
+    Ok(format!("the leader '{name}' could not be reached"))
+}

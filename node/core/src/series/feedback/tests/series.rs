@@ -1,0 +1,254 @@
+//! Slices, the label delay, new releases, and what a series costs.
+
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::SCORER_VERSION;
+use fieldmark_results::traffic::Sample;
+
+use super::traffic::{record, sample};
+use super::*;
+
+fn current(change: impl Fn(&mut Task, &mut Recurrence)) -> Node {
+    enrolled_in(|task| {
+        let mut series = task.recurrence.unwrap();
+        (task.version, series.rate_ppm) = (SCORER_VERSION, 1_000_000);
+        change(task, &mut series);
+        task.recurrence = Some(series);
+    })
+}
+
+fn window(node: &Node, number: u64) -> TaskView {
+    let mut all = tasks::tasks(node.store()).unwrap().into_iter();
+    all.find(|view| view.task.window == number).unwrap()
+}
+
+#[test]
+fn a_window_takes_the_requests_of_its_slices_from_before_its_label_delay() {
+    let mut node = current(|task, series| {
+        task.statistics.slices = vec!["web".to_owned(), "phone".to_owned()];
+        series.label_delay_ms = 70_000;
+    });
+    let requests = [
+        (20_000, Some("web")),
+        (20_000, Some("fax")),
+        (20_000, None),
+        (29_999, Some("Phone")),
+        (30_000, Some("web")),
+    ];
+    let samples = (0..).zip(requests).map(|(draw, (at_ms, slice))| Sample {
+        at_ms,
+        slice: slice.map(str::to_owned),
+        ..sample(&node, &format!("r{draw}"), draw)
+    });
+    let samples: Vec<Sample> = samples.collect();
+    let ids: Vec<ServedId> = samples.iter().map(|sample| sample.id).collect();
+    record(&mut node, samples, &[0.9, 0.1]);
+    assert_eq!(
+        pass(&mut node, 101_000).len(),
+        1,
+        "the labels have had their time when the window opens"
+    );
+    pass(&mut node, 162_000);
+    assert_eq!(
+        (entered(&node, 0), entered(&node, 1)),
+        ([ids[0], ids[3]].into(), [ids[4]].into())
+    );
+}
+
+#[test]
+fn after_a_start_windows_wait_for_the_spool() {
+    let mut node = current(|_, _| ());
+    let samples = vec![sample(&node, "spooled", 1)];
+    (node.options.policy.keeping.has_spool, node.now) = (true, 131_000);
+    node = node.restart();
+    assert_eq!(pass(&mut node, 133_000), []);
+    record(&mut node, samples, &[0.9, 0.1]);
+    node.command(Command::CaughtUp).unwrap();
+    pass(&mut node, 135_000);
+    assert_eq!(entered(&node, 0).len(), 1);
+}
+
+#[test]
+fn a_series_is_charged_once_and_no_abort_refunds_what_a_later_window_relies_on() {
+    let mut node = current(|task, series| (task.closes_at_ms, series.period_ms) = (400_000, 300_000));
+    node.now = 326_000;
+    tell(&mut node);
+    let (cost, _) = spent(&node);
+    // The first report has left, and its committee has not concluded.
+    let first = window(&node, 0).batch();
+    let mut contribution = contributor::kept(node.store(), first).unwrap().unwrap();
+    (contribution.state, contribution.schedule.held_back) =
+        (contributor::State::Uploaded { received_at_ms: 1 }, false);
+    let (mut store, mut writes) = (node.store().clone(), Batch::new());
+    writes.put(
+        Column::Contributions,
+        [b"s", &first.key()[..]].concat(),
+        serde_json::to_vec(&contribution).unwrap(),
+    );
+    fieldmark_protocol::machine::Store::commit(&mut store, &writes).unwrap();
+    node.start_from(store);
+    for now in [401_000, 626_000] {
+        node.now = now;
+        tell(&mut node);
+    }
+    assert!(
+        cost > 0.0 && spent(&node) == (cost, 1),
+        "{cost} {:?}",
+        spent(&node)
+    );
+    let budgets = crate::privacy::spending::budgets(node.store()).unwrap();
+    assert_eq!(budgets[0].rho_committed, cost);
+    node.command(Command::Abort {
+        batch: first,
+        detail: String::new(),
+    })
+    .unwrap();
+    tell(&mut node);
+    assert_eq!(spent(&node).0, cost);
+}
+
+#[test]
+fn a_new_release_enters_the_next_window_beside_its_predecessor() {
+    let mut node = current(|_, series| series.follows_releases = true);
+    let first = node.release;
+    let original = catalogue::release(node.store(), &first).unwrap().unwrap().release;
+    let mut publish = |version: &str, labels: &[&str]| {
+        let release = Release {
+            version: version.to_owned(),
+            ..original.clone().with_labels(labels)
+        };
+        match node.command(Command::Publish(release)).unwrap() {
+            Reply::Recorded(ids) => ids[0],
+            other => panic!("{other:?}"),
+        }
+    };
+    let second = publish("2.0.0", &["cat", "dog"]);
+    publish("3.0.0", &["ship", "boat"]);
+    // The series' contributors may have no access to it.
+    let restricted = Release {
+        version: "4.0.0".to_owned(),
+        ..original
+            .clone()
+            .with_access(fieldmark_protocol::release::Access::Request, Vec::new())
+    };
+    node.command(Command::Publish(restricted)).unwrap();
+    pass(&mut node, 161_000);
+    let (before, view) = (window(&node, 0).task, window(&node, 1));
+    assert_eq!(view.task.statistics.releases, [first, second]);
+    assert_eq!(view.task.privacy.epsilon_micro, before.privacy.epsilon_micro);
+    assert_eq!(pass(&mut node, 191_000), [view.batch()]);
+    // A contributor accepts successors only.
+    let mut stranger = view.clone();
+    stranger.task.statistics.releases =
+        vec![node.learn(&SecretKey::from_seed(&[77; 32]), Kind::Release, original.encode())];
+    assert!(
+        agreed(node.store(), &view).unwrap().is_ok() && agreed(node.store(), &stranger).unwrap().is_err()
+    );
+}
+
+#[test]
+fn the_forecast_is_the_leaderboards_own_threshold() {
+    let node = current(|task, _| task.reports_expected = 2);
+    let task = window(&node, 0).task;
+    let needed = forecast(&task, 1, 0).unwrap().records_needed;
+    let half_width = |all: u64| {
+        forecast(&task, u32::try_from(all / 2).unwrap(), 0)
+            .unwrap()
+            .half_width
+    };
+    assert_eq!(half_width(needed - 2), None);
+    assert!(half_width(needed + 2) > half_width(10 * needed));
+    // Without noise, 0.8 of 20,000 has a half-width of 0.0055.
+    assert!((0.0055..0.008).contains(&half_width(20_000).unwrap()));
+    assert_eq!(
+        [0, 100_000, 500_000].map(|now| forecast(&task, 1, now).unwrap().windows),
+        [3, 2, 0]
+    );
+}
+
+#[test]
+fn a_budget_that_pays_for_no_window_is_refused_when_joining() {
+    let mut node = current(|_, _| ());
+    let (mut task, challenge) = posed(&node);
+    task.name = "dear".to_owned();
+    let challenge = Challenge {
+        name: task.name.clone(),
+        ..challenge
+    };
+    node.command(Command::CreateChallenge { task, challenge })
+        .unwrap();
+    let dear = tasks::tasks(node.store())
+        .unwrap()
+        .into_iter()
+        .find(|view| view.task.name == "dear");
+    let budget = SourceBudget {
+        epsilon: Some(0.5),
+        ..SourceBudget::default()
+    };
+    let error = node.command(enrol(dear.unwrap().id, budget)).unwrap_err();
+    assert!(
+        error.code == "budget" && error.message.contains("--epsilon"),
+        "{error:?}"
+    );
+    assert_eq!(enrolments(node.store()).unwrap().len(), 1);
+}
+
+#[test]
+fn a_window_that_is_created_twice_or_changed_gets_no_requests() {
+    let mut node = current(|_, _| ());
+    let samples = vec![sample(&node, "a", 1)];
+    record(&mut node, samples, &[0.9, 0.1]);
+    pass(&mut node, 161_000);
+    let samples = vec![sample(&node, "b", 1)];
+    record(&mut node, samples, &[0.9, 0.1]);
+    let mut changed = window(&node, 0).task;
+    (changed.window, changed.opens_at_ms, changed.closes_at_ms) = (2, 219_000, 260_000);
+    changed.statistics.records_max = 1;
+    let operator = node.options.keys.identity.clone();
+    let copy = window(&node, 1).task;
+    let [copy, changed] = [copy, changed].map(|task| node.learn(&operator, Kind::Task, task.encode()));
+    pass(&mut node, 255_000);
+    let windows = tasks::tasks(node.store()).unwrap();
+    let reason = |view: &TaskView| skipped(node.store(), view.batch()).unwrap().unwrap_or_default();
+    let twice = windows
+        .iter()
+        .filter(|view| reason(view).contains("created twice"));
+    assert_eq!(
+        twice.map(|view| view.task.window).collect::<Vec<_>>(),
+        [1],
+        "{copy}"
+    );
+    let changed = windows.iter().find(|view| view.id == changed).unwrap();
+    assert!(
+        reason(changed).contains("has changed") && members(node.store(), changed.batch()).unwrap().is_none()
+    );
+}
+
+#[test]
+fn a_node_that_has_left_reports_nothing_more() {
+    let mut node = current(|_, _| ());
+    let task = window(&node, 0).id;
+    node.command(Command::LeaveSeries(task)).unwrap();
+    assert_eq!(pass(&mut node, 135_000), []);
+    assert_eq!(
+        node.command(Command::LeaveSeries(task)).unwrap_err().code,
+        "not-found"
+    );
+}
+
+#[test]
+fn a_series_with_a_revoked_key_gets_no_report_and_cannot_be_joined() {
+    let mut node = enrolled();
+    node.revoke_helper();
+    assert_eq!(pass(&mut node, 131_000), []);
+    let first = window(&node, 0);
+    assert!(
+        skipped(node.store(), first.batch())
+            .unwrap()
+            .unwrap()
+            .contains("was revoked")
+    );
+    let refusal = node
+        .command(enrol(first.id, SourceBudget::default()))
+        .unwrap_err();
+    assert!(refusal.message.contains("was revoked"), "{refusal:?}");
+}

@@ -1,0 +1,103 @@
+//! The bin edges of later windows. They follow from signed tasks and released sums, so they reveal nothing new.
+//!
+//! A model keeps edges that suit it, because only windows with equal edges can be pooled.
+
+use fieldmark_fl::interval::Release;
+use fieldmark_fl::registry::released::Reader;
+use fieldmark_fl::registry::{Ranked, default_edges};
+use fieldmark_fl::schema::Schema;
+use fieldmark_ledger::series::Window;
+use fieldmark_ledger::{batch, catalogue};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::{Extra, Statistics, Task};
+
+use crate::aggregation::params::{noises, schema_params};
+use crate::aggregation::reveal;
+
+/// The number of bins of the ranking metric, if it has any.
+#[must_use]
+pub fn bins(extra: &Extra) -> Option<u16> {
+    Some(Ranked::of(extra)?.setting.bins).filter(|bins| *bins > 0)
+}
+
+/// Whether some model has the default edges.
+#[must_use]
+pub fn has_default(statistics: &Statistics) -> bool {
+    let binned = statistics.extra.ranking.as_ref().zip(bins(&statistics.extra));
+    binned.is_some_and(|(ranking, bins)| ranking.edges.contains(&default_edges(bins)))
+}
+
+/// Gives `now` the edges of `agreed`, so that the two can be compared. Edges change neither the sensitivity nor the cost.
+pub(crate) fn disregard(now: &mut Extra, agreed: &Extra) {
+    if let (true, Some(now), Some(agreed)) = (bins(now) == bins(agreed), &mut now.ranking, &agreed.ranking) {
+        now.edges.clone_from(&agreed.edges);
+    }
+}
+
+/// A release's column and edges.
+fn of<'s>(statistics: &'s Statistics, release: &RecordId) -> Option<(u16, &'s Vec<i32>)> {
+    let mut all = statistics
+        .releases
+        .iter()
+        .zip((0..).zip(&statistics.extra.ranking.as_ref()?.edges));
+    all.find(|(id, _)| *id == release).map(|(_, found)| found)
+}
+
+/// Gives each release its previous edges, or those of the last entered release of its model, or the default ones.
+pub(crate) fn inherit(
+    store: &dyn Read,
+    before: &Statistics,
+    next: &mut Statistics,
+) -> Result<(), StoreError> {
+    let (Some(bins), Some(ranking)) = (bins(&before.extra), &mut next.extra.ranking) else {
+        return Ok(());
+    };
+    let model = |id: &RecordId| catalogue::release(store, id).map(|view| view.map(|view| view.model()));
+    ranking.edges.clear();
+    for id in &next.releases {
+        let mut found = of(before, id);
+        for other in before.releases.iter().rev() {
+            if found.is_none() && model(other)? == model(id)? {
+                found = of(before, other);
+            }
+        }
+        ranking
+            .edges
+            .push(found.map_or_else(|| default_edges(bins), |(_, edges)| edges.clone()));
+    }
+    Ok(())
+}
+
+/// Moves default edges, and those that proved too coarse, to the quantiles of the latest released window.
+pub(crate) fn refine(store: &dyn Read, windows: &[Window], next: &mut Statistics) -> Result<(), StoreError> {
+    let (Some(bins), Some(ranking)) = (bins(&next.extra), &mut next.extra.ranking) else {
+        return Ok(());
+    };
+    for window in windows.iter().rev() {
+        let (task, batch) = (&window.task.task, batch::batch(store, window.task.batch())?);
+        if let Some(sum) = reveal::sum(task, &batch).filter(|_| batch.phase == batch::Phase::Released) {
+            for (id, edges) in next.releases.iter().zip(&mut ranking.edges) {
+                if let Some(better) = refined((task, &sum), id, edges, bins) {
+                    *edges = better;
+                }
+            }
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn refined((task, sum): (&Task, &[i128]), id: &RecordId, edges: &[i32], bins: u16) -> Option<Vec<i32>> {
+    let (model, _) = of(&task.statistics, id).filter(|(_, used)| used.as_slice() == edges)?;
+    let schema = Schema::new(&schema_params(task)).ok()?;
+    let release = Release::new(&schema, sum, task.privacy.sigma_squared, noises(task)).ok()?;
+    let largest = (0..schema.params().slices)
+        .min_by(|one, other| release.views(*other).value.total_cmp(&release.views(*one).value))?;
+    let histogram = Reader::of(&release)?.histogram(model, largest)?;
+    // At its own quantiles, even a random model has an error of only 2 / (3 · bins).
+    let is_coarse = edges == default_edges(bins) || histogram.auroc_binning_error()? > 1.0 / f64::from(bins);
+    histogram
+        .next_edges(edges, bins)
+        .filter(|next| is_coarse && next.is_sorted())
+}

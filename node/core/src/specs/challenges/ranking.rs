@@ -1,0 +1,229 @@
+//! Ranking metrics in challenges, series and campaigns: their keys, their description, and what to expect of them.
+
+use fieldmark_api::boards::{Fixed, RankingMetric, score_label};
+use fieldmark_fl::registry::{self, ACCURACY, BINS_DEFAULT, Definition, Kind, Needs, Ranked, default_edges};
+use fieldmark_fl::rehearsal::{Assumed, Expected, Noise, Rehearsed, Site};
+use fieldmark_fl::schema::Schema;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::task::{BINS_MAX, Extra, Ranking, Task};
+
+use super::scoring::invalid;
+use super::{Draft, SpecError, edges};
+use crate::aggregation::params::{noises, schema_params};
+
+/// The keys that challenge and campaign files share.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Keys<'s> {
+    pub(crate) metric: Option<&'s str>,
+    pub(crate) threshold: Option<f64>,
+    pub(crate) bins: Option<u32>,
+    pub(crate) multi_label: bool,
+    pub(crate) has_public_rows: bool,
+}
+
+impl Keys<'_> {
+    /// The metric, if it needs sums of its own. Accuracy is a mean score, but only a ranking can state that labels are independent.
+    pub(crate) fn definition(&self) -> Option<&'static Definition> {
+        let metric = self.metric.map_or(Some(&ACCURACY), Definition::named);
+        metric.filter(|metric| **metric != ACCURACY || self.multi_label && self.threshold.is_some())
+    }
+
+    /// Whether the task must list its classes, if it has any.
+    pub(crate) fn needs_classes(&self) -> bool {
+        self.definition().is_some() || self.threshold.is_some()
+    }
+
+    /// Sets the ranking, with default edges, and the threshold of a task that has its classes or its range.
+    pub(crate) fn apply(&self, extra: &mut Extra, models: usize) -> Result<(), SpecError> {
+        if let Some(threshold) = self.threshold {
+            if !(1e-6..=0.999_999).contains(&threshold) {
+                return invalid(
+                    "threshold",
+                    format!("expected a probability from 0.000001 to 0.999999, found {threshold}"),
+                );
+            }
+            if extra.positive.is_none() && !self.multi_label {
+                return invalid(
+                    "threshold",
+                    "a threshold needs a `positive` class, or `multi_label = true`",
+                );
+            }
+            extra.threshold_micro = u32::try_from(Fixed::from_f64(threshold).0).unwrap_or(0);
+        }
+        let is_binned = self.definition().is_some_and(Definition::is_binned);
+        if self.has_public_rows && !is_binned {
+            return invalid(
+                "public_rows",
+                "only a binned metric, such as auroc, uses public rows",
+            );
+        }
+        let Some(metric) = self.definition() else {
+            return Ok(());
+        };
+        let bins = self.bins.unwrap_or(BINS_DEFAULT.into());
+        let Ok(bins @ 2..=BINS_MAX) = u16::try_from(bins) else {
+            return invalid("bins", format!("must be between 2 and {BINS_MAX}, found {bins}"));
+        };
+        extra.ranking = Some(Ranking {
+            metric: metric.name.to_owned(),
+            multi_label: self.multi_label,
+            edges: vec![default_edges(bins); if is_binned { models } else { 0 }],
+        });
+        let Some(Err(error)) = Ranked::of(extra).map(|ranked| ranked.metric()) else {
+            return Ok(());
+        };
+        let fix = match extra.target_range {
+            None if metric.kinds.contains(&Kind::Value) => "state its `target_range`",
+            None if is_binned && extra.positive.is_none() && !self.multi_label => "name it with `positive`",
+            _ => "choose another metric",
+        };
+        invalid("metric", format!("{error}; {fix}"))
+    }
+}
+
+/// The names of the metrics, other than accuracy, by which classifiers and regression models can be ranked.
+pub(crate) fn names() -> String {
+    let usable = registry::ALL
+        .iter()
+        .filter(|metric| metric.name != ACCURACY.name && metric.kinds != [Kind::Ratio]);
+    Vec::from_iter(usable.map(|metric| metric.name)).join(", ")
+}
+
+/// Two classes that stand in for those of the models, where a file is checked or planned without them.
+pub(crate) fn placeholder_classes(positive: Option<&str>) -> Vec<String> {
+    vec!["(other)".to_owned(), positive.unwrap_or("(positive)").to_owned()]
+}
+
+impl Draft<'_> {
+    pub(super) fn keys(&self) -> Keys<'_> {
+        Keys {
+            // The metric of a prompt is a scorer, which may have the same name.
+            metric: self.metric.as_deref().filter(|_| self.task.is_none()),
+            threshold: self.threshold,
+            bins: self.bins,
+            multi_label: self.multi_label,
+            has_public_rows: self.public_rows.is_some(),
+        }
+    }
+
+    /// Whether it has a ranking metric or a threshold.
+    #[must_use]
+    pub fn is_ranked(&self) -> bool {
+        self.keys().needs_classes()
+    }
+
+    /// Whether its classes are yet to be taken from its models.
+    #[must_use]
+    pub fn lacks_classes(&self) -> bool {
+        let needs = self.is_ranked() || self.feedback.is_some() && self.positive.is_some();
+        needs && self.classes.is_empty() && self.target_range.is_none()
+    }
+
+    pub(super) fn class_names(&self) -> Vec<String> {
+        match self.lacks_classes() {
+            true => placeholder_classes(self.positive.as_deref()),
+            false => self.classes.clone(),
+        }
+    }
+}
+
+/// A task's metric for readers; `None` for a mean score without a threshold.
+#[must_use]
+pub fn describe(extra: &Extra) -> Option<RankingMetric> {
+    let metric = extra
+        .ranking
+        .as_ref()
+        .and_then(|ranking| Definition::named(&ranking.metric));
+    let threshold = (extra.threshold_micro > 0).then(|| Fixed(extra.threshold_micro.into()));
+    let positive = extra.positive.and_then(|at| extra.classes.get(usize::from(at)));
+    let mut label = match (metric, positive) {
+        (None, _) => threshold.map(|_| score_label(extra.metric()).to_owned())?,
+        (Some(metric), _) if !metric.uses_positive() => metric.title.to_owned(),
+        (Some(metric), Some(class)) => format!("{} of '{class}'", metric.title),
+        (Some(metric), None) => format!("{} (macro average)", metric.title),
+    };
+    let lower_is_better = metric.is_some_and(|metric| metric.sign() < 0.0);
+    let applied = threshold.filter(|_| metric.is_none_or(|metric| metric.needs == Needs::Prediction));
+    label.extend(applied.map(|threshold| format!(" at threshold {}", threshold.to_f64())));
+    label.extend(lower_is_better.then_some(" (lower is better)"));
+    let (min, max) = metric.map_or((0.0, 1.0), |metric| metric.range);
+    let [min, max] = [min, max].map(|end| end.is_finite().then(|| Fixed::from_f64(end)));
+    Some(RankingMetric {
+        name: extra.metric().to_owned(),
+        label,
+        lower_is_better,
+        min,
+        max,
+        positive: positive.cloned(),
+        threshold,
+    })
+}
+
+/// Whether a release outputs what a task's metric and threshold need, as far as its record shows.
+pub(crate) fn suits(extra: &Extra, release: &Release) -> bool {
+    let metric = Ranked::of(extra).and_then(|ranked| ranked.metric().ok());
+    let of_threshold = (extra.threshold_micro > 0).then_some(Needs::Probabilities);
+    metric.map(|metric| metric.needs).max(of_threshold) <= Some(crate::views::board::provides(release))
+}
+
+/// The display name of a task's ranking metric, or else the name of its score.
+#[must_use]
+pub fn label(extra: &Extra) -> String {
+    describe(extra).map_or_else(|| extra.metric().to_owned(), |metric| metric.label)
+}
+
+/// What a plan assumes of the models of a task with a ranking metric.
+#[must_use]
+pub fn assumptions(extra: &Extra, assumed: &Assumed) -> String {
+    let (metric, classes, score) = (label(extra), extra.classes.len(), assumed.score);
+    let percent = (assumed.prevalence * 1e6).round() / 1e4;
+    let labels = match Ranked::of(extra).map(|ranked| ranked.setting.kind) {
+        Some(Kind::Value) => {
+            return format!(
+                "{metric} for models with an R² of {score}, on targets in the middle half of their range"
+            );
+        }
+        Some(Kind::Labels) => format!("{classes} labels with {percent}% positives each"),
+        _ if classes == 2 || extra.positive.is_some() => {
+            format!("{classes} classes with {percent}% positives")
+        }
+        _ => format!("{classes} equally frequent classes"),
+    };
+    format!("{metric} for models with an AUROC of {score}, on {labels}")
+}
+
+/// An expected half-width: a percentage, or a number in the unit of a ranking metric.
+#[must_use]
+pub fn half_width_text(value: f64, is_ranked: bool) -> String {
+    match is_ranked {
+        true if Expected::is_hidden(value) => "too few records".to_owned(),
+        true => format!("± {value:.4}"),
+        false => format!("± {:.2}%", value * 100.0),
+    }
+}
+
+/// What to expect of a task's ranking metric with so many records in each slice, under the default assumptions of a plan. `None`
+/// without such a metric.
+pub(crate) fn expected(task: &Task, records: f64) -> Option<Expected> {
+    task.statistics.extra.ranking.as_ref()?;
+    let rehearsed = Rehearsed {
+        schema: Schema::new(&schema_params(task)).ok()?,
+        noise: Noise {
+            sigma_squared: task.privacy.sigma_squared,
+            count: noises(task),
+        },
+        sites: vec![Site::usual("", 1, task.statistics.slices.len())],
+        assumed: Assumed {
+            gap: 0.0,
+            has_quantile_edges: !edges::has_default(&task.statistics),
+            ..Assumed::default()
+        },
+        answers: None,
+        least_reports: 1,
+        reports_expected: 0,
+    };
+    rehearsed.expect_more(records, 1.0).ok()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,284 @@
+//! Ranking metrics from the challenge file to the plan, the leaderboard and the next window.
+
+use fieldmark_api::boards::{Board, Direction, Estimate};
+use fieldmark_api::campaigns::Outcome;
+use fieldmark_api::challenges::NextWindow;
+use fieldmark_fl::interval::Release as Aggregate;
+use fieldmark_fl::registry::Observation;
+use fieldmark_fl::regression;
+use fieldmark_fl::schema::{Details, RecordOutcome, ViewOutcome};
+use fieldmark_ledger::store::MemoryStore;
+use fieldmark_protocol::Kind as Record;
+use fieldmark_protocol::task::METRIC_VERSION;
+
+use super::*;
+use crate::series::campaigns::{CampaignSpec, comparison_metric};
+use crate::specs::challenges::{ChallengeSpec, PlanOptions, next};
+use crate::specs::spec_file::Spec as _;
+use crate::views::simulated::{PaperWindow, Signer, boards, publish};
+
+const CLASSES: &str = "classes = ['legit', 'fraud']\npositive = 'fraud'";
+const MAE: &str = "metric = 'mae'\ntarget_range = [0, 1000]";
+
+fn spec(keys: &str) -> ChallengeSpec {
+    let rest = "name = 'risk'\nmodels = ['a', 'b']\ncommittee = ['x', 'y']\nepsilon = 4.0\ndelta = 1e-6\nrecords_max = 20000\n\
+                window_seconds = 600\nmin_batch = 2\n[[slice]]\nname = 'day'\n[[slice]]\nname = 'night'";
+    toml::from_str(&format!("{keys}\n{rest}")).unwrap()
+}
+
+/// The noiseless sum of 40 copies of 1,000 records, of which every twentieth is positive. `view` gets the record, model and slice.
+fn window(
+    spec: &ChallengeSpec,
+    contributors: u64,
+    view: impl Fn(u16, u16, u16) -> ViewOutcome,
+) -> PaperWindow {
+    let outcome = |record: u16| {
+        RecordOutcome::detailed(Details {
+            class: Some(record.is_multiple_of(20).into()),
+            positive: Some(record.is_multiple_of(20)),
+            views: [0, 1]
+                .map(|model| [0, 1].map(|slice| Some(view(record, model, slice))).into())
+                .into(),
+            ..Details::default()
+        })
+    };
+    let schema = Draft(spec).schema().unwrap();
+    let report = schema.release(&schema.measure(&Vec::from_iter((0..1_000).map(outcome))).unwrap());
+    PaperWindow {
+        aggregate: report.iter().map(|value| 40 * value).collect(),
+        contributors,
+    }
+}
+
+/// Model b has half the error of a, and both have twice their error at night.
+fn errors(spec: &ChallengeSpec, contributors: u64, least: u16) -> PaperWindow {
+    window(spec, contributors, |_, model, slice| ViewOutcome {
+        observation: Observation::Value {
+            target: 0.0,
+            predicted: f64::from(least * (2 - model) * (1 + slice)),
+        },
+        ..ViewOutcome::default()
+    })
+}
+
+/// Small probabilities with an AUROC of 0.87.
+fn scores(spec: &ChallengeSpec, edges: &[i32]) -> PaperWindow {
+    window(spec, 2, |record, _, _| {
+        let truth = u16::from(record.is_multiple_of(20));
+        let logits = [0.0, f32::from(record + 500 * truth) / 1_000.0 - 7.0];
+        ViewOutcome {
+            observation: Observation::of_logits(&logits, truth, Some(0), Some(1)).binned(edges),
+            ..ViewOutcome::of_logits(&logits, Some(truth), Some(1)).unwrap()
+        }
+    })
+}
+
+/// Checks that the AUROC's interval contains the exact value, and returns its binning error.
+fn binning_error(board: &Board) -> f64 {
+    let cell = board.models[0]
+        .metrics
+        .iter()
+        .find(|cell| cell.metric == "auroc")
+        .unwrap();
+    assert!((cell.lo..=cell.hi).contains(&Some(Fixed(870_000))), "{cell:?}");
+    cell.binning_error.unwrap().to_f64()
+}
+
+#[test]
+fn every_metric_of_models_can_rank_a_challenge_and_a_campaign() {
+    for name in names().split(", ") {
+        let metric = Definition::named(name).unwrap();
+        let target = if metric.kinds.contains(&Kind::Class) {
+            CLASSES
+        } else {
+            "target_range = [0, 1000]"
+        };
+        let spec = spec(&format!("metric = '{name}'\n{target}"));
+        assert_eq!(spec.mistakes(), []);
+        let (task, _) = Draft(&spec)
+            .task_and_challenge(Vec::new(), Vec::new(), Draft(&spec).stand_ins(), 0)
+            .unwrap();
+        assert_eq!(
+            (task.version, task.statistics.extra.metric()),
+            (METRIC_VERSION, name)
+        );
+        let campaign = CampaignSpec {
+            metric: spec.metric,
+            positive: spec.positive,
+            target_range: spec.target_range,
+            ..CampaignSpec::example()
+        };
+        let compared = comparison_metric(&campaign, &spec.classes, Extra::default()).unwrap();
+        assert_eq!(Ranked::of(&compared), Ranked::of(&task.statistics.extra));
+    }
+    for keys in ["", "metric = 'accuracy'", "metric = 'brier-score'"] {
+        assert_eq!(Draft(&spec(keys)).extra().unwrap().least_version(), 1);
+    }
+}
+
+#[test]
+fn keys_that_do_not_fit_the_metric_are_refused() {
+    for (keys, phrase) in [
+        (
+            "metric = 'auroc'",
+            "metric: auroc needs a positive class; name it",
+        ),
+        ("metric = 'rmse'", "state its `target_range`"),
+        ("metric = 'f1'\ntarget_range = [0, 1]", "f1 needs a classifier"),
+        ("threshold = 0.2", "threshold: a threshold needs a `positive`"),
+        (
+            "threshold = nan\npositive = 'a'",
+            "threshold: expected a probability",
+        ),
+        (
+            "metric = 'f1'\npublic_rows = 'rows.csv'",
+            "public_rows: only a binned",
+        ),
+        (
+            "metric = 'auc'\npositive = 'a'\nbins = 4000000000",
+            "bins: must be between",
+        ),
+    ] {
+        let found = spec(keys).mistakes();
+        assert!(
+            found.iter().any(|mistake| mistake.to_string().contains(phrase)),
+            "{keys}: {found:?}"
+        );
+    }
+}
+
+#[test]
+fn a_plan_has_the_precision_of_its_metric() {
+    let plan = |keys: &str, prevalence| {
+        let assumed = Assumed {
+            prevalence,
+            ..Assumed::default()
+        };
+        Draft(&spec(keys))
+            .plan(&PlanOptions {
+                assumed,
+                ..PlanOptions::default()
+            })
+            .unwrap()
+    };
+    let recall = format!("metric = 'recall'\n{CLASSES}");
+    let [accuracy, common, rare] =
+        [("", 0.5), (recall.as_str(), 0.5), (recall.as_str(), 0.02)].map(|(keys, share)| plan(keys, share));
+    // With 20,000 positives, sampling outweighs the noise.
+    let binomial = 1.96 * (common.score * (1.0 - common.score) / 20_000.0).sqrt();
+    assert!(
+        (common.expected[0].slice / binomial - 1.0).abs() < 0.02,
+        "{common:?}"
+    );
+    assert!(rare.expected[0].slice > 5.0 * accuracy.expected[0].slice);
+    let auroc = plan(
+        &format!("metric = 'auroc'\npublic_rows = 'rows.csv'\n{CLASSES}"),
+        0.1,
+    );
+    assert!(
+        (auroc.score - 0.8).abs() < 0.005 && (auroc.gap - 0.02).abs() < 0.002,
+        "{auroc:?}"
+    );
+}
+
+#[test]
+fn a_leaderboard_of_errors_puts_the_lowest_first() {
+    let spec = spec(MAE);
+    let windows = [errors(&spec, 2, 10), errors(&spec, 2, 20), errors(&spec, 3, 100)];
+    let (board, trend) = boards(&spec, &windows).unwrap();
+    let best = board.first().unwrap();
+    assert_eq!(
+        (best.name.as_str(), best.rank, best.worst_slice.as_deref()),
+        ("b", [1, 1], Some("night"))
+    );
+    for found in [best.field.score, board.lead()] {
+        assert!((found.unwrap().to_f64() - 150.0).abs() < 0.5, "{found:?}");
+    }
+    assert!(
+        board
+            .headline()
+            .unwrap()
+            .starts_with("b has the best MAE (lower is better)")
+    );
+    assert!(board.influence.is_none() && board.notices.concat().contains("conservative"));
+    // Another contributor can explain any change.
+    let directions = Vec::from_iter(trend.models[0].changes.iter().map(|change| change.direction));
+    assert_eq!(directions, [Direction::Rose, Direction::Unclear]);
+
+    let aggregate = Aggregate::new(&Draft(&spec).schema().unwrap(), &windows[2].aggregate, 1, 2).unwrap();
+    for (newer, is_worse) in [(0, true), (1, false)] {
+        let found = regression::on_one_board(&aggregate, newer, 1 - newer);
+        assert_eq!(
+            Vec::from_iter(found.iter().map(regression::Difference::is_worse)),
+            [is_worse; 2]
+        );
+    }
+    let higher = Estimate {
+        value: Fixed(2),
+        lo: Fixed(1),
+        hi: Fixed(3),
+    };
+    assert_eq!(Outcome::of(&higher, board.ranking.as_ref()), Outcome::Worse);
+}
+
+#[test]
+fn a_leaderboard_of_accuracy_shows_imbalance_and_the_binning_error() {
+    let spec = spec(&format!(
+        "statistics = ['score-histogram', 'confusion']\n{CLASSES}"
+    ));
+    let (board, _) = boards(&spec, &[scores(&spec, &[])]).unwrap();
+    assert_eq!(binning_error(&board), 0.5);
+    assert!(board.warnings()[0].ends_with("misleading: the majority-class baseline is about 0.950."));
+    let shown = board.models[0]
+        .metrics
+        .iter()
+        .filter(|cell| cell.metric == "recall" && cell.is_overall(""));
+    assert_eq!(
+        Vec::from_iter(shown.map(|cell| cell.title())),
+        ["Recall (macro average)", "Recall of 'fraud'"]
+    );
+}
+
+#[test]
+fn later_windows_refine_their_edges_and_only_equal_ones_are_pooled() {
+    let spec = spec(&format!("metric = 'auroc'\n{CLASSES}"));
+    let (mut store, mut operator) = (MemoryStore::new(), Signer::identity(1));
+    let mut committee = [2, 3].map(|seed| Signer::aggregator(seed, &mut store));
+    let [a, b, _] = ["a", "b", "late"].map(|name| {
+        let release = Release {
+            name: name.to_owned(),
+            ..Release::example()
+        };
+        operator.say(&mut store, Record::Release, release.encode())
+    });
+    let (draft, seats) = (Draft(&spec), committee.iter().map(Signer::seat).collect());
+    let (mut task, mut challenge) = draft
+        .task_and_challenge(vec![a, b], seats, draft.stand_ins(), 0)
+        .unwrap();
+    let (first, policy, mut seen) = (task.statistics.extra.clone(), Default::default(), Vec::new());
+    for add in [vec![], vec![], vec!["late".to_owned()]] {
+        challenge.task = operator.say(&mut store, Record::Task, task.encode());
+        let id = operator.say(&mut store, Record::Challenge, challenge.encode());
+        let sum = scores(&spec, &task.statistics.extra.ranking.as_ref().unwrap().edges[0]).aggregate;
+        publish(&mut store, &mut committee, (challenge.task, &task), 2, &sum);
+        let board = crate::views::board::board(&store, &id, &policy).unwrap();
+        assert_eq!(board.models[0].curves.len(), 2);
+        let trend = crate::views::board::trend(&store, &id, &policy, &mut Default::default()).unwrap();
+        seen.push((binning_error(&board) < 0.02, trend.models[0].pooled.is_some()));
+        let ask = NextWindow {
+            add,
+            ..NextWindow::default()
+        };
+        let later = next(&store, "risk", &operator.author, &ask, task.closes_at_ms).unwrap();
+        (task, challenge) = (later.task, later.challenge);
+    }
+    assert_eq!(seen, [(false, false), (true, false), (true, true)]);
+    task.check().unwrap();
+    let mut last = task.statistics.extra;
+    assert_eq!(
+        last.ranking.as_ref().unwrap().edges[2],
+        default_edges(BINS_DEFAULT)
+    );
+    edges::disregard(&mut last, &first);
+    assert_eq!(last, first);
+}

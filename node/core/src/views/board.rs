@@ -1,0 +1,503 @@
+//! Leaderboards: a pure function of ledger records and a trust policy. Numbers are fixed
+//! point, rounded once, so that nodes with the same records print byte-identical boards.
+
+use fieldmark_fl::board::{self as scores, BoardInput, Row, ScoreTable};
+use fieldmark_fl::interval::{self, Micro, Score, Weights};
+use fieldmark_fl::rank::Comparison;
+use fieldmark_fl::schema::Schema;
+use fieldmark_ledger::batch::{BatchView, Phase};
+use fieldmark_ledger::tasks::TaskView;
+use fieldmark_ledger::{board as ledger_board, cosignatures, log};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::{Eligibility, ExternalModel, Task};
+use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{PublicKey, RecordId};
+
+use crate::aggregation::params::{noises, schema_params};
+use crate::aggregation::reveal;
+use crate::io::phase_name;
+use crate::specs::challenges::ranking;
+
+mod calibration;
+mod disclosures;
+mod groups;
+mod in_use;
+mod metrics;
+mod origin;
+mod provenance;
+mod ranked;
+mod seats;
+mod strengths;
+mod trend;
+mod verify;
+mod weights;
+
+pub(crate) use calibration::provides;
+pub use disclosures::{disclosures, latest};
+pub use fieldmark_api::boards::{
+    AgainstParent, Board, Cell, CellOf, Change, ContributorChange, Direction, Disclosures, EntryOf, Estimate,
+    Expectation, Fixed, Groups, InUse, MetricCell, ModelRow, ModelTrend, Noise, Party, Point, Provenance,
+    Publication, Range, Seat, Strength, Strengths, Trend, TrendWindow, Verification, Without, WithoutGroups,
+};
+pub(crate) use metrics::context;
+pub use origin::scoring;
+pub use provenance::provenance;
+pub(crate) use trend::contributor_change;
+pub use trend::{TrendCache, trend};
+pub use verify::{Requirements, VerifyError, proof, verify};
+pub use weights::{WeightsTextError, parse as parse_weights};
+
+/// A number as boards have it.
+fn fixed(micro: Micro) -> Fixed {
+    Fixed(micro.0)
+}
+
+/// Why a cell is hidden.
+const TOO_FEW: &str = "too few records";
+
+/// Why a board cannot be made.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BoardError {
+    /// No such challenge in effect here.
+    #[error("challenge {0} not found on this node")]
+    NoChallenge(RecordId),
+    /// The task's statistics make no schema.
+    #[error("the challenge's task cannot be read")]
+    Schema(#[from] fieldmark_fl::schema::SchemaError),
+    /// The aggregate does not fit the task.
+    #[error("the aggregate cannot be read")]
+    Scores(#[from] scores::BoardError),
+    /// The reader's weights do not fit the board.
+    #[error("invalid weights")]
+    Weights(#[from] WeightsTextError),
+    /// The records do not fit into a proof.
+    #[error(transparent)]
+    Proof(#[from] fieldmark_protocol::proof::ProofError),
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Whether a result ranks for a reader: the reader accepts its committee, and no share of it may be backdated.
+pub(crate) fn ranks(
+    store: &dyn Read,
+    policy: &TrustPolicy,
+    task: &TaskView,
+    batch: &BatchView,
+) -> Result<bool, StoreError> {
+    Ok(policy.strangers(&task.task, &task.author).is_empty()
+        && is_confirmed(store, policy, &task.task, batch)?)
+}
+
+fn is_confirmed(
+    store: &dyn Read,
+    policy: &TrustPolicy,
+    task: &Task,
+    batch: &BatchView,
+) -> Result<bool, StoreError> {
+    if !batch.is_displaced() {
+        return Ok(true);
+    }
+    let trusted = policy.aggregators.iter().chain(&policy.reader).copied().collect();
+    cosignatures::is_confirmed(store, task, batch, &trusted)
+}
+
+/// When the last aggregator published its share, by its own clock; nothing before that.
+pub(crate) fn released_at_ms(store: &dyn Read, batch: &BatchView) -> Result<Option<u64>, StoreError> {
+    let mut at_ms = None;
+    for share in batch.shares().unwrap_or_default() {
+        at_ms = at_ms.max(log::record(store, &share.id)?.map(|record| record.header().created_at_ms));
+    }
+    Ok(at_ms)
+}
+
+/// The command that makes a reader accept these aggregators.
+#[must_use]
+pub fn trust_command(aggregators: &[PublicKey]) -> String {
+    let keys: Vec<String> = aggregators.iter().map(PublicKey::to_string).collect();
+    format!("fieldmark trust add {}", keys.join(" "))
+}
+
+fn publication(
+    store: &dyn Read,
+    inputs: &ledger_board::BoardInputs,
+    policy: &TrustPolicy,
+) -> Result<Publication, StoreError> {
+    let party = |identity: PublicKey| Party {
+        identity,
+        name: inputs.profiles.get(&identity).map(|profile| profile.name.clone()),
+    };
+    let authors: std::collections::BTreeSet<_> = inputs.releases.iter().map(|view| view.author).collect();
+    let task = &inputs.task.task;
+    Ok(Publication {
+        operator: Some(party(inputs.challenge.author)),
+        authors: authors.into_iter().map(party).collect(),
+        opens_at_ms: task.opens_at_ms,
+        closes_at_ms: task.closes_at_ms,
+        released_at_ms: released_at_ms(store, &inputs.batch)?,
+        reports_expected: task.reports_expected,
+        open_early_close: is_open_early_close(task),
+        unconfirmed: !is_confirmed(store, policy, task, &inputs.batch)?,
+    })
+}
+
+/// Whether one party could fill a window under made-up identities, and so close it to everyone else.
+#[must_use]
+pub fn is_open_early_close(task: &Task) -> bool {
+    task.eligibility == Eligibility::Open && task.reports_expected != 0
+}
+
+fn abort_reason(batch: &BatchView) -> Option<String> {
+    let first = batch.aborts.first();
+    first.map(|abort| format!("{}: {}", abort.value.reason.name(), abort.value.detail))
+}
+
+/// The board of a challenge as the reader's trust policy sees it.
+///
+/// # Errors
+/// [`BoardError`]; a challenge without a released batch has a board without rows' scores.
+pub fn board(store: &dyn Read, challenge: &RecordId, policy: &TrustPolicy) -> Result<Board, BoardError> {
+    weighted(store, challenge, policy, "")
+}
+
+/// The board with field scores as the reader weights the slices: `low-light:2,blur:0`, slices not named
+/// weigh 1. Equal weights give [`board`], byte for byte.
+///
+/// # Errors
+/// As [`board`], and weights that cannot be read.
+pub fn weighted(
+    store: &dyn Read,
+    challenge: &RecordId,
+    policy: &TrustPolicy,
+    weights: &str,
+) -> Result<Board, BoardError> {
+    let inputs = ledger_board::gather(store, challenge)?.ok_or(BoardError::NoChallenge(*challenge))?;
+    let task = &inputs.task.task;
+    let schema = Schema::new(&schema_params(task))?;
+    let weights = parse_weights(weights, &task.statistics.slices)?;
+    let sums = reveal::group_sums(task, &inputs.batch);
+    let released = inputs.batch.phase == Phase::Released;
+    let added = sums.as_deref().map(reveal::total);
+    let sum = added.as_deref().filter(|_| released);
+    let seats = seats::seats(store, &inputs, sums.as_deref(), policy)?;
+    let strengths = sum.and_then(|sum| strengths::of_models(task, &schema, sum));
+
+    let metrics = sum.map(|sum| metrics::of_models(&inputs, &schema, sum));
+    let scored = sums
+        .filter(|_| released)
+        .map(|sums| scored(&inputs, &schema, sums, &weights))
+        .transpose()?;
+    let (table, without) = scored.unzip();
+    let challenge = &inputs.challenge.challenge;
+    let mut board = Board {
+        challenge: inputs.challenge.id,
+        name: challenge.name.clone(),
+        scenario: challenge.scenario.clone(),
+        contract: fieldmark_api::contract::DataContract::of(task),
+        task: inputs.task.id,
+        phase: phase_name(&inputs.batch.phase).to_owned(),
+        abort: abort_reason(&inputs.batch),
+        checkpoint: ledger_board::checkpoint(&inputs, policy),
+        epsilon: task.privacy.epsilon(),
+        delta: task.privacy.delta(),
+        unit: "source record (add or remove one, with all its views and models)".to_owned(),
+        eligibility: task.eligibility.name().to_owned(),
+        contributors: inputs.batch.transcript().map_or(0, |t| t.count),
+        min_batch: task.min_batch,
+        replicate_groups: groups::of_batch(&inputs),
+        records: table
+            .as_ref()
+            .map(|t| estimate(t.records.value, t.records.interval)),
+        notices: notices(&inputs, policy, &seats),
+        committee: seats,
+        trusted: ranks(store, policy, &inputs.task, &inputs.batch)?,
+        trust_policy: policy.hash(),
+        slices: task.statistics.slices.clone(),
+        clean_slice: challenge.clean_slice.clone(),
+        metric: task.statistics.extra.metric().to_owned(),
+        ranking: ranking::describe(&task.statistics.extra),
+        majority_share: None,
+        prompt: task.statistics.extra.prompt.clone().map(|prompt| prompt.toml),
+        weights: shares(&weights, &task.statistics.slices),
+        separable: table.as_ref().is_some_and(|t| t.separable),
+        strengths: strengths.as_ref().map(|(all, _)| all.clone()),
+        in_use: in_use::of_task(task, &schema, sum),
+        previous: challenge.previous,
+        influence: table.as_ref().and_then(|t| t.influence).map(fixed),
+        expected: expectation(task, &schema),
+        models: rows(
+            &inputs,
+            table.as_ref(),
+            (metrics.unwrap_or_default(), without.unwrap_or_default()),
+            strengths.map(|(_, each)| each).unwrap_or_default(),
+        ),
+        caveats: CAVEATS.map(str::to_owned).into(),
+        inputs: inputs.ids(),
+        publication: publication(store, &inputs, policy)?,
+    };
+    let read = |sum| interval::Release::new(&schema, sum, task.privacy.sigma_squared, noises(task)).ok();
+    if let Some(release) = sum.and_then(read) {
+        ranked::complete(&mut board, &inputs, &release.weighted(&weights));
+    }
+    Ok(board)
+}
+
+/// The table of the sum of all groups, and what every model would be without one of them.
+fn scored(
+    inputs: &ledger_board::BoardInputs,
+    schema: &Schema,
+    sums: Vec<Vec<i128>>,
+    weights: &Weights,
+) -> Result<(ScoreTable, Vec<WithoutGroups>), scores::BoardError> {
+    let task = &inputs.task.task;
+    let input = BoardInput {
+        models: task
+            .statistics
+            .models()
+            .iter()
+            .map(|id| model_name(inputs, id))
+            .collect(),
+        slices: task.statistics.slices.clone(),
+        schema: schema.params(),
+        aggregate: reveal::total(&sums),
+        sigma_squared: task.privacy.sigma_squared,
+        aggregators: noises(task),
+        contributors: inputs.batch.transcript().map_or(0, |t| t.count),
+    };
+    let table = scores::weighted_board(&input, weights)?;
+    let without = groups::without(task, &input, sums, weights, &table)?;
+    Ok((table, without))
+}
+
+/// Unequal weights by slice.
+fn shares(weights: &Weights, slices: &[String]) -> Option<std::collections::BTreeMap<String, Fixed>> {
+    let by_slice = slices
+        .iter()
+        .cloned()
+        .zip(weights.shares().into_iter().map(Fixed::from_f64));
+    (!weights.equal()).then(|| by_slice.collect())
+}
+
+fn model_name(inputs: &ledger_board::BoardInputs, id: &RecordId) -> String {
+    let view = inputs.releases.iter().find(|r| r.id == *id);
+    let external = inputs.task.task.statistics.external(id);
+    view.map_or_else(
+        || external.map_or_else(|| id.short(), ExternalModel::title),
+        |r| format!("{}@{}", r.release.name, r.release.version),
+    )
+}
+
+fn estimate(value: Micro, interval: interval::Interval) -> Estimate {
+    Estimate {
+        value: fixed(value),
+        lo: fixed(interval.low),
+        hi: fixed(interval.high),
+    }
+}
+
+const NO_CELL: Cell = Cell {
+    score: None,
+    lo: None,
+    hi: None,
+    noise_lo: None,
+    noise_hi: None,
+    conservative: false,
+    bound: false,
+    hidden: None,
+};
+
+fn cell(score: &Score) -> Cell {
+    let (conservative, bound) = match score {
+        Score::Estimated {
+            conservative, bound, ..
+        } => (*conservative, *bound),
+        _ => (false, false),
+    };
+    Cell {
+        score: score.value().map(fixed),
+        lo: score.full().map(|i| fixed(i.low)),
+        hi: score.full().map(|i| fixed(i.high)),
+        noise_lo: score.noise().map(|i| fixed(i.low)),
+        noise_hi: score.noise().map(|i| fixed(i.high)),
+        conservative,
+        bound,
+        hidden: score.value().is_none().then(|| TOO_FEW.to_owned()),
+    }
+}
+
+/// Rows, best field score first; models without a score stand in the task's order.
+fn rows(
+    inputs: &ledger_board::BoardInputs,
+    table: Option<&ScoreTable>,
+    (mut metrics, without): (Vec<Vec<MetricCell>>, Vec<WithoutGroups>),
+    strengths: Vec<Strength>,
+) -> Vec<ModelRow> {
+    let task = &inputs.task.task;
+    let ids = task.statistics.models();
+    let models = u16::try_from(ids.len()).unwrap_or(u16::MAX);
+    let mut rows = Vec::new();
+    for (at, id) in ids.iter().enumerate() {
+        let scored: Option<&Row> = table.and_then(|t| t.rows.get(at));
+        let view = inputs.releases.iter().find(|r| r.id == *id);
+        let slices = scored.map(|row| row.slices.iter().map(|s| (s.slice.clone(), cell(&s.score))));
+        let worst = scored.and_then(|row| row.slices.get(row.worst_slice?));
+        rows.push(ModelRow {
+            release: *id,
+            name: model_name(inputs, id),
+            author: view.map(|v| v.author),
+            origin: origin::of(&task.statistics, id).map(str::to_owned),
+            rank: scored.map_or([1, models], |row| [row.rank.best, row.rank.worst]),
+            field: scored.map_or(NO_CELL, |row| cell(&row.field)),
+            slices: slices.map(Iterator::collect).unwrap_or_default(),
+            worst_slice: worst.map(|s| s.slice.clone()),
+            worst_score: worst
+                .zip(scored.and_then(|row| row.worst_interval))
+                .and_then(|(slice, interval)| Some(estimate(slice.score.value()?, interval))),
+            strength: strengths.get(at).copied(),
+            calibration_gap: scored
+                .and_then(|r| r.calibration)
+                .filter(|_| calibration::applies(inputs, id))
+                .map(|c| estimate(c.value, c.noise)),
+            metrics: metrics.get_mut(at).map(std::mem::take).unwrap_or_default(),
+            curves: Vec::new(),
+            without_groups: without.get(at).cloned(),
+            against_parent: table.and_then(|table| against_parent(inputs, table, at, view?.release.parent?)),
+            withdrawn: view.is_some_and(|v| v.withdrawn.is_some()),
+        });
+    }
+    let metric = ranking::describe(&task.statistics.extra);
+    rows.sort_by_key(|row| std::cmp::Reverse(row.field.score.map(|score| score.merit(metric.as_ref()))));
+    rows
+}
+
+/// The model at a place of the task beside its parent, if that stands there too.
+fn against_parent(
+    inputs: &ledger_board::BoardInputs,
+    table: &ScoreTable,
+    at: usize,
+    parent: RecordId,
+) -> Option<AgainstParent> {
+    let releases = &inputs.task.task.statistics.releases;
+    let there = releases.iter().position(|id| *id == parent)?;
+    let (ours, theirs) = (u16::try_from(at).ok()?, u16::try_from(there).ok()?);
+    let (difference, interval) = between(&table.comparisons, ours, theirs)?;
+    Some(AgainstParent {
+        release: parent,
+        name: model_name(inputs, &parent),
+        difference: estimate(difference, interval),
+    })
+}
+
+/// The field score of one model less that of another, with its simultaneous interval.
+pub(crate) fn between(pairs: &[Comparison], one: u16, other: u16) -> Option<(Micro, interval::Interval)> {
+    let is_theirs = |pair: &&Comparison| (pair.first, pair.second) == (one.min(other), one.max(other));
+    let pair = pairs.iter().find(is_theirs)?;
+    if pair.first == one {
+        return Some((pair.difference, pair.interval));
+    }
+    let turn = |value: Micro| Micro(value.0.saturating_neg());
+    let (low, high) = (turn(pair.interval.high), turn(pair.interval.low));
+    Some((turn(pair.difference), interval::Interval { low, high }))
+}
+
+/// What a full window would give: every expected report with as many records as it may count.
+fn expectation(task: &Task, schema: &Schema) -> Expectation {
+    let listed = match &task.eligibility {
+        Eligibility::List(list) => u64::try_from(list.len()).unwrap_or(u64::MAX),
+        _ => u64::from(task.min_batch),
+    };
+    let reports = if task.reports_expected == 0 {
+        listed
+    } else {
+        u64::from(task.reports_expected)
+    };
+    let records = reports.saturating_mul(u64::from(task.statistics.records_max));
+    let typical = interval::Typical::default();
+    let width = interval::expected_half_width(
+        schema,
+        task.privacy.sigma_squared,
+        noises(task),
+        records,
+        &typical,
+    );
+    let ranked = ranking::expected(task, records as f64).map(|expected| [expected.field, expected.slice]);
+    let [field, slice] = ranked
+        .unwrap_or([width.field.total, width.slice.total])
+        .map(Fixed::from_f64);
+    Expectation {
+        records,
+        field,
+        slice,
+    }
+}
+
+const CAVEATS: [&str; 2] = [
+    "Privacy holds as long as one aggregator of the committee is honest. Correctness requires all of them to be honest: \
+     a dishonest aggregator can change a score without being detected.",
+    "The aggregators see who contributed, and everyone sees how many did. Nobody sees a report.",
+];
+
+fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Seat]) -> Vec<String> {
+    let task = &inputs.task.task;
+    let mut notices = Vec::new();
+    if matches!(task.eligibility, Eligibility::Open) {
+        notices.push("Anyone may contribute, so the minimum batch size gives no protection.".to_owned());
+    }
+    if !policy.strangers(task, &inputs.task.author).is_empty() {
+        notices.push(
+            "The trust policy applied to this leaderboard does not include every aggregator of the committee."
+                .to_owned(),
+        );
+    }
+    if inputs.task.author != inputs.challenge.author {
+        let operator = inputs.task.author.fingerprint();
+        notices.push(format!(
+            "This challenge only renames a task that another operator, {operator}, signed."
+        ));
+    }
+    if inputs.task.author_equivocated || inputs.challenge.author_equivocated {
+        notices.push(
+            "The operator's log forked after this challenge: the operator equivocated \
+            (signed conflicting records)."
+                .to_owned(),
+        );
+    }
+    for release in inputs.releases.iter().filter(|r| r.author_equivocated) {
+        notices.push(format!(
+            "The author of {} equivocated (signed conflicting records).",
+            release.release.name
+        ));
+    }
+    for release in inputs
+        .releases
+        .iter()
+        .filter(|held| held.release.runtime.is_code())
+    {
+        notices.push(format!(
+            "{}@{} runs {}, so there is no way to verify that each prediction depends only on its own record. The stated \
+             privacy guarantee relies on the contributors' trust in the model's author.",
+            release.release.name,
+            release.release.version,
+            release.release.runtime.title()
+        ));
+    }
+    let (said, measured) = (
+        &inputs.challenge.challenge.metric,
+        task.statistics.extra.score.name(),
+    );
+    if said != measured {
+        notices.push(format!(
+            "The challenge declares the metric '{said}', but its task measures '{measured}', which is the metric shown."
+        ));
+    }
+    if !crate::kernel::author::has_same_slices(task, &inputs.challenge.challenge) {
+        notices.push(
+            "The challenge describes different slices than its task measures. The task's slices are shown."
+                .to_owned(),
+        );
+    }
+    notices.extend(origin::notices(&task.statistics));
+    notices.extend(seats::notices(seats, inputs));
+    notices
+}

@@ -1,0 +1,545 @@
+//! Field evidence: the results of releases on the released leaderboards whose whole committee the reader trusts.
+//!
+//! Scores come from [`board::board`], and are never combined across leaderboards. A release's result in a series is that of the
+//! latest trusted window that scored it. [`Evidence`] depends on challenges only, so its size and cost do not grow with the catalogue.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use fieldmark_api::boards::{Board, Cell, ModelRow};
+use fieldmark_api::marketplace::{
+    ConditionScore, FieldEvidence, FieldResult, HistoryPoint, LeaderboardEntry, LeaderboardSummary,
+    PublisherStanding, TaskLeaderboard, UntrustedLeaderboards, WorstSlice,
+};
+use fieldmark_ledger::batch::{self, Phase};
+use fieldmark_ledger::series::{self, Window};
+use fieldmark_ledger::{catalogue, tasks};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Eligibility;
+use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{PublicKey, RecordId};
+
+use super::{Directory, Reader};
+use crate::series::campaigns::worse_than_parent;
+use crate::views::board::{self, BoardError, TrendCache};
+
+/// Most leaderboards that are returned for one release or task.
+const LEADERBOARDS_MAX: usize = 16;
+
+/// The scores of a released window. They are computed once for each set of shares.
+#[derive(Debug, PartialEq)]
+struct Scores {
+    metric: String,
+    metric_label: String,
+    contributors: u64,
+    in_production: bool,
+    /// Best first.
+    rows: Vec<ModelRow>,
+    /// The sorted records from which they follow.
+    inputs: Vec<RecordId>,
+}
+
+/// A trusted, released window.
+#[derive(Debug, PartialEq)]
+struct Leaderboard {
+    id: RecordId,
+    name: String,
+    scenario: String,
+    operator: PublicKey,
+    standing: PublisherStanding,
+    open_to_anyone: bool,
+    released_at_ms: u64,
+    /// Position among the trusted, released windows of its series, and their number.
+    window: (usize, usize),
+    /// Whether no later window of its series has scores.
+    is_latest: bool,
+    scores: Arc<Scores>,
+    /// The models whose latest result in the series is here.
+    current: BTreeSet<RecordId>,
+}
+
+/// A series with a released window whose committee the reader does not trust.
+#[derive(Debug, PartialEq)]
+struct Untrusted {
+    standing: PublisherStanding,
+    /// For each model without a trusted result in the series, the untrusted aggregators of its latest window.
+    aggregators: BTreeMap<RecordId, Vec<PublicKey>>,
+}
+
+/// A window that has not ended by its records. It may have by the clock.
+#[derive(Debug, PartialEq)]
+struct Pending {
+    id: RecordId,
+    releases: Vec<RecordId>,
+    closes_at_ms: u64,
+    trusted: bool,
+    standing: PublisherStanding,
+}
+
+/// All field evidence for one reader.
+#[derive(Debug, Default, PartialEq)]
+pub struct Evidence {
+    /// The most important first.
+    leaderboards: Vec<Leaderboard>,
+    /// Positions in `leaderboards`, ascending.
+    by_release: BTreeMap<RecordId, Vec<usize>>,
+    untrusted: Vec<Untrusted>,
+    pending: Vec<Pending>,
+}
+
+/// The leaderboards and challenges in which a release for one task is entered.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TaskEvidence {
+    /// The latest trusted window of each series, the most important first.
+    pub leaderboards: Vec<RecordId>,
+    /// The releases on leaderboards that were left out.
+    pub untrusted: Vec<RecordId>,
+    /// Challenges that accept reports now or will later, those of trusted committees first.
+    pub open_challenges: Vec<RecordId>,
+}
+
+impl Scores {
+    fn of(board: Board) -> Self {
+        let without_metrics = |row| ModelRow {
+            metrics: Vec::new(),
+            curves: Vec::new(),
+            without_groups: None,
+            ..row
+        };
+        Self {
+            metric_label: board.metric_label().to_owned(),
+            metric: board.metric,
+            contributors: board.contributors,
+            in_production: board.in_use.is_some(),
+            rows: board.models.into_iter().map(without_metrics).collect(),
+            inputs: board.inputs,
+        }
+    }
+
+    /// A window's scores, which are the `known` ones unless its shares changed. Its own leaderboard reports why it has none.
+    fn current(
+        store: &dyn Read,
+        (id, batch): (&RecordId, &batch::BatchView),
+        trust: &TrustPolicy,
+        known: Option<&Arc<Self>>,
+    ) -> Result<Option<Arc<Self>>, StoreError> {
+        let is_current = |scores: &&Arc<Self>| {
+            batch
+                .records()
+                .iter()
+                .all(|id| scores.inputs.binary_search(id).is_ok())
+        };
+        if let Some(scores) = known.filter(is_current) {
+            return Ok(Some(Arc::clone(scores)));
+        }
+        match board::board(store, id, trust) {
+            Ok(board) => Ok(Some(Arc::new(Self::of(board)))),
+            Err(BoardError::Store(error)) => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
+    fn scored(&self) -> impl Iterator<Item = &ModelRow> {
+        self.rows.iter().filter(|row| row.field.estimate().is_some())
+    }
+
+    fn rank(&self, row: &ModelRow) -> usize {
+        let better = self
+            .rows
+            .iter()
+            .take_while(|other| other.field.score != row.field.score);
+        better.count() + 1
+    }
+}
+
+impl Leaderboard {
+    fn summary(&self, directory: &mut Directory<'_>) -> Result<LeaderboardSummary, StoreError> {
+        Ok(LeaderboardSummary {
+            id: self.id,
+            name: self.name.clone(),
+            operator: directory.publisher(&self.operator)?,
+            metric: self.scores.metric.clone(),
+            metric_label: self.scores.metric_label.clone(),
+            models: self.scores.rows.len(),
+            contributors: self.scores.contributors,
+            open_to_anyone: self.open_to_anyone,
+            in_production: self.scores.in_production,
+            released_at_ms: self.released_at_ms,
+            window: self.window.0,
+            windows: self.window.1,
+        })
+    }
+
+    fn row(&self, release: &RecordId) -> Option<&ModelRow> {
+        self.scores.rows.iter().find(|row| row.release == *release)
+    }
+
+    fn evidence(&self, leaderboard: LeaderboardSummary, row: &ModelRow) -> Option<FieldEvidence> {
+        let worst = row.worst_slice.clone().zip(row.worst_score);
+        let worst = worst.filter(|_| row.slices.len() > 1);
+        Some(FieldEvidence {
+            leaderboard,
+            rank: self.scores.rank(row),
+            rank_set: row.rank,
+            score: row.field.estimate()?,
+            worst_slice: worst.map(|(name, score)| WorstSlice { name, score }),
+            origin: row.origin.clone(),
+        })
+    }
+}
+
+impl Evidence {
+    /// Computes the evidence. Scores that `previous` has are reused; the result is the same without it.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn new(store: &dyn Read, reader: &Reader, previous: Option<&Self>) -> Result<Self, StoreError> {
+        let known = previous.iter().flat_map(|previous| &previous.leaderboards);
+        let known = known.map(|board| (board.id, &board.scores)).collect();
+        let (mut evidence, mut directory) = (Self::default(), Directory::new(store, reader));
+        let mut counted = BTreeSet::new();
+        for mut windows in series::all(store)? {
+            // An operator can sign several challenges for one task.
+            windows.retain(|window| counted.insert(window.task.id));
+            evidence.add_series(&mut directory, &windows, &known)?;
+        }
+        // Where anyone may contribute, one party can supply any number of contributors.
+        evidence.leaderboards.sort_by_key(|board| {
+            let size = Reverse(board.scores.contributors);
+            let is_stranger = !board.standing.is_vouched_for();
+            (
+                is_stranger,
+                !board.is_latest,
+                board.open_to_anyone,
+                size,
+                board.standing,
+                board.id,
+            )
+        });
+        evidence.untrusted.sort_by_key(|series| series.standing);
+        (evidence.pending).sort_by_key(|open| (!open.trusted, open.standing, open.closes_at_ms, open.id));
+        for (position, board) in evidence.leaderboards.iter().enumerate() {
+            for release in &board.current {
+                evidence.by_release.entry(*release).or_default().push(position);
+            }
+        }
+        Ok(evidence)
+    }
+
+    fn add_series(
+        &mut self,
+        directory: &mut Directory<'_>,
+        windows: &[Window],
+        known: &BTreeMap<RecordId, &Arc<Scores>>,
+    ) -> Result<(), StoreError> {
+        let Some(first) = windows.first() else {
+            return Ok(());
+        };
+        let (store, trust) = (directory.store, &directory.reader.trust);
+        let standing = directory.publisher(&first.challenge.author)?.standing();
+        let (mut trusted, mut aggregators) = (Vec::new(), BTreeMap::new());
+        for window in windows {
+            let (task, batch) = (&window.task.task, batch::batch(store, window.task.batch())?);
+            let strangers = trust.strangers(task, &window.task.author);
+            match batch.phase {
+                Phase::Open => self.pending.push(Pending {
+                    id: window.challenge.id,
+                    releases: task.statistics.releases.clone(),
+                    closes_at_ms: task.closes_at_ms,
+                    trusted: strangers.is_empty(),
+                    standing,
+                }),
+                Phase::Released if board::ranks(store, trust, &window.task, &batch)? => {
+                    trusted.push((window, batch))
+                }
+                Phase::Released if !strangers.is_empty() => {
+                    let releases = task.statistics.releases.iter();
+                    aggregators.extend(releases.map(|id| (*id, strangers.clone())));
+                }
+                _ => {}
+            }
+        }
+        let mut covered = BTreeSet::new();
+        for (position, (window, batch)) in trusted.iter().enumerate().rev() {
+            let (id, task) = (window.challenge.id, &window.task.task);
+            if task
+                .statistics
+                .models()
+                .iter()
+                .all(|model| covered.contains(model))
+            {
+                continue;
+            }
+            let Some(scores) = Scores::current(store, (&id, batch), trust, known.get(&id).copied())? else {
+                continue;
+            };
+            let is_latest = covered.is_empty();
+            let current = scores.scored().map(|row| row.release);
+            self.leaderboards.push(Leaderboard {
+                id,
+                name: window.challenge.challenge.name.clone(),
+                scenario: window.challenge.challenge.scenario.clone(),
+                operator: window.challenge.author,
+                standing,
+                open_to_anyone: matches!(task.eligibility, Eligibility::Open),
+                released_at_ms: board::released_at_ms(store, batch)?.unwrap_or(0),
+                window: (position + 1, trusted.len()),
+                is_latest,
+                current: current.filter(|model| covered.insert(*model)).collect(),
+                scores,
+            });
+        }
+        aggregators.retain(|model, _| !covered.contains(model));
+        if !aggregators.is_empty() {
+            self.untrusted.push(Untrusted {
+                standing,
+                aggregators,
+            });
+        }
+        Ok(())
+    }
+
+    /// Each leaderboard with the ranks of the releases whose latest result it has, the most important first.
+    pub fn rankings(&self) -> impl Iterator<Item = (RecordId, Vec<(usize, RecordId)>)> {
+        let ranking = |board: &Leaderboard| {
+            let rows = board
+                .scores
+                .scored()
+                .filter(|row| board.current.contains(&row.release));
+            (
+                board.id,
+                rows.map(|row| (board.scores.rank(row), row.release)).collect(),
+            )
+        };
+        self.leaderboards
+            .iter()
+            .filter(|board| !board.current.is_empty())
+            .map(ranking)
+    }
+
+    /// The leaderboards whose operator is the reader, is trusted, or is endorsed by a trusted identity.
+    #[must_use]
+    pub fn of_vouched_operators(&self) -> BTreeSet<RecordId> {
+        let boards = self.leaderboards.iter();
+        boards
+            .filter(|board| board.standing.is_vouched_for())
+            .map(|board| board.id)
+            .collect()
+    }
+
+    fn leaderboards_of(&self, release: &RecordId) -> impl Iterator<Item = &Leaderboard> {
+        let positions = self.by_release.get(release).into_iter().flatten();
+        positions.filter_map(|position| self.leaderboards.get(*position))
+    }
+
+    /// A release's results, in the order of [`Self::rankings`].
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn of(
+        &self,
+        directory: &mut Directory<'_>,
+        release: &RecordId,
+    ) -> Result<Vec<FieldEvidence>, StoreError> {
+        let mut results = Vec::new();
+        for board in self.leaderboards_of(release) {
+            let summary = board.summary(directory)?;
+            results.extend(board.row(release).and_then(|row| board.evidence(summary, row)));
+        }
+        Ok(results)
+    }
+
+    /// A release's most important results, by condition and over time.
+    ///
+    /// # Errors
+    /// [`BoardError`] when the store fails, or an aggregate cannot be read.
+    pub fn results(
+        &self,
+        directory: &mut Directory<'_>,
+        release: &RecordId,
+        trends: &mut TrendCache,
+    ) -> Result<Vec<FieldResult>, BoardError> {
+        let mut results = Vec::new();
+        for board in self.leaderboards_of(release).take(LEADERBOARDS_MAX) {
+            let (summary, Some(row)) = (board.summary(directory)?, board.row(release)) else {
+                continue;
+            };
+            let conditions = conditions(directory.store, &board.id, row)?;
+            let history = match board.window {
+                (_, 1) => Vec::new(),
+                _ => history(directory, &board.id, release, trends)?,
+            };
+            results.extend(board.evidence(summary, row).map(|evidence| FieldResult {
+                evidence,
+                scenario: board.scenario.clone(),
+                conditions,
+                history,
+            }));
+        }
+        Ok(results)
+    }
+
+    /// The leaderboards with one of these releases that were left out.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn untrusted(
+        &self,
+        directory: &mut Directory<'_>,
+        releases: &[RecordId],
+    ) -> Result<UntrustedLeaderboards, StoreError> {
+        let releases: BTreeSet<&RecordId> = releases.iter().collect();
+        let left_out = self.untrusted.iter().filter_map(|series| {
+            let mut entered = series.aggregators.iter();
+            entered.find(|(release, _)| releases.contains(release))
+        });
+        let left_out: Vec<_> = left_out.map(|(_, aggregators)| aggregators).collect();
+        let Some(first) = left_out.first() else {
+            return Ok(UntrustedLeaderboards::default());
+        };
+        Ok(UntrustedLeaderboards {
+            count: left_out.len(),
+            aggregators: directory.publishers(first)?,
+            command: Some(board::trust_command(first)),
+        })
+    }
+
+    /// The challenges with this release that accept reports now or will later, those of trusted committees first.
+    #[must_use]
+    pub fn open_challenges(&self, release: &RecordId, now_ms: u64) -> Vec<RecordId> {
+        let open = self.open(now_ms).filter(|open| open.releases.contains(release));
+        open.map(|open| open.id).collect()
+    }
+
+    fn open(&self, now_ms: u64) -> impl Iterator<Item = &Pending> {
+        self.pending.iter().filter(move |open| now_ms < open.closes_at_ms)
+    }
+
+    /// Leaderboards and challenges by task, under the names that `normalise` gives to tasks.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn by_task(
+        &self,
+        store: &dyn Read,
+        now_ms: u64,
+        normalise: fn(&str) -> String,
+    ) -> Result<BTreeMap<String, TaskEvidence>, StoreError> {
+        let mut known = BTreeMap::new();
+        let mut tasks_of = |releases: &mut dyn Iterator<Item = &RecordId>| {
+            let mut names = BTreeSet::new();
+            for id in releases {
+                if !known.contains_key(id) {
+                    let view = catalogue::release(store, id)?;
+                    known.insert(*id, view.map(|view| normalise(&view.release.task)));
+                }
+                names.extend(known.get(id).cloned().flatten());
+            }
+            Ok::<_, StoreError>(names)
+        };
+        let mut tasks = BTreeMap::<String, TaskEvidence>::new();
+        for board in self.leaderboards.iter().filter(|board| board.is_latest) {
+            for task in tasks_of(&mut board.current.iter())? {
+                tasks.entry(task).or_default().leaderboards.push(board.id);
+            }
+        }
+        for release in self.untrusted.iter().flat_map(|series| series.aggregators.keys()) {
+            for task in tasks_of(&mut std::iter::once(release))? {
+                tasks.entry(task).or_default().untrusted.push(*release);
+            }
+        }
+        for open in self.open(now_ms) {
+            for task in tasks_of(&mut open.releases.iter())? {
+                tasks.entry(task).or_default().open_challenges.push(open.id);
+            }
+        }
+        Ok(tasks)
+    }
+
+    /// A trusted leaderboard with the models that have a score.
+    ///
+    /// # Errors
+    /// [`StoreError`] when the store fails or is damaged.
+    pub fn leaderboard(
+        &self,
+        directory: &mut Directory<'_>,
+        id: &RecordId,
+    ) -> Result<Option<TaskLeaderboard>, StoreError> {
+        let Some(board) = self.leaderboards.iter().find(|board| board.id == *id) else {
+            return Ok(None);
+        };
+        let (leaderboard, mut entries) = (board.summary(directory)?, Vec::new());
+        for row in &board.scores.rows {
+            let view = catalogue::release(directory.store, &row.release)?;
+            let publisher = view.as_ref().map(|view| directory.publisher(&view.author));
+            let publisher = publisher.transpose()?;
+            let worse = view.as_ref().map(|view| worse_than_parent(directory.store, view));
+            let worse = worse.transpose()?.flatten();
+            entries.extend(board.evidence(leaderboard.clone(), row).map(|evidence| {
+                LeaderboardEntry {
+                    release: row.release,
+                    name: view
+                        .as_ref()
+                        .map_or_else(|| row.name.clone(), |view| view.label()),
+                    publisher,
+                    withdrawn: view.is_some_and(|view| view.withdrawn.is_some()),
+                    worse_than_parent: worse,
+                    evidence,
+                }
+            }));
+        }
+        Ok(Some(TaskLeaderboard {
+            leaderboard,
+            scenario: board.scenario.clone(),
+            entries,
+        }))
+    }
+}
+
+fn conditions(store: &dyn Read, id: &RecordId, row: &ModelRow) -> Result<Vec<ConditionScore>, StoreError> {
+    let Some(view) = tasks::challenge(store, id)? else {
+        return Ok(Vec::new());
+    };
+    let (described, clean) = (&view.challenge.slices, &view.challenge.clean_slice);
+    let position = |name: &str| described.iter().position(|slice| slice.name == name);
+    let condition = |(name, score): (&String, &Cell)| ConditionScore {
+        slice: name.clone(),
+        description: (position(name).and_then(|at| described.get(at)))
+            .map_or_else(String::new, |slice| slice.description.clone()),
+        is_clean: name == clean,
+        score: score.clone(),
+    };
+    let mut conditions: Vec<ConditionScore> = row.slices.iter().map(condition).collect();
+    conditions.sort_by_key(|condition| position(&condition.slice).unwrap_or(usize::MAX));
+    Ok(conditions)
+}
+
+/// A release's scores in the trusted windows of a series. A change is given only between two such windows.
+fn history(
+    directory: &Directory<'_>,
+    id: &RecordId,
+    release: &RecordId,
+    trends: &mut TrendCache,
+) -> Result<Vec<HistoryPoint>, BoardError> {
+    let trend = board::trend(directory.store, id, &directory.reader.trust, trends)?;
+    let Some(model) = trend.models.iter().find(|model| model.release == *release) else {
+        return Ok(Vec::new());
+    };
+    let trusted = |at: usize| trend.windows.get(at).filter(|window| window.trusted);
+    let points = model.points.iter().filter_map(|point| {
+        let window = trusted(point.window)?;
+        let mut changes = model.changes.iter();
+        let change = changes.find(|change| change.to == point.window && trusted(change.from).is_some());
+        Some(HistoryPoint {
+            challenge: window.challenge,
+            name: window.name.clone(),
+            opens_at_ms: window.opens_at_ms,
+            contributors: window.contributors,
+            score: point.field.estimate()?,
+            rank_set: point.rank,
+            change: change.map(|change| change.direction),
+        })
+    });
+    Ok(points.collect())
+}
