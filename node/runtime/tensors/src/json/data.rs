@@ -11,7 +11,8 @@ use crate::binary::TEXTS_MAX;
 use crate::{Datatype, Elements, RANK_MAX};
 
 /// Said of NaN and infinities where a number is meant.
-pub(super) const FINITE: &str = "JSON numbers must be finite (write a missing value as null)";
+pub(super) const FINITE: &str =
+    "JSON numbers must be finite (write a missing value as null, or send NaN as binary data)";
 
 /// Said of `[1, [2]]`.
 const MIXED: &str = "mixes arrays and elements at the same depth";

@@ -108,7 +108,8 @@ fn elements_that_do_not_fit_their_datatype_are_named() {
             let body =
                 format!(r#"{{"inputs":[{{"name":"x","datatype":"FP32","shape":[3],"data":{data}}}]}}"#);
             let said = parse_request(body.as_bytes()).unwrap_err().to_string();
-            let expected = "JSON numbers must be finite (write a missing value as null)";
+            let expected =
+                "JSON numbers must be finite (write a missing value as null, or send NaN as binary data)";
             assert!(
                 said.contains(&format!("{word} at line")) && said.ends_with(expected),
                 "{said}"
