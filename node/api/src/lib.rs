@@ -12,6 +12,7 @@ pub mod boards;
 pub mod budgets;
 pub mod campaigns;
 pub mod challenges;
+pub mod consents;
 pub mod contract;
 pub mod datasets;
 pub mod failure;

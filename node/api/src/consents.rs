@@ -1,0 +1,52 @@
+//! What a node has agreed to report to, and what withdrawing an agreement stopped.
+
+use fieldmark_protocol::{PublicKey, RecordId};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::challenges::{Mode, SkippedWindow};
+
+/// This node's consent to one series.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct ConsentRow {
+    /// ID of the first record of the series.
+    pub series: RecordId,
+    /// `challenge`, `feedback` or `campaign`.
+    pub kind: String,
+    /// Name of the series.
+    pub name: String,
+    /// Identity of its operator.
+    pub operator: PublicKey,
+    /// Name of the dataset.
+    pub dataset: String,
+    /// How the records are scored.
+    pub mode: Mode,
+    /// Whether it covers later windows; otherwise only those that were joined one by one.
+    pub follows: bool,
+    /// Upper bound on the total ε per record; absent if only the dataset's budget applies.
+    pub budget: Option<f64>,
+    /// Total ε per record of the reports that were or may still be sent.
+    pub epsilon_spent: f64,
+    /// Number of those reports.
+    pub windows_joined: u64,
+    /// Windows that the node did not join, such as those whose new terms wait for the owner.
+    pub skipped: Vec<SkippedWindow>,
+}
+
+/// A report that was stopped before it was sent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StoppedReport {
+    /// Name of its task.
+    pub name: String,
+    /// Window number.
+    pub window: u64,
+    /// Why it was stopped, and what happened to its charge.
+    pub reason: String,
+}
+
+impl std::fmt::Display for StoppedReport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { name, window, reason } = self;
+        write!(f, "stopped the report to '{name}' (window {window}): {reason}")
+    }
+}
