@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use fieldmark_api::challenges::{ChallengeDetail, Mode};
 use fieldmark_api::contract::{ColumnSpec, DataContract};
 use fieldmark_api::datasets::Dataset;
-use fieldmark_node::evaluate::conformance::{Findings, note};
+use fieldmark_node::private_eval::conformance::{Findings, note};
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_data::{ReadOptions, Report, TargetKind, alike, boolean, column_names};
 use fieldmark_pipeline::SignedPrompt;

@@ -12,10 +12,10 @@ use fieldmark_api::feedback::{
     GiveFeedback, GiveTruth, Served, ServedPrediction, WaitingPrediction,
 };
 use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_node::core_thread::now_ms;
+use fieldmark_node::daemon::core_thread::now_ms;
 use fieldmark_node::home::{Endpoint, Home};
-use fieldmark_node::http::scope::Scope;
-use fieldmark_node::traffic::dataset;
+use fieldmark_node::http::api::scope::Scope;
+use fieldmark_node::services::traffic::dataset;
 use fieldmark_node_core::series::feedback::offers;
 use fieldmark_node_core::served::text::is_right;
 use fieldmark_protocol::ServedId;
@@ -158,7 +158,7 @@ fn only_prediction(global: &Global, item: &fieldmark_api::feedback::Feedback) ->
     catch_up(&Client::connect(global)?)?;
     let (home, store) = stored(global)?;
     let invalid = |why: &str| Failure::new(Exit::Failed, "invalid", format!("{}: {why}", item.id));
-    let found = fieldmark_node::traffic::import::find(&home, &store, item)?;
+    let found = fieldmark_node::services::traffic::import::find(&home, &store, item)?;
     match found.map_err(|why| invalid(&why))?.as_slice() {
         [only] => Ok(*only),
         [] => Err(not_stored(&item.id).into()),

@@ -11,7 +11,7 @@ use fieldmark_api::identities::{IdentityView, NodeView, RevokeNode, RevokedNode,
 use fieldmark_ledger::store::MemoryStore;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Backup, BackupError, Home, HomeError, StateKey};
-use fieldmark_node::http::identities;
+use fieldmark_node::http::api::identities;
 use fieldmark_protocol::PublicKey;
 use serde_json::json;
 

@@ -10,7 +10,7 @@ use fieldmark_api::network::{ConnectTo, Connecting, InviteContents, MadeInvite};
 use fieldmark_api::node::Status;
 use fieldmark_libp2p::Scope;
 use fieldmark_node::home::{Home, HomeError, InitOptions};
-use fieldmark_node::http::invites;
+use fieldmark_node::http::api::invites;
 use fieldmark_protocol::PublicKey;
 use fieldmark_protocol::invite::{ChallengeInvite, Invite, Named};
 use rustix::io::retry_on_intr;

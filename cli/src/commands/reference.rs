@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use fieldmark_fl::drift::{Binning, Calibration, NoisyBins, Outlyingness, Reference};
 use fieldmark_fl::privacy::Epsilon;
-use fieldmark_node::drift::Features;
+use fieldmark_node::inference::drift::Features;
 use fieldmark_node_data::{DataError, DataKind, Source, Target, View};
 use fieldmark_package::{Package, RunnerBuilder, Source as Files};
 use fieldmark_prediction::{Classifier, DatasetSchema, Independent, Preparation, Record, Signature};

@@ -17,7 +17,7 @@ use fieldmark_ledger::catalogue::{self, ResolveError};
 use fieldmark_ledger::store::Overlay;
 use fieldmark_ledger_rocks::RocksStore;
 use fieldmark_node::home::{Endpoint, Home, read_policy};
-use fieldmark_node::runners::laid_out as folders;
+use fieldmark_node::inference::runners::laid_out as folders;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_node_core::privacy::company_policy::Subject;
 use fieldmark_node_core::registry::inventory;

@@ -104,7 +104,10 @@ pub(super) fn webhook(bytes: &[u8]) {
     };
     drop(received.check(5, 0));
     for allow_private in [false, true] {
-        drop(fieldmark_node::webhook::check_address(head, allow_private));
+        drop(fieldmark_node::services::webhook::check_address(
+            head,
+            allow_private,
+        ));
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use fieldmark_ledger::log::{self, Ingest};
 use fieldmark_ledger::store::Pending;
 use fieldmark_ledger_rocks::RocksStore;
-use fieldmark_node::core_thread::{INPUTS_MAX, OUTPUTS_MAX, now_ms, run as run_core};
+use fieldmark_node::daemon::core_thread::{INPUTS_MAX, OUTPUTS_MAX, now_ms, run as run_core};
 use fieldmark_node_core::NodeCore;
 use fieldmark_node_core::compute::{self, Job};
 use fieldmark_node_core::io::{Event, Input, JobId, Output};

@@ -8,8 +8,8 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use fieldmark_http::metrics::{CONTENT_TYPE, Exposition};
 
-use super::failure::Failure;
-use crate::handle::{NodeHandle, Status};
+use crate::services::failure::Failure;
+use crate::services::handle::{NodeHandle, Status};
 
 /// The three, for both faces of the node.
 pub(super) fn routes() -> Router<NodeHandle> {

@@ -26,8 +26,8 @@ use fieldmark_http::guard::{Denial, Guard};
 use fieldmark_protocol::text;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-use super::failure::Failure;
-use crate::handle::NodeHandle;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
 
 /// `llama-server` sends only tokens that look like Hugging Face's.
 const TOKEN_PREFIX: &str = "hf_";

@@ -1,5 +1,7 @@
 //! The public pages: ledger views turned into what `fieldmark-pages` renders. Read-only.
 
+pub(super) mod live;
+
 use axum::Extension;
 use axum::extract::State;
 use axum::extract::rejection::QueryRejection;
@@ -25,13 +27,13 @@ use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_supervisor::IsolationLevel;
 
-use super::boards::{self, Format};
-use super::challenges::{self, Found};
+use super::api::boards::{self, Format};
+use super::api::challenges::{self, Found};
+use super::api::{issues as issue_views, marketplace, search, trends};
 use super::extract::{Path, Query};
-use super::failure::Failure;
-use super::{issues as issue_views, marketplace, search, trends};
-use crate::cards::Audience;
-use crate::handle::NodeHandle;
+use crate::services::cards::Audience;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
 
 /// Most results on one page of the catalogue.
 const RESULTS_MAX: usize = 200;
@@ -246,7 +248,7 @@ pub(super) async fn campaign(State(handle): State<NodeHandle>, Path(id): Path<St
     let trust = handle.trust()?;
     let node = handle.clone();
     let (summary, board, identities) = super::read(&handle, move |store| {
-        let summary = campaigns::summary(store, &super::campaigns::find(store, &id)?, &trust)?;
+        let summary = campaigns::summary(store, &super::api::campaigns::find(store, &id)?, &trust)?;
         let board = summary.comparison.map(|id| board::board(store, &id, &trust));
         let board = board.transpose()?;
         let members = summary.participants.iter().chain(&summary.committee);

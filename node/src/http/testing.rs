@@ -13,9 +13,10 @@ use fieldmark_protocol::RecordId;
 use tokio::sync::mpsc;
 
 use super::extract::Json;
-use crate::handle::NodeHandle;
+use crate::RunOptions;
+use crate::daemon::{core_thread, run};
 use crate::home::Home;
-use crate::{RunOptions, core_thread, run};
+use crate::services::handle::NodeHandle;
 
 /// Joins a core thread when the test's thread ends, because RocksDB aborts if it is closed while the process exits.
 struct CoreThread(mpsc::Sender<Input>, Option<JoinHandle<()>>);
@@ -63,11 +64,11 @@ pub(crate) async fn publish(node: &NodeHandle, package: &Path) -> RecordId {
         access: None,
         mirrors: None,
     });
-    let published = Box::pin(super::models::exchange::publish(State(node.clone()), body)).await;
+    let published = Box::pin(super::api::models::exchange::publish(State(node.clone()), body)).await;
     published.unwrap().0.release
 }
 
 /// The note that `data add` keeps on a dataset.
 pub(crate) fn note(file: &DatasetFile) -> Dataset {
-    super::datasets::note(file, "d".into(), "d".into()).unwrap()
+    super::api::datasets::note(file, "d".into(), "d".into()).unwrap()
 }

@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use fieldmark_api::campaigns::CampaignSummary;
 use fieldmark_api::releases::{ArtifactRow, ReleaseDetail};
 use fieldmark_fl::head::{self, Example, Head, Objective, Scoring};
-use fieldmark_node::features::{self, Features};
+use fieldmark_node::training::features::{self, Features};
 use fieldmark_node_core::specs::challenges::ranking;
 use fieldmark_package::Package;
 use fieldmark_protocol::RecordId;

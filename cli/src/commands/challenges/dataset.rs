@@ -53,7 +53,10 @@ pub(super) fn find(client: &Client, args: &Join, out: &Output) -> anyhow::Result
         return Ok(Named::Registered(Box::new(dataset.clone())));
     }
     let Some(path) = path else {
-        if args.dataset.starts_with(fieldmark_node::traffic::dataset::PREFIX) {
+        if args
+            .dataset
+            .starts_with(fieldmark_node::services::traffic::dataset::PREFIX)
+        {
             let message = "recorded traffic is a dataset for `evaluate` only; to report it, join a series with `fieldmark feedback join`";
             return Err(Failure::usage(message).into());
         }

@@ -7,8 +7,8 @@ use fieldmark_api::challenges::{
     ChallengeDetail, JoinChallenge, JoinPreview, JoinedChallenge, Mode, OwnContribution, ScoredSums,
 };
 use fieldmark_api::datasets::Dataset;
-use fieldmark_node::evaluate::Trusted;
-use fieldmark_node::evaluate::conformance::Findings;
+use fieldmark_node::private_eval::Trusted;
+use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_pipeline::{Prompting, Request};
 use fieldmark_protocol::task::Task;
 use fieldmark_supervisor::IsolationLevel;

@@ -8,7 +8,7 @@ use fieldmark_api::challenges::{
 };
 use fieldmark_api::datasets::Dataset;
 use fieldmark_api::failure::Refusal;
-use fieldmark_node::evaluate::conformance::Findings;
+use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_core::aggregation::committee::UNCERTIFIED;
 use fieldmark_node_core::series::contributor;
 use fieldmark_supervisor::{FileAccess, IsolationLevel};

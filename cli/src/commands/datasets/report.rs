@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fieldmark_node::evaluate::conformance::Findings;
+use fieldmark_node::private_eval::conformance::Findings;
 use fieldmark_node_data::Report;
 use fieldmark_results::{ColumnProfile, Profile};
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fieldmark_eval::{Samples, Scored};
-use fieldmark_node::traffic::dataset::PREFIX;
+use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_results::Evaluated;
 use fieldmark_tables::{Table, Values};
 

@@ -1,6 +1,6 @@
 //! The result of `evaluate` for people: a table, and in words which models can be told apart.
 
-use fieldmark_node::traffic::dataset::PREFIX;
+use fieldmark_node::services::traffic::dataset::PREFIX;
 use fieldmark_pages::metrics::{self, rounded};
 use fieldmark_results::{Compared, Evaluated, LocalScores, MetricInfo, MetricValue};
 

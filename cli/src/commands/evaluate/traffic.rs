@@ -1,7 +1,7 @@
 //! `evaluate --dataset feedback:NAME`: the labelled requests to a served model.
 
 use fieldmark_api::releases::ReleaseDetail;
-use fieldmark_node::traffic::dataset::{Labelled, PREFIX, has_queued};
+use fieldmark_node::services::traffic::dataset::{Labelled, PREFIX, has_queued};
 use fieldmark_pipeline::{Context, Outcome, Request};
 use fieldmark_protocol::RecordId;
 

@@ -2,7 +2,7 @@
 
 use fieldmark_api::feedback::{Feedback, FeedbackOutcome};
 use fieldmark_node::home::Home;
-use fieldmark_node::traffic::import::{self, Columns};
+use fieldmark_node::services::traffic::import::{self, Columns};
 use fieldmark_node_core::served::{self, labels::Preview};
 use fieldmark_node_data::{ReadOptions, boolean};
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! `infer --id` and `--slice`: requests that the node records under the caller's ids.
 
 use anyhow::Context as _;
-use fieldmark_node::traffic::Recordable;
+use fieldmark_node::services::traffic::Recordable;
 use fieldmark_prediction::{Request, Signature};
 use fieldmark_results::traffic::ROWS_MAX;
 use fieldmark_tensors::{Tensor, concatenate};

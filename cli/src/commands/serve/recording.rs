@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::Context as _;
 use fieldmark_api::feedback::GiveFeedback;
 use fieldmark_node::home::{Endpoint, Home, HomeError};
-use fieldmark_node::traffic::{Recordable, Request};
+use fieldmark_node::services::traffic::{Recordable, Request};
 use fieldmark_node_data::Mapping;
 use fieldmark_prompts::Labels;
 use fieldmark_protocol::ServedId;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Once, PoisonError};
 use std::time::Duration;
 
-use fieldmark_node::traffic::Recordable;
+use fieldmark_node::services::traffic::Recordable;
 use fieldmark_providers::{Engine, Server, ServerError};
 use fieldmark_serving::{Failure as Refused, Kind, Recorder, Upstream, UpstreamPolicy};
 use serde::Serialize;

@@ -1,7 +1,7 @@
 //! `simulate --models`: what one's own models answer to one's own data, measured as the challenge measures it.
 
 use fieldmark_fl::corrupt::Corruption;
-use fieldmark_node::evaluate::{self, Answers};
+use fieldmark_node::private_eval::{self, Answers};
 use fieldmark_node_core::series::contributor;
 use fieldmark_node_core::specs::challenges::{ChallengeSpec, Draft, edges};
 use fieldmark_node_data::{DataKind, DatasetFile, ReadOptions, SliceRule, TargetKind, alike, open_with};
@@ -55,15 +55,15 @@ pub(crate) fn answers(
     let public = spec
         .public_rows
         .as_ref()
-        .map(|path| evaluate::open_public_rows(path, &models.signatures()));
+        .map(|path| private_eval::open_public_rows(path, &models.signatures()));
     let public = public.transpose()?.zip(edges::bins(&extra));
     let (answers, more) = models.ask(async |entrants| {
         if let Some((rows, bins)) = public {
-            let edges = evaluate::public_edges(entrants, rows, (&extra, TASK_VERSION_MAX), bins).await?;
+            let edges = private_eval::public_edges(entrants, rows, (&extra, TASK_VERSION_MAX), bins).await?;
             extra.ranking = extra.ranking.take().map(|ranking| Ranking { edges, ..ranking });
         }
         let advance = |done| bar.inc(done as u64);
-        evaluate::answers(entrants, (data, file, column), (&slices, &extra), &KEY, advance).await
+        private_eval::answers(entrants, (data, file, column), (&slices, &extra), &KEY, advance).await
     })?;
     bar.finish_and_clear();
     notes.extend(more);

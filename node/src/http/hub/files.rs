@@ -27,10 +27,10 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout};
 
 use super::{Hub, header_value};
+use crate::http::api::held::room;
+use crate::http::api::models::exchange;
 use crate::http::blocking;
-use crate::http::failure::Failure;
-use crate::http::held::room;
-use crate::http::models::exchange;
+use crate::services::failure::Failure;
 
 /// Most bytes read from the store at a time.
 const CHUNK_BYTES: u64 = 1 << 20;

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use super::files::{self, Client, File};
 use super::names::{NO_REVISION, Repo};
 use super::{Hub, client_version, header_value, one_line, url_path};
-use crate::http::failure::Failure;
+use crate::services::failure::Failure;
 
 const COMMIT_DIGITS: usize = 40;
 /// The revision that means the newest release.

@@ -12,9 +12,9 @@ use fieldmark_protocol::RecordId;
 use fieldmark_protocol::machine::Read;
 use tokio::time::Instant;
 
-use crate::handle::NodeHandle;
-use crate::http::failure::Failure;
-use crate::http::models::known;
+use crate::http::api::models::known;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
 
 /// Failure code for a known model that does not have the requested revision.
 pub(super) const NO_REVISION: &str = "revision-not-found";

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::files::{self, Client, File};
 use super::names::Repo;
 use super::{Hub, client_version, header_value, one_line, templates};
-use crate::http::failure::Failure;
+use crate::services::failure::Failure;
 
 const MANIFEST_TYPE: &str = "application/vnd.docker.distribution.manifest.v2+json";
 const CONFIG_TYPE: &str = "application/vnd.docker.container.image.v1+json";

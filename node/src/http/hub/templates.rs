@@ -3,7 +3,7 @@
 //! The format is recognised by the special tokens in the Jinja template. These templates have no tool calls.
 
 use super::files::File;
-use crate::http::failure::Failure;
+use crate::services::failure::Failure;
 
 /// A GGUF key as it is stored: its length, its name, and the type of a string.
 const KEY: &[u8] = b"\x17\0\0\0\0\0\0\0tokenizer.chat_template\x08\0\0\0";

@@ -92,7 +92,7 @@ impl Fixture {
             ..Release::example().with_name("m", version)
         };
         let reply = self.node.command(Command::Publish(release)).await;
-        crate::http::models::recorded(reply.unwrap()).unwrap()
+        crate::http::api::models::recorded(reply.unwrap()).unwrap()
     }
 
     async fn publish(&self, version: &str, files: &[(&str, &[u8])]) -> RecordId {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use fieldmark_api::campaigns::CampaignSpec;
-use fieldmark_node::rehearsal::{self, Lab, Rehearsed};
+use fieldmark_node::training::rehearsal::{self, Lab, Rehearsed};
 use fieldmark_node_data::{DatasetFile, Source as Record, TargetKind};
 use fieldmark_package::{Package, Source as Files};
 use fieldmark_prediction::{DatasetSchema, Signature};

@@ -1,0 +1,7 @@
+//! The node process: starts the shells, runs the core thread and dispatches its outputs.
+
+pub mod core_thread;
+pub(crate) mod dispatch;
+pub(crate) mod network;
+pub(crate) mod run;
+pub(crate) mod trust;

@@ -1,0 +1,226 @@
+//! Does what the machines ask for: messages, jobs, timers and answers.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use fieldmark_blobs::BlobEndpoint;
+use fieldmark_node_core::compute::{self, Job, JobResult};
+use fieldmark_node_core::io::{Event, Input, JobId, Output};
+use fieldmark_node_core::registry::blobs::Provider;
+use fieldmark_protocol::aggregation::BatchId;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet};
+
+use super::{core_thread, network};
+use crate::private_eval;
+use crate::services::handle::NodeHandle;
+use crate::services::{downloads, webhook};
+use crate::training::improve;
+
+/// Evaluations and downloads worked on at a time; others wait.
+const PORTS_MAX: usize = 4;
+
+/// When a report that could not be made is tried again.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// What is worked on at a time. Pure jobs have a slot for each core: more would only hold more memory, and
+/// none waits for a model or a download.
+struct Slots {
+    ports: Semaphore,
+    pure: Semaphore,
+}
+
+impl Slots {
+    fn new() -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        Self {
+            ports: Semaphore::new(PORTS_MAX),
+            pure: Semaphore::new(cores),
+        }
+    }
+}
+
+/// A job that is being worked on.
+struct Running {
+    task: AbortHandle,
+    /// The providers that were added to a fetch.
+    providers: watch::Sender<Vec<Provider>>,
+}
+
+/// Does what the machines ask for, until they end.
+pub(crate) async fn run(
+    handle: NodeHandle,
+    mut outputs: mpsc::Receiver<Output>,
+    net: mpsc::Sender<fieldmark_libp2p::Command>,
+    endpoint: BlobEndpoint,
+    inputs: mpsc::Sender<Input>,
+) {
+    let slots = Arc::new(Slots::new());
+    let mut jobs = JoinSet::new();
+    let mut alarm: Option<AbortHandle> = None;
+    let mut running: BTreeMap<JobId, Running> = BTreeMap::new();
+    while let Some(output) = outputs.recv().await {
+        while jobs.try_join_next().is_some() {}
+        let output = match network::command(output, &handle.counters) {
+            Ok(Some(command)) => {
+                if net.send(command).await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            Ok(None) => continue,
+            Err(output) => output,
+        };
+        match output {
+            Output::Timer { at_ms } => {
+                if let Some(before) = alarm.take() {
+                    before.abort();
+                }
+                let wait = Duration::from_millis(at_ms.saturating_sub(core_thread::now_ms()));
+                let inputs = inputs.clone();
+                alarm = Some(jobs.spawn(async move {
+                    tokio::time::sleep(wait).await;
+                    // A node that ends does not need its timer.
+                    let _ = inputs.send(Input::Timer).await;
+                }));
+            }
+            Output::Compute { job, work } => {
+                let (handle, endpoint, inputs) = (handle.clone(), endpoint.clone(), inputs.clone());
+                let slots = Arc::clone(&slots);
+                running.retain(|_, job| !job.task.is_finished());
+                let (providers, added) = watch::channel(Vec::new());
+                let task = jobs.spawn(async move {
+                    let result = work_on(*work, &handle, &endpoint, &slots, added).await;
+                    if let Some(result) = result {
+                        // A node that ends does its jobs again after its next start.
+                        let _ = inputs.send(Input::Done { job, result }).await;
+                    }
+                });
+                running.insert(job, Running { task, providers });
+            }
+            Output::Cancel { job } => running.remove(&job).iter().for_each(|job| job.task.abort()),
+            Output::Providers { job, providers } => {
+                if let Some(job) = running.get(&job) {
+                    job.providers.send_modify(|added| added.extend(providers));
+                }
+            }
+            output => report(output, &handle),
+        }
+    }
+}
+
+/// Passes on what is meant for users.
+fn report(output: Output, handle: &NodeHandle) {
+    let counters = &handle.counters;
+    match output {
+        Output::Reply { id, result } => handle.reply(id, result),
+        Output::Holdings(now) => *counters.holdings.lock().unwrap_or_else(PoisonError::into_inner) = now,
+        Output::Clock { ahead_ms } => {
+            *counters
+                .clock_ahead_ms
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner) = ahead_ms;
+        }
+        Output::Event(event) => {
+            if let Event::Misbehaviour { task, detail, .. } = &event {
+                tracing::warn!(%task, %detail, "an aggregator violated the protocol");
+            }
+            handle.evidence.event(&event);
+            handle.cards.inbox.event(&event);
+            handle.searcher.event(&event);
+            // Nobody has to watch.
+            let _ = handle.events.send(event);
+        }
+        _ => {}
+    }
+}
+
+/// Runs one job; `None` only when the node ends meanwhile.
+async fn work_on(
+    job: Job,
+    handle: &NodeHandle,
+    endpoint: &BlobEndpoint,
+    slots: &Slots,
+    added: watch::Receiver<Vec<Provider>>,
+) -> Option<JobResult> {
+    // A receiver that is slow to answer holds up no evaluation.
+    if let Job::Post(post) = job {
+        return Some(JobResult::Posted(
+            webhook::post(post, Arc::clone(&handle.authorities)).await,
+        ));
+    }
+    if let Job::Learn { batch, .. } | Job::Evaluate { batch, .. } = &job {
+        return measure(&job, *batch, handle, slots).await;
+    }
+    let port = matches!(job, Job::Trial { .. } | Job::Improve(_) | Job::Fetch { .. });
+    let of = if port { &slots.ports } else { &slots.pure };
+    let _slot = of.acquire().await.ok()?;
+    Some(match job {
+        Job::Trial {
+            batch,
+            dataset,
+            statistics,
+            lesson,
+        } => {
+            let result = private_eval::trial(handle, (batch, &dataset), &statistics, lesson.as_deref()).await;
+            JobResult::Tried(result.map_err(|e| e.message))
+        }
+        Job::Improve(finished) => {
+            let result = improve::improve(handle, &finished).await;
+            JobResult::Improved(result.map(Box::new).map_err(|e| e.message))
+        }
+        Job::Fetch {
+            blob,
+            size,
+            providers,
+            later,
+            route,
+        } => {
+            let fetch = downloads::Fetch {
+                endpoint,
+                counters: &handle.counters,
+                providers,
+                added,
+                release: route.release,
+            };
+            JobResult::Fetched(match route.from_scratch {
+                true => Box::pin(fetch.run_from_scratch((blob, size), &handle.home)).await,
+                false => Box::pin(fetch.run((blob, size), &later)).await,
+            })
+        }
+        pure => tokio::task::spawn_blocking(move || compute::run(&pure))
+            .await
+            .ok()??,
+    })
+}
+
+/// What the records of a batch come to. What no record can cause is tried again until the batch's window ends; others have the
+/// slot in between.
+async fn measure(job: &Job, batch: BatchId, handle: &NodeHandle, slots: &Slots) -> Option<JobResult> {
+    loop {
+        let slot = slots.ports.acquire().await.ok()?;
+        let result = match job {
+            Job::Learn {
+                dataset,
+                statistics,
+                lesson,
+                ..
+            } => private_eval::learn(handle, (batch, dataset), statistics, lesson)
+                .await
+                .map(|values| JobResult::Evaluated(Ok(values))),
+            Job::Evaluate { dataset, .. } => private_eval::measure(handle, batch, dataset)
+                .await
+                .map(|(values, counts)| JobResult::Counted(values, counts)),
+            _ => return None,
+        };
+        drop(slot);
+        match result {
+            Err(error) if private_eval::may_pass(&error) && private_eval::is_open(handle, batch) => {
+                tracing::warn!(%error, "cannot prepare the report yet");
+                tokio::time::sleep(AGAIN).await;
+            }
+            result => return Some(result.unwrap_or_else(|error| JobResult::Evaluated(Err(error.message)))),
+        }
+    }
+}

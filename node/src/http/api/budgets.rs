@@ -1,0 +1,64 @@
+//! Budgets of the data sources and of the whole organisation.
+
+use axum::extract::State;
+use fieldmark_api::budgets::{Budgets, LimitBudget, RefundCharge};
+use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::privacy::spending;
+
+use super::challenges::find;
+use super::extract::Json;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Lists the privacy budgets of the data sources, and the organisation's budget if one is set.
+#[utoipa::path(get, path = "/budgets", responses((status = OK, body = Budgets), Failure))]
+pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Budgets>, Failure> {
+    super::read(&handle, |store| {
+        Ok(Json(Budgets {
+            budgets: spending::budgets(store)?,
+            organisation: spending::organisation_budget(store)?,
+        }))
+    })
+    .await
+}
+
+/// Sets the organisation-wide privacy budget. Every charge to a data source must also fit within it.
+#[utoipa::path(post, path = "/budgets/limit", responses((status = OK, body = Budgets), Failure))]
+pub(crate) async fn limit(
+    State(handle): State<NodeHandle>,
+    Json(limit): Json<LimitBudget>,
+) -> Result<Json<Budgets>, Failure> {
+    let LimitBudget {
+        epsilon,
+        delta,
+        raise,
+    } = limit;
+    let command = Command::LimitBudget {
+        epsilon,
+        delta,
+        raise,
+    };
+    let Reply::Limited = handle.command(command).await? else {
+        return Err(super::models::unexpected());
+    };
+    list(State(handle)).await
+}
+
+/// Refunds the charge for an aborted challenge when a trusted aggregator has not responded.
+#[utoipa::path(post, path = "/budgets/refund", responses((status = OK, body = Budgets), Failure))]
+pub(crate) async fn refund(
+    State(handle): State<NodeHandle>,
+    Json(refund): Json<RefundCharge>,
+) -> Result<Json<Budgets>, Failure> {
+    let found = super::read(&handle, move |store| find(store, &refund.challenge)).await?;
+    // The owner may have changed whom it trusts since the node started.
+    handle.refresh_trust().await?;
+    let command = Command::Refund {
+        task: found.task.id,
+        one_that_aborted_is_honest: refund.one_that_aborted_is_honest,
+    };
+    let Reply::Refunded = handle.command(command).await? else {
+        return Err(super::models::unexpected());
+    };
+    list(State(handle)).await
+}

@@ -1,0 +1,301 @@
+//! Campaigns: list, details, signing, taking part, checking what came of one.
+
+use std::fs::File;
+
+use axum::extract::State;
+use fieldmark_api::campaigns::{
+    CampaignDetail, CampaignPreview, CampaignSpec, Campaigns, JoinCampaign, LeftCampaign, OwnPart,
+    StepCharge, StopCampaign, StoppedCampaign, VerifiedCampaign,
+};
+use fieldmark_api::challenges::Mistake;
+use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
+use fieldmark_ledger::catalogue;
+use fieldmark_node_core::io::Command;
+use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_core::series::campaigns::{self, Charged, Enrolment, Request, Trained};
+use fieldmark_package::{Weights, WeightsError, head, parameters};
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_protocol::release::Release;
+
+use super::challenges::now_ms;
+use super::extract::{Json, Path};
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+use crate::training::improve;
+
+/// The campaign that a reference names.
+pub(crate) fn find(store: &dyn Read, reference: &str) -> Result<CampaignView, Failure> {
+    let id = ledger::resolve(store, reference)?;
+    let missing = || Failure::not_found(format!("campaign {} has not reached this node yet", id.short()));
+    ledger::campaign(store, &id)?.ok_or_else(missing)
+}
+
+/// Lists the campaigns known to this node.
+#[utoipa::path(get, path = "/campaigns", responses((status = OK, body = Campaigns), Failure))]
+pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Campaigns>, Failure> {
+    let trust = handle.trust()?;
+    super::read(&handle, move |store| {
+        let all = ledger::campaigns(store)?;
+        let all = all.iter().map(|view| campaigns::summary(store, view, &trust));
+        Ok(Json(Campaigns {
+            campaigns: all.collect::<Result<_, _>>()?,
+        }))
+    })
+    .await
+}
+
+/// Returns a campaign and this node's participation in it.
+#[utoipa::path(
+    get, path = "/campaigns/{reference}", responses((status = OK, body = CampaignDetail), Failure)
+)]
+pub(crate) async fn show(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<CampaignDetail>, Failure> {
+    let (node, trust) = (handle.clone(), handle.trust()?);
+    super::read(&handle, move |store| {
+        let view = find(store, &reference)?;
+        Ok(Json(CampaignDetail {
+            summary: campaigns::summary(store, &view, &trust)?,
+            own: own(&node, store, &view)?,
+            payload: hex::encode(view.campaign.encode()),
+        }))
+    })
+    .await
+}
+
+fn own(node: &NodeHandle, store: &dyn Read, view: &CampaignView) -> Result<Option<OwnPart>, Failure> {
+    let Some(enrolment) = campaigns::enrolment(store, &view.id)? else {
+        return Ok(None);
+    };
+    let source = datasets::dataset(store, &enrolment.dataset)?.map(|data| data.source);
+    let steps = ledger::steps(store, view)?;
+    let charges = campaigns::charges(store, &source.unwrap_or_default(), &steps)?;
+    let spent = campaigns::spent(&charges);
+    let row = |charge: &Charged| StepCharge {
+        task: charge.task,
+        rho: charge.rho.value(),
+        refunded: charge.is_refunded,
+    };
+    let report = steps.last().map(|step| super::joining::own(node, step));
+    Ok(Some(OwnPart {
+        dataset: enrolment.dataset,
+        epsilon_max: enrolment.epsilon_max,
+        epsilon_spent: if spent.units() == 0 {
+            0.0
+        } else {
+            campaigns::epsilon(&view.campaign, spent)
+        },
+        charges: charges.iter().map(row).collect(),
+        mode: enrolment.mode,
+        report: report.transpose()?.flatten(),
+    }))
+}
+
+/// The parameters of a part of a release, from its file on this machine. The empty part is its head.
+fn trained(node: &NodeHandle, release: &Release, part: &str) -> Result<Trained, Mistake> {
+    let file = if part.is_empty() {
+        HEAD_FILE
+    } else {
+        release.entry.as_str()
+    };
+    let Some(path) = node.runners.file_of(release, file) else {
+        let name = format!("{}@{}", release.name, release.version);
+        let message = format!("{name} is not on this machine; fetch it with `fieldmark pull {name}`");
+        return Err(Mistake {
+            is_unknown: true,
+            ..Mistake::new("model", message)
+        });
+    };
+    if part.is_empty() {
+        let linear = head::read(&path)
+            .map_err(|error| Mistake::new("model", error.to_string()))?
+            .linear;
+        return Ok(Trained::head(linear.dimension(), linear.outputs()));
+    }
+    let read = || {
+        let mut file = File::open(path)?;
+        let parameters = parameters(&mut file, part)?;
+        let length = Weights::find(&mut file, &parameters)?.len();
+        Ok::<_, WeightsError>(Trained {
+            parameters,
+            length: u32::try_from(length).unwrap_or(u32::MAX),
+        })
+    };
+    read().map_err(|error| Mistake::new("train", error.to_string()))
+}
+
+/// Checks a campaign specification as far as possible without its model. Signs nothing.
+#[utoipa::path(post, path = "/campaign-previews", responses((status = OK, body = CampaignPreview), Failure))]
+pub(crate) async fn preview(
+    State(handle): State<NodeHandle>,
+    Json(spec): Json<CampaignSpec>,
+) -> Result<Json<CampaignPreview>, Failure> {
+    let author = handle.home.identity.public();
+    super::read(&handle, move |store| {
+        let campaign = campaigns::preview(&spec, store, &author, now_ms())?;
+        campaign
+            .check()
+            .map_err(|error| Failure::invalid(error.to_string()))?;
+        Ok(Json(CampaignPreview { name: spec.name }))
+    })
+    .await
+}
+
+/// Creates and signs a campaign.
+#[utoipa::path(post, path = "/campaigns", responses((status = OK, body = CampaignDetail), Failure))]
+pub(crate) async fn create(
+    State(handle): State<NodeHandle>,
+    Json(spec): Json<CampaignSpec>,
+) -> Result<Json<CampaignDetail>, Failure> {
+    let (node, author) = (handle.clone(), handle.home.identity.public());
+    let public_rows = spec.public_rows.clone();
+    let mut campaign = super::read(&handle, move |store| {
+        let trained = |release: &Release, part: &str| trained(&node, release, part);
+        Ok(campaigns::draft(&spec, store, &author, now_ms(), trained)?)
+    })
+    .await?;
+    crate::private_eval::check_outputs(&handle, &campaign.round)?;
+    Box::pin(crate::private_eval::place_edges(
+        &handle,
+        &mut campaign.round,
+        public_rows,
+    ))
+    .await?;
+    let reply = handle
+        .command(Command::Campaign(Request::Create(Box::new(campaign))))
+        .await?;
+    let id = super::models::recorded(reply)?;
+    show(State(handle), Path(id.to_string())).await
+}
+
+/// Joins a campaign. The node contributes to every step until its ε (epsilon) limit is reached.
+#[utoipa::path(
+    post, path = "/campaigns/{reference}/join", responses((status = OK, body = CampaignDetail), Failure)
+)]
+pub(crate) async fn join(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(join): Json<JoinCampaign>,
+) -> Result<Json<CampaignDetail>, Failure> {
+    let view = super::read(&handle, move |store| find(store, &reference)).await?;
+    crate::private_eval::check_outputs(&handle, &view.campaign.round)?;
+    super::committee::await_certificates(&handle, &view.campaign.round).await?;
+    let campaign = view.id;
+    // The owner may have changed whom it trusts since the node started.
+    handle.refresh_trust().await?;
+    let wish = Enrolment {
+        campaign,
+        dataset: join.dataset,
+        epsilon_max: join.epsilon_max,
+        mode: join.mode,
+    };
+    let request = match join.dry_run {
+        true => Request::Check(wish),
+        false => Request::Join(wish),
+    };
+    handle.command(Command::Campaign(request)).await?;
+    show(State(handle), Path(campaign.to_string())).await
+}
+
+/// Leaves a campaign. The node contributes to no further steps.
+#[utoipa::path(
+    post, path = "/campaigns/{reference}/leave", responses((status = OK, body = LeftCampaign), Failure)
+)]
+pub(crate) async fn leave(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<LeftCampaign>, Failure> {
+    let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
+    handle
+        .command(Command::Campaign(Request::Leave { campaign }))
+        .await?;
+    Ok(Json(LeftCampaign { campaign, left: true }))
+}
+
+/// Stops a campaign.
+#[utoipa::path(
+    post, path = "/campaigns/{reference}/stop", responses((status = OK, body = StoppedCampaign), Failure)
+)]
+pub(crate) async fn stop(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(stop): Json<StopCampaign>,
+) -> Result<Json<StoppedCampaign>, Failure> {
+    let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
+    let command = Command::Campaign(Request::Stop {
+        campaign,
+        reason: stop.reason,
+    });
+    let record = super::models::recorded(handle.command(command).await?)?;
+    Ok(Json(StoppedCampaign {
+        campaign,
+        stopped: record,
+    }))
+}
+
+/// Verifies a campaign's release by recomputing it from the base release and the released rounds.
+#[utoipa::path(
+    post, path = "/campaigns/{reference}/verify", responses((status = OK, body = VerifiedCampaign), Failure)
+)]
+pub(crate) async fn verify(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<VerifiedCampaign>, Failure> {
+    let (view, course) = super::read(&handle, move |store| {
+        let view = find(store, &reference)?;
+        let course = campaigns::progress(store, &view)?;
+        Ok((view, course))
+    })
+    .await?;
+    let name = view.campaign.name().to_owned();
+    let (Some(last), Some(result)) = (course.released.last(), course.result) else {
+        return Err(Failure::refused(format!(
+            "campaign '{name}' has no result yet: {} of {} rounds are released, and it is {}",
+            course.released.len(),
+            view.campaign.rounds(),
+            course.stage.name()
+        )));
+    };
+    let (last, rounds) = (last.task.id, course.released.len());
+    handle.command(Command::FetchShares { campaign: view.id }).await?;
+    let (of, policy) = (view.clone(), handle.home.policy_gate());
+    let (finished, base, release) = super::read(&handle, move |store| {
+        let missing = || Failure::not_found("a record of the campaign has not reached this node yet");
+        let finished = campaigns::finished(store, &of, last)?.ok_or_else(missing)?;
+        let base = catalogue::release(store, &finished.lesson.base)?.ok_or_else(missing)?;
+        policy.check(&base)?;
+        let release = catalogue::release(store, &result)?.ok_or_else(missing)?;
+        Ok((finished, base.release, release.release))
+    })
+    .await?;
+    let pull = Command::Pull {
+        release: finished.lesson.base,
+    };
+    handle.command(pull).await?;
+    let file = improve::trained_file(&base, &finished.lesson).to_owned();
+    let (node, checked) = (handle.clone(), release.clone());
+    super::blocking(move || Ok(improve::check(&node, &finished, &checked)?)).await?;
+    // The check has shown that the recomputed file has this hash.
+    let trained = release.artifacts.iter().find(|artifact| artifact.path == file);
+    let hash = trained.ok_or_else(super::models::unexpected)?.blake3;
+    let same = |path: &str, hash: &ContentHash| {
+        base.artifacts
+            .iter()
+            .any(|artifact| artifact.path == path && artifact.blake3 == *hash)
+    };
+    let others = release.artifacts.iter().filter(|artifact| artifact.path != file);
+    let changed = others.filter(|artifact| !same(&artifact.path, &artifact.blake3));
+    Ok(Json(VerifiedCampaign {
+        campaign: view.id,
+        name,
+        rounds,
+        release: result,
+        changed: changed.map(|artifact| artifact.path.clone()).collect(),
+        file,
+        published: hash,
+        computed: hash,
+    }))
+}

@@ -1,0 +1,375 @@
+//! Challenges: list, details, posing, aborting.
+
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use axum::extract::State;
+use fieldmark_api::challenges::{
+    AbortChallenge, AbortedChallenge, ChallengeAbort, ChallengeDetail, ChallengeEntry, ChallengeMistakes,
+    ChallengeRow, ChallengeSeat, ChallengeSpec, Challenges, CreatedChallenge, Mode, ModelSpeed, ModelSpeeds,
+    Recurring, ShowWindow, SliceText,
+};
+use fieldmark_ledger::batch::{self, BatchView};
+use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
+use fieldmark_ledger::{catalogue, identity};
+use fieldmark_node_core::aggregation::committee::key_error;
+use fieldmark_node_core::io::{Command, phase_name};
+use fieldmark_node_core::specs::challenges::{Draft, PlanOptions, to_join};
+use fieldmark_node_core::specs::challenges::{edges, ranking};
+use fieldmark_node_core::specs::spec_file::Refused;
+use fieldmark_node_core::views::board;
+use fieldmark_node_core::views::lifecycle;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::task::{Eligibility, ExternalModel};
+use fieldmark_protocol::trust::TrustPolicy;
+
+use super::committee;
+use super::extract::{Json, Path, Query};
+use crate::private_eval;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+const OPEN_EARLY_CLOSE: &str = "Anyone may contribute, so one party with made-up identities could fill `reports_expected` and close the \
+    window to others. The leaderboard will carry this warning. To prevent it, set `eligible` or `endorsed_by`; to accept it, set \
+    `allow_open_early_close = true`.";
+
+/// Both records of a challenge and the state of its batch.
+pub(crate) struct Found {
+    pub(crate) challenge: ChallengeView,
+    pub(crate) task: TaskView,
+    pub(crate) batch: BatchView,
+}
+
+/// Lists the challenges known to this node.
+#[utoipa::path(get, path = "/challenges", responses((status = OK, body = Challenges), Failure))]
+pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Challenges>, Failure> {
+    super::read(&handle, |store| {
+        let rows: Vec<ChallengeRow> = all(store)?.iter().map(row).collect();
+        Ok(Json(Challenges { challenges: rows }))
+    })
+    .await
+}
+
+/// Returns a challenge and its task.
+#[utoipa::path(
+    get, path = "/challenges/{reference}", params(ShowWindow), responses((status = OK, body = ChallengeDetail), Failure)
+)]
+pub(crate) async fn show(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Query(ShowWindow { to_join }): Query<ShowWindow>,
+) -> Result<Json<ChallengeDetail>, Failure> {
+    let mut trust = handle.home.trust_now()?;
+    let policy = crate::home::read_policy(handle.home.path());
+    if policy.allows_mode(Mode::Trusted).is_err() {
+        trust.models_by.clear();
+    }
+    let node = handle.clone();
+    super::read(&handle, move |store| {
+        let find = if to_join { find_to_join } else { find };
+        let found = find(store, &reference)?;
+        Ok(Json(ChallengeDetail {
+            contribution: super::joining::own(&node, &found.task)?,
+            consent: fieldmark_node_core::series::consent::standing(store, &found.challenge.id)?,
+            ..detail(store, &found, &trust)?
+        }))
+    })
+    .await
+}
+
+/// Validates a challenge without signing it. Returns the errors found, if any.
+#[utoipa::path(post, path = "/challenge-checks", responses((status = OK, body = ChallengeMistakes), Failure))]
+pub(crate) async fn check(
+    State(handle): State<NodeHandle>,
+    Json(spec): Json<ChallengeSpec>,
+) -> Result<Json<ChallengeMistakes>, Failure> {
+    let operator = handle.home.identity.public();
+    let node = handle.clone();
+    super::read(&handle, move |store| {
+        let (spec, unrunnable) = private_eval::runnable(&node, &spec)?;
+        let mut mistakes = Draft(&spec).mistakes_here(store, &operator, now_ms())?;
+        mistakes.extend(unrunnable);
+        Ok(Json(ChallengeMistakes { mistakes }))
+    })
+    .await
+}
+
+const DEFAULT_EDGES: &str = "warning: this window uses the default bin edges, so its binning error may be large. Later windows take \
+    their edges from its result. To fit the edges from the start, name a few hundred public rows with `public_rows` or --public-rows";
+
+/// Creates and signs a challenge.
+#[utoipa::path(post, path = "/challenges", responses((status = OK, body = CreatedChallenge), Failure))]
+pub(crate) async fn create(
+    State(handle): State<NodeHandle>,
+    Json(spec): Json<ChallengeSpec>,
+) -> Result<Json<CreatedChallenge>, Failure> {
+    let (now_ms, operator) = (now_ms(), handle.home.identity.public());
+    let node = handle.clone();
+    let is_risk_accepted = spec.allow_open_early_close;
+    let public_rows = spec.public_rows.clone();
+    let (mut task, challenge, plan) = super::read(&handle, move |store| {
+        let (spec, unrunnable) = private_eval::runnable(&node, &spec)?;
+        let draft = Draft(&spec);
+        let (task, challenge) = draft.signable(store, &operator, now_ms)?;
+        if !unrunnable.is_empty() {
+            return Err(Refused::Mistakes(unrunnable).into());
+        }
+        let plan = draft.plan(&PlanOptions::default()).map_err(Refused::from)?;
+        Ok((task, challenge, plan))
+    })
+    .await?;
+    Box::pin(private_eval::place_edges(&handle, &mut task, public_rows)).await?;
+    let mut notes = committee::for_operator(&handle, &task).await?;
+    notes.extend(edges::has_default(&task.statistics).then(|| DEFAULT_EDGES.to_owned()));
+    if board::is_open_early_close(&task) && !is_risk_accepted {
+        notes.push(OPEN_EARLY_CLOSE.to_owned());
+    }
+    let forecast =
+        fieldmark_node_core::series::feedback::forecast(&task, task.statistics.records_max, now_ms);
+    notes.extend(
+        forecast
+            .iter()
+            .filter(|forecast| forecast.half_width.is_none())
+            .map(super::windows::too_few),
+    );
+    let reply = handle
+        .command(Command::CreateChallenge { task, challenge })
+        .await?;
+    let challenge = super::models::recorded(reply)?;
+    let view = super::read(&handle, move |store| Ok(tasks::challenge(store, &challenge)?)).await?;
+    let view = view.ok_or_else(super::models::unexpected)?;
+    Ok(Json(CreatedChallenge {
+        challenge,
+        task: view.challenge.task,
+        plan,
+        forecast,
+        notes,
+    }))
+}
+
+/// Aborts a challenge.
+#[utoipa::path(
+    post, path = "/challenges/{reference}/abort", responses((status = OK, body = AbortedChallenge), Failure)
+)]
+pub(crate) async fn abort(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(abort): Json<AbortChallenge>,
+) -> Result<Json<AbortedChallenge>, Failure> {
+    let found = super::read(&handle, move |store| find(store, &reference)).await?;
+    let reply = handle
+        .command(Command::Abort {
+            batch: found.task.batch(),
+            detail: abort.reason,
+        })
+        .await?;
+    let record = super::models::recorded(reply)?;
+    Ok(Json(AbortedChallenge {
+        challenge: found.challenge.id,
+        task: found.task.id,
+        abort: record,
+    }))
+}
+
+/// Returns each model's speed on this machine, measured on its public sample input. Not part of the leaderboard.
+#[utoipa::path(
+    get, path = "/challenges/{reference}/speed", responses((status = OK, body = ModelSpeeds), Failure)
+)]
+pub(crate) async fn speed(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<ModelSpeeds>, Failure> {
+    let found = super::read(&handle, move |store| find(store, &reference)).await?;
+    let releases = &found.task.task.statistics.releases;
+    let measured = handle.speeds.measure(&handle.runners, releases).await;
+    let models = measured.into_iter().map(|(release, speed)| match speed {
+        Ok(speed) => ModelSpeed::Timed(speed),
+        Err(error) => ModelSpeed::Failed {
+            release,
+            error: error.message,
+        },
+    });
+    Ok(Json(ModelSpeeds {
+        challenge: found.challenge.id,
+        local: true,
+        models: models.collect(),
+    }))
+}
+
+/// Every challenge in effect whose task is here, newest first.
+pub(crate) fn all(store: &dyn Read) -> Result<Vec<Found>, Failure> {
+    let mut found = Vec::new();
+    for challenge in tasks::challenges(store)? {
+        if let Some(task) = tasks::task(store, &challenge.challenge.task)? {
+            let batch = batch::batch(store, task.batch())?;
+            found.push(Found {
+                challenge,
+                task,
+                batch,
+            });
+        }
+    }
+    Ok(found)
+}
+
+/// The challenge that a reference names.
+pub(crate) fn find(store: &dyn Read, reference: &str) -> Result<Found, Failure> {
+    held(store, tasks::resolve_challenge(store, reference)?)
+}
+
+/// The challenge that a reference names to whoever wants to take part.
+pub(crate) fn find_to_join(store: &dyn Read, reference: &str) -> Result<Found, Failure> {
+    held(store, to_join(store, reference, now_ms())?)
+}
+
+pub(crate) fn held(store: &dyn Read, id: RecordId) -> Result<Found, Failure> {
+    let missing = |what: &str| {
+        Failure::not_found(format!(
+            "the {what} of challenge {} has not reached this node yet",
+            id.short()
+        ))
+    };
+    let challenge = tasks::challenge(store, &id)?.ok_or_else(|| missing("record"))?;
+    let task = tasks::task(store, &challenge.challenge.task)?.ok_or_else(|| missing("task"))?;
+    let batch = batch::batch(store, task.batch())?;
+    Ok(Found {
+        challenge,
+        task,
+        batch,
+    })
+}
+
+/// A challenge as a row of a list.
+pub(crate) fn row(found: &Found) -> ChallengeRow {
+    let (challenge, task) = (&found.challenge, &found.task.task);
+    ChallengeRow {
+        id: challenge.id,
+        task: found.task.id,
+        name: challenge.challenge.name.clone(),
+        scenario: challenge.challenge.scenario.clone(),
+        operator: challenge.author,
+        operator_name: challenge.author_name.clone(),
+        stage: lifecycle::stage(task, found.batch.phase, now_ms()),
+        phase: phase_name(&found.batch.phase).to_owned(),
+        window: task.window,
+        previous: challenge.challenge.previous,
+        models: task.statistics.models().len(),
+        slices: task.statistics.slices.len(),
+        reports: found.batch.transcript().map_or(0, |t| t.count),
+        min_batch: task.min_batch,
+        replicate_groups: task.replicate_groups,
+        reports_expected: task.reports_expected,
+        epsilon: task.privacy.epsilon(),
+        delta: task.privacy.delta(),
+        opens_at_ms: task.opens_at_ms,
+        closes_at_ms: task.closes_at_ms,
+    }
+}
+
+/// The models of a task, and the mode in which the trust policy has them run.
+fn entries(
+    store: &dyn Read,
+    view: &TaskView,
+    trust: &TrustPolicy,
+) -> Result<(Vec<ChallengeEntry>, Mode), Failure> {
+    let (statistics, mut entries, mut authors) = (&view.task.statistics, Vec::new(), Vec::new());
+    for id in statistics.models() {
+        let release = catalogue::release(store, &id)?;
+        authors.push(release.as_ref().map(|release| release.author));
+        let external = || statistics.external(&id).map(ExternalModel::title);
+        entries.push(ChallengeEntry {
+            release: id,
+            name: release.map(|release| release.label()).or_else(external),
+        });
+    }
+    let is_trusted = trust.trusts_models(&view.task, &view.author, &authors);
+    Ok((entries, if is_trusted { Mode::Trusted } else { Mode::Isolated }))
+}
+
+fn aborts(batch: &BatchView) -> Vec<ChallengeAbort> {
+    let aborts = batch.aborts.iter().map(|abort| ChallengeAbort {
+        by: abort.author,
+        reason: abort.value.reason.name().to_owned(),
+        detail: abort.value.detail.clone(),
+    });
+    aborts.collect()
+}
+
+pub(crate) fn detail(
+    store: &dyn Read,
+    found: &Found,
+    trust: &TrustPolicy,
+) -> Result<ChallengeDetail, Failure> {
+    let task = &found.task.task;
+    let (entries, mode) = entries(store, &found.task, trust)?;
+    let extra = &task.statistics.extra;
+    let mut committee = Vec::new();
+    let mut faults = board::board(store, &found.challenge.id, trust)?
+        .committee
+        .into_iter();
+    for (at, seat) in task.committee.iter().enumerate() {
+        let state = found.batch.seats.get(at);
+        let mut faults = faults.next().map(|seat| seat.faults).unwrap_or_default();
+        if found.batch.phase == batch::Phase::Open {
+            faults.extend(key_error(store, seat)?.map(|error| format!("cannot receive reports: {error}")));
+        }
+        committee.push(ChallengeSeat {
+            identity: seat.identity,
+            name: identity::name(store, &seat.identity)?,
+            node_key: seat.node_key,
+            trusted: trust.aggregators.contains(&seat.identity),
+            transcript: state.is_some_and(|s| s.transcript.is_some()),
+            committed: state.is_some_and(|s| s.commitment.is_some()),
+            share: state.is_some_and(|s| s.share.is_some()),
+            faults,
+        });
+    }
+    let slices = &found.challenge.challenge.slices;
+    let slice = |s: &fieldmark_protocol::challenge::Slice| SliceText {
+        name: s.name.clone(),
+        description: s.description.clone(),
+    };
+    Ok(ChallengeDetail {
+        row: row(found),
+        clean_slice: found.challenge.challenge.clean_slice.clone(),
+        slice_texts: slices.iter().map(slice).collect(),
+        entries,
+        committee,
+        eligible: match &task.eligibility {
+            Eligibility::List(list) => Some(list.iter().copied().collect()),
+            _ => None,
+        },
+        eligibility: task.eligibility.name().to_owned(),
+        endorsers: match &task.eligibility {
+            Eligibility::EndorsedBy(list) => Some(list.iter().copied().collect()),
+            _ => None,
+        },
+        due_at_ms: task.due_at_ms(),
+        records_max: task.statistics.records_max,
+        metric: extra.metric().to_owned(),
+        ranking: ranking::describe(extra),
+        prompt: extra.prompt.clone().map(|prompt| prompt.toml),
+        scoring: extra.supplied.as_ref().map(board::scoring),
+        contract: fieldmark_api::contract::DataContract::of(task),
+        task_payload: hex::encode(task.encode()),
+        mode,
+        paired: task.statistics.paired,
+        calibration: task.statistics.calibration,
+        recurrence: task.recurrence.map(|recurrence| Recurring {
+            period_seconds: recurrence.period_ms as f64 / 1e3,
+            windows: recurrence.windows,
+            rate: f64::from(recurrence.rate_ppm) / 1e6,
+            label_delay_seconds: recurrence.label_delay_ms as f64 / 1e3,
+            follows_releases: recurrence.follows_releases,
+        }),
+        protected: trust.protects(task),
+        aborts: aborts(&found.batch),
+        contribution: None,
+        consent: None,
+    })
+}
+
+pub(crate) fn now_ms() -> u64 {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+}

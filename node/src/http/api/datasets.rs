@@ -1,0 +1,210 @@
+//! Private datasets this node was told of. The data stays where it is.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use fieldmark_api::datasets::{AddDataset, AddedDataset, DatasetViews, Datasets};
+use fieldmark_node_core::io::{Command, Dataset, DatasetSketch, Reply, SourceBudget};
+use fieldmark_node_core::{privacy::budgets, privacy::datasets};
+use fieldmark_node_data::{DatasetFile, ReadOptions};
+use fieldmark_results::Profile;
+use serde_json::{Map, Value};
+
+use super::extract::Json;
+use crate::datasets::checked::Checked;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Lists the private datasets registered on this node.
+#[utoipa::path(get, path = "/datasets", responses((status = OK, body = Datasets), Failure))]
+pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Datasets>, Failure> {
+    super::read(&handle, |store| {
+        Ok(Json(Datasets {
+            datasets: datasets::datasets(store)?,
+        }))
+    })
+    .await
+}
+
+/// Most columns whose names are kept.
+const COLUMNS_KEPT_MAX: usize = 1024;
+
+/// The reader's options by name.
+pub(crate) fn options(stated: Map<String, Value>) -> Result<ReadOptions, Failure> {
+    serde_json::from_value(Value::Object(stated))
+        .map_err(|error| Failure::invalid(format!("reading: {error}")))
+}
+
+/// How a dataset is read: as stated, else as its last version or another dataset of its source was.
+async fn reading(handle: &NodeHandle, add: &AddDataset) -> Result<ReadOptions, Failure> {
+    let (name, source) = (
+        add.name.clone(),
+        add.source.clone().unwrap_or_else(|| add.name.clone()),
+    );
+    let (stated, path) = (options(add.reading.clone())?.fresh(), add.path.clone());
+    super::read(handle, move |store| {
+        let known = datasets::datasets(store)?;
+        let same = known.iter().find(|dataset| dataset.name == name);
+        let same = same.or_else(|| known.iter().find(|dataset| dataset.source == source));
+        // A note that cannot be read says nothing about a new version.
+        let Some(known) = same.and_then(|dataset| ReadOptions::of_note(&dataset.reading).ok()) else {
+            return Ok(stated);
+        };
+        let known = known.without_absent_columns(&path, &stated);
+        Ok(stated.following(&known))
+    })
+    .await
+}
+
+/// What is noted of a dataset that was read to its end.
+pub(crate) fn note(file: &DatasetFile, name: String, source: String) -> Result<Dataset, Failure> {
+    let summary = file.summary().clone();
+    let reading = serde_json::to_string(file.reading()).map_err(|e| Failure::internal(e.to_string()))?;
+    Ok(Dataset {
+        name,
+        source,
+        version: summary.version,
+        path: file.path().to_string_lossy().into_owned(),
+        records: summary.records,
+        rows: summary.rows,
+        slices: summary.slices,
+        kind: summary.kind.name().to_owned(),
+        image: summary.image,
+        features: summary.features,
+        // Of wider tables nobody tells the order.
+        columns: Some(summary.columns)
+            .filter(|columns| columns.len() <= COLUMNS_KEPT_MAX)
+            .unwrap_or_default(),
+        labels: summary.labels,
+        slice_records: summary.slice_records,
+        target: summary.target.name().to_owned(),
+        groups: summary.groups,
+        attributes: Some(file.attributes()?),
+        reading,
+    })
+}
+
+/// Reads a dataset to its end: the note on it, the sketch of its records, and what is told of it.
+fn noted(
+    add: AddDataset,
+    reading: &ReadOptions,
+    (checked, secret): (&Checked, &[u8; 32]),
+) -> Result<(Dataset, DatasetSketch, (Profile, DatasetViews)), Failure> {
+    let file = fieldmark_node_data::open_with(&add.path, reading)?;
+    checked.keep(&file);
+    let source = add.source.unwrap_or_else(|| add.name.clone());
+    let dataset = note(&file, add.name, source)?;
+    let (summary, profile) = (file.summary().clone(), file.profile().clone());
+    let views = DatasetViews {
+        kind: summary.kind.name().to_owned(),
+        features: summary.features,
+        columns: summary.columns,
+        image: summary.image,
+    };
+    Ok((
+        dataset,
+        crate::datasets::sketch::of(file, secret)?,
+        (profile, views),
+    ))
+}
+
+/// Looks again at the files of sources that only earlier programs saw, so that copies of them are found, and says which
+/// cannot be compared.
+async fn look_again(handle: &NodeHandle) -> Result<Vec<String>, Failure> {
+    let mut warnings = Vec::new();
+    for dataset in super::read(handle, |store| Ok(datasets::seen_by_earlier_programs(store)?)).await? {
+        let (secret, seen) = (handle.home.dataset_secret, dataset.clone());
+        let sketch = super::blocking(move || sketched_again(&seen, &secret)).await;
+        let source = dataset.source.clone();
+        let added = match sketch {
+            Ok(sketch) => {
+                let command = Command::AddDataset {
+                    dataset,
+                    sketch,
+                    budget: SourceBudget::default(),
+                };
+                handle.command(command).await.map(drop).map_err(Failure::from)
+            }
+            Err(failure) => Err(failure),
+        };
+        if let Err(failure) = added {
+            warnings.push(format!(
+                "cannot check whether source '{source}' has the same records ({}): if it does, add the data again with \
+                 `--source {source}` so that they share one budget",
+                failure.message
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+/// What a dataset's file holds, read as today, or else as when it was added.
+fn sketched_again(dataset: &Dataset, secret: &[u8; 32]) -> Result<DatasetSketch, Failure> {
+    let noted = ReadOptions::of_note(&dataset.reading).unwrap_or_default();
+    let file = fieldmark_node_data::open_with(&dataset.path, &noted.clone().fresh());
+    let file = file.or_else(|_| fieldmark_node_data::open_with(&dataset.path, &noted))?;
+    if file.summary().version != dataset.version {
+        return Err(Failure::invalid(format!(
+            "{} has changed since it was added",
+            dataset.path
+        )));
+    }
+    Ok(crate::datasets::sketch::of(file, secret)?)
+}
+
+/// Reads and registers a private dataset. The data is not copied or moved.
+#[utoipa::path(post, path = "/datasets", responses((status = OK, body = AddedDataset), Failure))]
+pub(crate) async fn add(
+    State(handle): State<NodeHandle>,
+    Json(add): Json<AddDataset>,
+) -> Result<Json<AddedDataset>, Failure> {
+    if !add.path.is_absolute() {
+        return Err(Failure::invalid("'path' must be an absolute path"));
+    }
+    let budget = SourceBudget {
+        epsilon: add.epsilon,
+        delta: add.delta,
+        order: add.order,
+    };
+    let (checked, secret) = (Arc::clone(&handle.checked), handle.home.dataset_secret);
+    let unknown = look_again(&handle).await?;
+    let reading = reading(&handle, &add).await?;
+    let (dataset, sketch, (profile, views)) =
+        super::blocking(move || noted(add, &reading, (&checked, &secret))).await?;
+    let command = Command::AddDataset {
+        dataset: dataset.clone(),
+        sketch,
+        budget,
+    };
+    let reply = handle.command(command).await?;
+    let Reply::DatasetAdded {
+        known_source,
+        mut warnings,
+    } = reply
+    else {
+        return Err(super::models::unexpected());
+    };
+    if !known_source {
+        warnings.extend(unknown);
+    }
+    crate::training::features::prune(handle.clone()).await;
+    // The node may have found that the content belongs to another source it knows.
+    let name = dataset.name.clone();
+    let (dataset, filter) = super::read(&handle, move |store| {
+        let dataset = datasets::dataset(store, &name)?.unwrap_or(dataset);
+        let filter = budgets::filter(store, &dataset.source)?;
+        Ok((dataset, filter))
+    })
+    .await?;
+    let filter =
+        filter.ok_or_else(|| Failure::internal(format!("source '{}' has no budget", dataset.source)))?;
+    Ok(Json(AddedDataset {
+        dataset,
+        known_source,
+        epsilon: filter.epsilon().value(),
+        delta: filter.delta().value(),
+        views,
+        warnings,
+        profile,
+    }))
+}

@@ -1,0 +1,233 @@
+//! What this node holds: the list, removing and withdrawing releases, who else has them, ending a pull. The room that
+//! their files take is [`room`]'s.
+
+pub mod room;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::extract::State;
+use fieldmark_api::releases::{
+    CancelledPull, Held, HeldRow, Holder, Holders, Removal, Removed, WithdrawRelease, WithdrawnRelease,
+};
+use fieldmark_ledger::catalogue::{self, ResolveError};
+use fieldmark_ledger::identity;
+use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::{registry::blobs, registry::inventory, series::campaigns};
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::release::Release;
+use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_store::BlobHash;
+
+use super::extract::{Json, Path, Query};
+use super::models::{held_bytes, known, recorded, unexpected};
+use crate::daemon::core_thread::now_ms;
+use crate::inference::runners::laid_out;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Longest time for asking who holds a release: what peers are given, and some for the machines.
+const HOLDERS_MAX: Duration = Duration::from_millis(blobs::ANSWERS_MS + 2_000);
+
+/// Lists the releases stored on this node and their disk usage.
+#[utoipa::path(get, path = "/held", responses((status = OK, body = Held), Failure))]
+pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Held>, Failure> {
+    let node = handle.clone();
+    super::read(&handle, move |store| {
+        let mut ids: BTreeSet<RecordId> = inventory::complete(store)?.into_iter().collect();
+        ids.extend(inventory::unfinished(store)?);
+        let mut releases = Vec::new();
+        for id in ids {
+            releases.extend(row(store, &id, &node)?);
+        }
+        releases.sort_by(|a, b| (&a.name, &a.version, a.id).cmp(&(&b.name, &b.version, b.id)));
+        let usage = node.blobs.usage();
+        Ok(Json(Held {
+            releases,
+            used_bytes: usage.bytes,
+            quota_bytes: usage.quota_bytes,
+        }))
+    })
+    .await
+}
+
+fn row(store: &dyn Read, id: &RecordId, handle: &NodeHandle) -> Result<Option<HeldRow>, Failure> {
+    let Some((record, release)) = inventory::signed(store, id)? else {
+        return Ok(None);
+    };
+    let author = record.header().author;
+    // One that does not count any more, because its author signed twice, is still here until it is removed.
+    let view = catalogue::release(store, id)?;
+    let reference = match &view {
+        Some(view) => catalogue::shortest(store, view)?,
+        None => id.to_string(),
+    };
+    let state = match (blobs::is_complete(store, id)?, inventory::is_lent(store, id)?) {
+        (false, _) => "unfinished",
+        (true, true) => "lent",
+        (true, false) => "held",
+    };
+    let uses = inventory::uses(store, id, now_ms())?
+        .into_iter()
+        .map(|found| found.by);
+    let runner = handle.runners.is_loaded(id).then(|| "its runner".to_owned());
+    let held_bytes = held_bytes(&release, &handle.blobs);
+    let worse = view
+        .as_ref()
+        .map(|view| campaigns::worse_than_parent(store, view));
+    Ok(Some(HeldRow {
+        id: *id,
+        author,
+        author_name: identity::name(store, &author)?,
+        size_bytes: release.size(),
+        held_bytes,
+        whole: held_bytes == release.size(),
+        state: state.to_owned(),
+        reference,
+        used_by: uses.chain(runner).collect(),
+        worse_than_parent: worse.transpose()?.flatten(),
+        withdrawn: view.is_some_and(|view| view.withdrawn.is_some()),
+        name: release.name,
+        version: release.version,
+    }))
+}
+
+/// Removes a release from this machine, including the files that nothing else uses.
+#[utoipa::path(
+    delete, path = "/releases/{reference}", params(Removal), responses((status = OK, body = Removed), Failure)
+)]
+pub(crate) async fn remove(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Query(Removal { force }): Query<Removal>,
+) -> Result<Json<Removed>, Failure> {
+    let (id, release) = super::read(&handle, move |store| {
+        let id = here(store, &reference)?;
+        let signed = inventory::signed(store, &id)?;
+        let (_, release) = signed.ok_or_else(|| Failure::not_found("the release was already removed"))?;
+        let unfinished = inventory::unfinished(store)?.contains(&id);
+        if !unfinished && !blobs::is_complete(store, &id)? {
+            let (name, version) = (&release.name, &release.version);
+            let message = format!(
+                "{name}@{version} has no files on this node; `fieldmark list` shows the stored releases"
+            );
+            return Err(Failure::not_found(message));
+        }
+        Ok((id, release))
+    })
+    .await?;
+    let name = format!("{}@{}", release.name, release.version);
+    if laid_out::is_claimed(handle.home.path(), &release) {
+        let message =
+            format!("{name} is being served by `fieldmark serve` on this machine; stop that server first");
+        return Err(Failure::refused(message));
+    }
+    let _files = handle.runners.tidying().await;
+    handle.command(Command::Remove { release: id, force }).await?;
+    // Nothing comes of it where nothing is being fetched.
+    let _ = handle.command(Command::CancelPull { release: id }).await;
+    handle.runners.end(&[id]);
+    let node = handle.clone();
+    super::blocking(move || let_go(&node, &release)).await?;
+    let collected = room::sweep(&handle, false).await?;
+    Ok(Json(Removed {
+        release: id,
+        name,
+        freed_bytes: collected.bytes,
+    }))
+}
+
+/// Removes what was laid out of a release, and the pins that publishing it left. What other releases need of its files
+/// is kept all the same.
+fn let_go(handle: &NodeHandle, release: &Release) -> Result<(), Failure> {
+    let internal = |error: &dyn std::fmt::Display| Failure::internal(error.to_string());
+    laid_out::remove(handle.home.path(), release).map_err(|error| internal(&error))?;
+    let mut hashes = release.artifacts.iter().map(|a| BlobHash(*a.blake3.as_bytes()));
+    let unpinned = hashes.try_for_each(|hash| handle.blobs.unpin(&hash));
+    unpinned.map_err(|error| internal(&error))
+}
+
+/// The release that words mean, or whose whole id they are: one that does not count any more has no other words.
+fn here(store: &dyn Read, reference: &str) -> Result<RecordId, Failure> {
+    match catalogue::resolve(store, reference) {
+        Err(error @ ResolveError::NotFound { .. }) => reference.parse().map_err(|_| error.into()),
+        found => Ok(found?),
+    }
+}
+
+/// Withdraws a release published by this identity, marking it as no longer to be used.
+#[utoipa::path(
+    post, path = "/releases/{reference}/withdrawal", responses((status = OK, body = WithdrawnRelease), Failure)
+)]
+pub(crate) async fn withdraw(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(WithdrawRelease { reason }): Json<WithdrawRelease>,
+) -> Result<Json<WithdrawnRelease>, Failure> {
+    if reason.trim().is_empty() {
+        return Err(Failure::invalid(
+            "the reason is empty; describe what is wrong with the release",
+        ));
+    }
+    let view = super::read(&handle, move |store| {
+        known(store, &catalogue::resolve(store, &reference)?)
+    });
+    let view = view.await?;
+    let release = view.id;
+    let reply = handle.command(Command::Withdraw { release, reason }).await?;
+    Ok(Json(WithdrawnRelease {
+        release,
+        name: view.label(),
+        withdrawal: recorded(reply)?,
+    }))
+}
+
+/// Cancels a pull. Downloaded data is kept for a week, and the next pull resumes from it.
+#[utoipa::path(delete, path = "/pulls/{reference}", responses((status = OK, body = CancelledPull), Failure))]
+pub(crate) async fn cancel(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<CancelledPull>, Failure> {
+    let release = super::read(&handle, move |store| here(store, &reference)).await?;
+    handle.command(Command::CancelPull { release }).await?;
+    Ok(Json(CancelledPull { release }))
+}
+
+/// Lists the connected nodes that report within two seconds that they have a release.
+#[utoipa::path(
+    get, path = "/releases/{reference}/holders", responses((status = OK, body = Holders), Failure)
+)]
+pub(crate) async fn holders(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<Holders>, Failure> {
+    let release = super::models::resolve(&handle, reference).await?;
+    let asked = tokio::time::timeout(HOLDERS_MAX, handle.command(Command::Holders { release })).await;
+    let keys = match asked {
+        Err(_) => Vec::new(),
+        Ok(reply) => match reply? {
+            Reply::Holders(keys) => keys,
+            _ => return Err(unexpected()),
+        },
+    };
+    let holders = super::read(&handle, move |store| {
+        keys.into_iter().map(|key| holder(store, key)).collect()
+    });
+    Ok(Json(Holders {
+        release,
+        holders: holders.await?,
+    }))
+}
+
+fn holder(store: &dyn Read, node_key: PublicKey) -> Result<Holder, Failure> {
+    let identity = identity::certificate(store, &node_key)?.map(|certified| certified.identity);
+    let name = match &identity {
+        Some(identity) => identity::name(store, identity)?,
+        None => None,
+    };
+    Ok(Holder {
+        node_key,
+        identity,
+        name,
+    })
+}

@@ -1,0 +1,304 @@
+//! Issues: list, show, open, comment; as JSON, and as what the pages render.
+
+use axum::extract::State;
+use fieldmark_api::issues::{
+    CollapsedRow, CommentRow, IssueChange, IssueDetail, IssueEnvironment, IssueRow, IssueRows, OpenIssue,
+    OpenedIssue, WriteComment, WrittenComment,
+};
+use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_ledger::issues::{self, Collapsed, IssueView, Thread};
+use fieldmark_node_core::io::Command;
+use fieldmark_pages::{Author, ChangeEntry, CommentEntry, Hidden, IssueEntry, IssueList, IssuePage};
+use fieldmark_protocol::Runtime;
+use fieldmark_protocol::issue::{Environment, Issue};
+use fieldmark_protocol::machine::Read;
+
+use super::extract::{Json, Path};
+use super::models::recorded;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Lists the issues of a model.
+#[utoipa::path(get, path = "/models/{reference}/issues", responses((status = OK, body = IssueRows), Failure))]
+pub(crate) async fn list(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<IssueRows>, Failure> {
+    super::read(&handle, move |store| {
+        let view = release(store, &reference)?;
+        let found = issues::issues(store, &view.model())?;
+        Ok(Json(IssueRows {
+            model: view.release.name.clone(),
+            owner: view.author,
+            issues: found.issues.into_iter().map(row).collect(),
+            collapsed: found.collapsed.into_iter().map(collapsed).collect(),
+        }))
+    })
+    .await
+}
+
+/// Returns an issue and its comments.
+#[utoipa::path(get, path = "/issues/{id}", responses((status = OK, body = IssueDetail), Failure))]
+pub(crate) async fn show(
+    State(handle): State<NodeHandle>,
+    Path(id): Path<String>,
+) -> Result<Json<IssueDetail>, Failure> {
+    super::read(&handle, move |store| {
+        let id = issues::resolve(store, &id)?;
+        let thread = issues::thread(store, &id)?;
+        let thread = thread
+            .ok_or_else(|| Failure::not_found(format!("issue {} not found on this node", id.short())))?;
+        Ok(Json(detail(thread)))
+    })
+    .await
+}
+
+/// `GET /models/{id}/issues.json` of the public pages.
+pub(crate) async fn public_list(
+    state: State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<IssueRows>, Failure> {
+    let id = super::read(&state, move |store| {
+        super::models::resolve_public(store, &reference)
+    })
+    .await?;
+    list(state, Path(id.to_string())).await
+}
+
+/// `GET /issues/{id}/issue.json` of the public pages.
+pub(crate) async fn public_show(
+    state: State<NodeHandle>,
+    id: Path<String>,
+) -> Result<Json<IssueDetail>, Failure> {
+    show(state, id).await
+}
+
+/// Opens a signed issue on the referenced release, or previews it without signing.
+#[utoipa::path(
+    post, path = "/models/{reference}/issues", responses((status = OK, body = OpenedIssue), Failure)
+)]
+pub(crate) async fn open(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(open): Json<OpenIssue>,
+) -> Result<Json<OpenedIssue>, Failure> {
+    let view = super::read(&handle, move |store| release(store, &reference)).await?;
+    let environment = (!open.without_environment).then(|| environment(&view.release.runtime));
+    let issue = Issue {
+        release: view.id,
+        title: open.title,
+        body: open.body,
+        slice: open.slice,
+        environment,
+    };
+    issue.check().map_err(|e| Failure::invalid(e.to_string()))?;
+    let mut answer = OpenedIssue {
+        issue: None,
+        model: view.release.name,
+        release: view.id,
+        version: view.release.version,
+        title: issue.title.clone(),
+        body: issue.body.clone(),
+        slice: issue.slice.clone(),
+        environment: issue.environment.as_ref().map(told),
+    };
+    if !open.dry_run {
+        answer.issue = Some(recorded(handle.command(Command::OpenIssue(issue)).await?)?);
+    }
+    Ok(Json(answer))
+}
+
+/// Adds a signed comment to an issue, optionally closing or reopening it.
+#[utoipa::path(
+    post, path = "/issues/{id}/comments", responses((status = OK, body = WrittenComment), Failure)
+)]
+pub(crate) async fn comment(
+    State(handle): State<NodeHandle>,
+    Path(id): Path<String>,
+    Json(WriteComment { body, opens }): Json<WriteComment>,
+) -> Result<Json<WrittenComment>, Failure> {
+    let issue = super::read(&handle, move |store| Ok(issues::resolve(store, &id)?)).await?;
+    let comment = recorded(handle.command(Command::Comment { issue, body, opens }).await?)?;
+    Ok(Json(WrittenComment {
+        issue,
+        comment,
+        opens,
+    }))
+}
+
+/// What this node runs a release on: versions and classes, nothing of the machine, its files or its data.
+fn environment(runtime: &Runtime) -> Environment {
+    Environment {
+        os: std::env::consts::OS.to_owned(),
+        arch: std::env::consts::ARCH.to_owned(),
+        runtime: runtime.to_string(),
+        runtime_version: runtime.facts().map_or("", |facts| facts.library).to_owned(),
+        // The runner knows no other device yet.
+        device: "cpu".to_owned(),
+        program: concat!("fieldmark ", env!("CARGO_PKG_VERSION")).to_owned(),
+    }
+}
+
+/// An environment by name, without what is not told.
+fn told(environment: &Environment) -> IssueEnvironment {
+    let told = environment
+        .values()
+        .into_iter()
+        .filter(|(_, value)| !value.is_empty());
+    told.map(|(name, value)| (name.replace(' ', "_"), value.to_owned()))
+        .collect()
+}
+
+fn release(store: &dyn Read, reference: &str) -> Result<ReleaseView, Failure> {
+    let id = catalogue::resolve(store, reference)?;
+    let view = catalogue::release(store, &id)?;
+    view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))
+}
+
+pub(crate) fn row(view: IssueView) -> IssueRow {
+    let changed = view.state.change.map(|change| IssueChange {
+        comment: change.comment,
+        by: change.by,
+        by_name: change.by_name,
+        at_ms: change.at_ms,
+    });
+    IssueRow {
+        id: view.id,
+        model: view.model.name,
+        owner: view.model.owner,
+        release: view.release,
+        version: view.version,
+        author: view.author,
+        author_name: view.author_name,
+        title: view.title,
+        slice: view.slice,
+        created_at_ms: view.created_at_ms,
+        open: view.state.open,
+        changed,
+    }
+}
+
+fn collapsed(collapsed: Collapsed) -> CollapsedRow {
+    CollapsedRow {
+        author: collapsed.author,
+        author_name: collapsed.author_name,
+        count: collapsed.count,
+    }
+}
+
+fn detail(thread: Thread) -> IssueDetail {
+    let comments = thread.comments.into_iter().map(|comment| CommentRow {
+        id: comment.id,
+        author: comment.author,
+        author_name: comment.author_name,
+        body: comment.body,
+        created_at_ms: comment.created_at_ms,
+        action: comment
+            .opens
+            .map(|opens| if opens { "reopened" } else { "closed" }.to_owned()),
+    });
+    IssueDetail {
+        body: thread.issue.body.clone(),
+        environment: thread.issue.environment.as_ref().map(told),
+        comments: comments.collect(),
+        collapsed: thread.collapsed.into_iter().map(collapsed).collect(),
+        row: row(thread.issue),
+    }
+}
+
+// --- for the pages --------------------------------------------------------------------------------
+
+fn entry(view: &IssueView) -> IssueEntry {
+    IssueEntry {
+        id: view.id,
+        author: Author {
+            identity: view.author,
+            name: view.author_name.clone(),
+        },
+        title: view.title.clone(),
+        version: view.version.clone(),
+        slice: view.slice.clone(),
+        created_at_ms: view.created_at_ms,
+        open: view.state.open,
+    }
+}
+
+fn hidden(collapsed: Vec<Collapsed>) -> Vec<Hidden> {
+    let one = |c: Collapsed| Hidden {
+        author: Author {
+            identity: c.author,
+            name: c.author_name,
+        },
+        count: c.count,
+    };
+    collapsed.into_iter().map(one).collect()
+}
+
+/// The issues of a release's model, for its page.
+pub(crate) fn section(store: &dyn Read, release: &ReleaseView) -> Result<IssueList, Failure> {
+    let found = issues::issues(store, &release.model())?;
+    Ok(IssueList {
+        reference: release.label(),
+        issues: found.issues.iter().map(entry).collect(),
+        hidden: hidden(found.collapsed),
+    })
+}
+
+/// The page of one issue.
+pub(crate) fn page(thread: Thread) -> IssuePage {
+    let issue = &thread.issue;
+    let comment = |c: issues::CommentView| CommentEntry {
+        author: Author {
+            identity: c.author,
+            name: c.author_name,
+        },
+        body: c.body,
+        created_at_ms: c.created_at_ms,
+        opens: c.opens,
+    };
+    IssuePage {
+        issue: entry(issue),
+        reference: format!("{}@{}", issue.model.name, issue.version),
+        release: issue.release,
+        body: issue.body.clone(),
+        environment: issue.environment.clone(),
+        change: issue.state.change.as_ref().map(|change| ChangeEntry {
+            by: Author {
+                identity: change.by,
+                name: change.by_name.clone(),
+            },
+            at_ms: change.at_ms,
+        }),
+        comments: thread.comments.into_iter().map(comment).collect(),
+        hidden: hidden(thread.collapsed),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_version_told_is_the_one_that_setup_installs() {
+        let setup = include_str!("../../../../xtask/src/setup/torch.rs");
+        let library = Runtime::TorchScript.facts().unwrap().library;
+        let version = library.rsplit(' ').next().unwrap();
+        assert!(setup.contains(&format!("\"{version}\"")) || setup.contains(&format!("torch=={version}")));
+    }
+
+    #[test]
+    fn what_is_filled_in_tells_nothing_of_the_machine() {
+        let environment = environment(&Runtime::TorchScript);
+        let issue = Issue {
+            release: fieldmark_protocol::RecordId::new([1; 32]),
+            title: "t".into(),
+            body: String::new(),
+            slice: None,
+            environment: Some(environment.clone()),
+        };
+        assert_eq!(Issue::decode(&issue.encode()).unwrap(), issue);
+        let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+        let host = host.trim();
+        assert!(host.is_empty() || environment.values().iter().all(|(_, value)| *value != host));
+    }
+}

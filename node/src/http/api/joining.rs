@@ -1,0 +1,230 @@
+//! Joining a challenge, how far this node's contribution is, and how long one takes on this machine.
+
+use axum::extract::State;
+use fieldmark_api::challenges::{
+    ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith, ScoredSums,
+};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply};
+use fieldmark_node_core::series::contributor::{self, State as Step};
+use fieldmark_node_core::specs::challenges::Draft;
+use fieldmark_node_core::specs::spec_file::Refused;
+use fieldmark_node_core::{privacy::datasets, registry::blobs, series::consent};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::task::Task;
+
+use super::challenges::{find_to_join, now_ms};
+use super::committee;
+use super::extract::{Json, Path, Query};
+use crate::private_eval;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Joins a challenge with a dataset, within the dataset's privacy budget. The name of a series of windows refers to the open
+/// window, or to the next one to open. With `epsilon_max`, the node also joins later windows.
+#[utoipa::path(
+    post, path = "/challenges/{reference}/join", responses((status = OK, body = JoinedChallenge), Failure)
+)]
+pub(crate) async fn join(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(JoinChallenge {
+        dataset,
+        scored,
+        epsilon_max,
+    }): Json<JoinChallenge>,
+) -> Result<Json<JoinedChallenge>, Failure> {
+    let (found, named) = super::read(&handle, move |store| {
+        let found = find_to_join(store, &reference)?;
+        let is_exact = tasks::resolve_challenge(store, &reference)? == found.challenge.id;
+        let named = if is_exact {
+            reference
+        } else {
+            found.challenge.challenge.name.clone()
+        };
+        Ok((found, named))
+    })
+    .await?;
+    contributor::describes(&found.challenge, &found.task)?;
+    committee::await_certificates(&handle, &found.task.task).await?;
+    let (task, name) = (found.task.id, dataset.clone());
+    let is_new = own(&handle, &found.task)?.is_none_or(|own| own.state == "failed");
+    if let (Some(data), None, true) = (file_of(&handle, &found.task.task, &dataset)?, &scored, is_new) {
+        // Checking the file takes a time that depends on its records, so it is done before anything is scheduled.
+        private_eval::file(&handle, &data).await?;
+    }
+    // The owner may have changed whom it trusts since the node started.
+    handle.refresh_trust().await?;
+    let challenge = found.challenge.id;
+    let reply = handle
+        .command(command((challenge, task), dataset, scored, epsilon_max)?)
+        .await?;
+    let joined = matches!(reply, Reply::Joined | Reply::JoinedBefore(_));
+    let consent = match epsilon_max {
+        Some(_) => super::read(&handle, move |store| Ok(consent::standing(store, &challenge)?)).await?,
+        None => None,
+    };
+    let before = match reply {
+        Reply::JoinedBefore(before) => Some(before),
+        _ => None,
+    };
+    let notes = match &before {
+        Some(before) if !before.waits() => Vec::new(),
+        // It takes part, whatever is known of the leader.
+        _ => committee::for_contributor(&handle, &found.task.task)
+            .await
+            .unwrap_or_default(),
+    };
+    Ok(Json(JoinedChallenge {
+        challenge,
+        task,
+        dataset: name,
+        joined,
+        consent,
+        before: before.as_ref().map(|before| before.name().to_owned()),
+        told: before.map(|before| before.describe(&named)),
+        notes,
+    }))
+}
+
+fn command(
+    (challenge, task): (RecordId, RecordId),
+    dataset: String,
+    scored: Option<ScoredSums>,
+    epsilon_max: Option<f64>,
+) -> Result<Command, CommandError> {
+    match (scored, epsilon_max) {
+        (None, None) => Ok(Command::Join { task, dataset }),
+        (None, Some(epsilon_max)) => Ok(Command::Consent(consent::Request::Give {
+            challenge,
+            dataset,
+            epsilon_max,
+        })),
+        (Some(_), Some(_)) => Err(CommandError::new(
+            "invalid",
+            "standing consent uses isolated mode; omit either scored or epsilon_max",
+        )),
+        (Some(scored), None) if scored.task == task => Ok(Command::JoinScored { dataset, scored }),
+        (Some(_), None) => Err(CommandError::new(
+            "conflict",
+            "the window closed while the records were scored; nothing was charged, so join the next one",
+        )),
+    }
+}
+
+/// Ends this node's contribution to a challenge before its report is sent, at no cost. Also ends a standing consent to its series.
+#[utoipa::path(
+    post, path = "/challenges/{reference}/leave", responses((status = OK, body = OwnContribution), Failure)
+)]
+pub(crate) async fn leave(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<OwnContribution>, Failure> {
+    let (view, challenge, follows) = super::read(&handle, move |store| {
+        let found = find_to_join(store, &reference)?;
+        let follows = consent::standing(store, &found.challenge.id)?.is_some();
+        Ok((found.task, found.challenge.id, follows))
+    })
+    .await?;
+    if !follows {
+        handle.command(Command::Leave { task: view.id }).await?;
+        return Ok(Json(own(&handle, &view)?.ok_or_else(super::models::unexpected)?));
+    }
+    handle
+        .command(Command::Consent(consent::Request::End { challenge }))
+        .await?;
+    let mut left = own(&handle, &view)?.unwrap_or_else(|| OwnContribution {
+        state: "left".to_owned(),
+        ..OwnContribution::default()
+    });
+    "the standing consent has ended; any unsent report was withdrawn at no cost".clone_into(&mut left.detail);
+    Ok(Json(left))
+}
+
+/// The registered dataset of this name, if the task reads a file.
+pub(crate) fn file_of(handle: &NodeHandle, task: &Task, name: &str) -> Result<Option<Dataset>, StoreError> {
+    let data = datasets::dataset(&handle.store, name)?;
+    Ok(data.filter(|data| task.recurrence.is_none() && !data.path.is_empty()))
+}
+
+/// How far this node's own contribution to a task is.
+pub(crate) fn own(handle: &NodeHandle, view: &TaskView) -> Result<Option<OwnContribution>, StoreError> {
+    let all = contributor::contributions(&handle.store)?;
+    let Some(own) = all.iter().find(|contribution| contribution.task == view.id) else {
+        return Ok(None);
+    };
+    let is_joined = own.state == Step::Joined;
+    let mut is_fetching = false;
+    for release in view.task.statistics.releases.iter().filter(|_| is_joined) {
+        is_fetching |= !blobs::is_complete(&handle.store, release)?;
+    }
+    let data = file_of(handle, &view.task, &own.dataset)?;
+    Ok(Some(OwnContribution {
+        state: own.name().to_owned(),
+        detail: own.explained(),
+        mode: own.mode,
+        is_fetching,
+        starts_at_ms: Some(contributor::free_at(&all)).filter(|at| is_joined && *at > now_ms()),
+        sends_at_ms: Some(own.schedule.leaves_at_ms).filter(|at| *at > 0 && own.waits()),
+        progress: handle.evaluations.progress(&view.id.to_string()),
+        counts: own.counts.clone(),
+        warnings: data.map_or_else(Vec::new, |data| {
+            [
+                private_eval::warnings(handle, &view.task, &data),
+                handle.evaluations.warnings((&view.task, &data)),
+            ]
+            .concat()
+        }),
+    }))
+}
+
+/// Times a challenge's models on generated records, and returns how long a report takes in isolated mode. Reads no record.
+#[utoipa::path(
+    get, path = "/challenges/{reference}/run-time", params(RunTimeWith), responses((status = OK, body = RunTime), Failure)
+)]
+pub(crate) async fn run_time(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Query(RunTimeWith { dataset }): Query<RunTimeWith>,
+) -> Result<Json<RunTime>, Failure> {
+    let task = super::read(&handle, move |store| find_to_join(store, &reference))
+        .await?
+        .task
+        .task;
+    let data = dataset.map(|name| file_of(&handle, &task, &name)).transpose()?;
+    timed(&handle, &task, data.flatten().as_ref()).await
+}
+
+/// The same for a challenge that is not signed yet.
+#[utoipa::path(post, path = "/challenge-run-times", responses((status = OK, body = RunTime), Failure))]
+pub(crate) async fn planned_run_time(
+    State(handle): State<NodeHandle>,
+    Json(spec): Json<ChallengeSpec>,
+) -> Result<Json<RunTime>, Failure> {
+    let (task, _) = super::read(&handle, move |store| {
+        let mistakes = Draft(&spec).mistakes();
+        if !mistakes.is_empty() {
+            return Err(Refused::Mistakes(mistakes).into());
+        }
+        Ok(Draft(&spec).resolve(store, now_ms()).map_err(Refused::from)?)
+    })
+    .await?;
+    timed(&handle, &task, None).await
+}
+
+pub(crate) async fn timed(
+    handle: &NodeHandle,
+    task: &Task,
+    data: Option<&Dataset>,
+) -> Result<Json<RunTime>, Failure> {
+    contributor::supports(task, Mode::Isolated)?;
+    let all = contributor::contributions(&handle.store)?;
+    // It would delay a report.
+    if contributor::free_at(&all) > now_ms() || all.iter().any(|one| one.state == Step::Reserved) {
+        let message =
+            "this node is evaluating a private task, so models cannot be timed until its report is sent";
+        return Err(CommandError::new("conflict", message).into());
+    }
+    Ok(Json(Box::pin(private_eval::run_time(handle, task, data)).await?))
+}

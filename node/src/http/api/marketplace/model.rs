@@ -1,0 +1,193 @@
+//! The overview of one release.
+
+use std::collections::BTreeMap;
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use fieldmark_api::access::Standing;
+use fieldmark_api::marketplace::{AccessTerms, CardStatus, ModelOverview, OpenIssueRow, VersionRow};
+use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_ledger::issues;
+use fieldmark_node_core::views::marketplace::{Directory, Reader, fetching, texts};
+use fieldmark_node_core::{registry::access, series::campaigns};
+use fieldmark_package::inspect::gguf;
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::manifest::MANIFEST_FILE;
+use fieldmark_protocol::release::Access;
+
+use crate::http::api::{invites, models};
+use crate::services::cards::{self, Audience};
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Longest wait for the card and the licence text.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Most open issues that are listed.
+const ISSUES_MAX: usize = 50;
+/// Most versions and variants that are listed.
+const VERSIONS_MAX: usize = 200;
+
+pub(crate) async fn model_overview(
+    handle: &NodeHandle,
+    reference: String,
+    audience: Audience,
+) -> Result<ModelOverview, Failure> {
+    let view = super::read(handle, move |_, store, _| {
+        let id = match audience {
+            Audience::Public => models::resolve_public(store, &reference)?,
+            Audience::Owner => catalogue::resolve(store, &reference)?,
+        };
+        models::known(store, &id)
+    });
+    let view = view.await?;
+    let card = async { cards::fetch(handle, &view, texts::card(&view)?, audience, PATIENCE).await };
+    let license =
+        async { cards::fetch(handle, &view, view.release.license_file()?, audience, PATIENCE).await };
+    // It names the input columns. A restricted release does not serve it to strangers.
+    let manifest = view
+        .release
+        .artifacts
+        .iter()
+        .find(|file| file.path == MANIFEST_FILE);
+    let manifest = manifest.filter(|_| view.release.restriction.is_none());
+    let manifest = async { cards::fetch(handle, &view, manifest?, audience, PATIENCE).await };
+    let (_, license_text, _) = tokio::join!(Box::pin(card), Box::pin(license), Box::pin(manifest));
+    let mut overview = super::read(handle, move |node, store, reader| {
+        build(node, store, reader, &view, audience)
+    })
+    .await?;
+    overview.terms.license_text = license_text;
+    Ok(overview)
+}
+
+fn build(
+    node: &NodeHandle,
+    store: &dyn Read,
+    reader: &Reader,
+    view: &ReleaseView,
+    audience: Audience,
+) -> Result<ModelOverview, Failure> {
+    let (mut directory, evidence) = (Directory::new(store, reader), node.evidence(store, reader)?);
+    let mut release = models::detail(node, store, view, audience)?;
+    let publisher = directory.publisher(&view.author)?;
+    release.row.publisher = Some(publisher.clone());
+    release.row.evidence = evidence.of(&mut directory, &view.id)?;
+    let mut terms = terms(&mut directory, view)?;
+    match audience {
+        Audience::Owner => {
+            terms.standing = Some(access::standing(store, reader.now_ms, &reader.identity, view)?)
+        }
+        Audience::Public => (release.row.held_bytes, release.row.whole) = (0, false),
+    }
+    let options = fetching::Options {
+        invite: invites::line(node),
+        needs_request: terms.access != Access::Public && !terms.standing.is_some_and(Standing::allows_fetch),
+        is_split: gguf::parts(&view.release.entry).len() > 1,
+    };
+    let mut trends = node.trends.lock().unwrap_or_else(PoisonError::into_inner);
+    let results = evidence.results(&mut directory, &view.id, &mut trends)?;
+    drop(trends);
+    let all = issues::issues(store, &view.model())?.issues;
+    let (open, closed): (Vec<_>, Vec<_>) = all.into_iter().partition(|issue| issue.state.open);
+    let mut open_issues = Vec::new();
+    for issue in open.into_iter().take(ISSUES_MAX) {
+        let (author, issue) = (
+            directory.publisher(&issue.author)?,
+            crate::http::api::issues::row(issue),
+        );
+        open_issues.push(OpenIssueRow { issue, author });
+    }
+    let fetch = fetching::instructions(store, view, options)?;
+    if audience == Audience::Public {
+        // The shortest reference depends on what this node holds.
+        release.reference.clone_from(&fetch.reference);
+    }
+    Ok(ModelOverview {
+        card_status: match (texts::card(view), &release.card_text) {
+            (_, Some(_)) => CardStatus::Present,
+            (None, _) => CardStatus::Missing,
+            (Some(file), _) if file.size > cards::TEXT_BYTES_MAX => CardStatus::TooLarge,
+            _ => CardStatus::Unreachable,
+        },
+        release,
+        publisher,
+        terms,
+        results,
+        untrusted: evidence.untrusted(&mut directory, &[view.id])?,
+        open_challenges: super::open_challenges(
+            store,
+            reader,
+            &evidence.open_challenges(&view.id, reader.now_ms),
+        )?,
+        versions: versions(store, &catalogue::of_model(store, &view.model())?)?,
+        open_issues,
+        closed_issues: closed.len(),
+        fetch,
+    })
+}
+
+fn terms(directory: &mut Directory<'_>, view: &ReleaseView) -> Result<AccessTerms, Failure> {
+    let release = &view.release;
+    let description = match release.access() {
+        Access::Public => "Anyone can download the weights.",
+        Access::Request => {
+            "Downloading the weights needs a grant from the publisher. Accept the licence and send a request."
+        }
+        Access::Feedback => {
+            "The first grant is automatic once you accept the licence. Reports to the model's feedback series renew it."
+        }
+    };
+    Ok(AccessTerms {
+        access: release.access(),
+        description: description.to_owned(),
+        mirrors: directory.publishers(release.mirrors())?,
+        license_hash: release.restriction.as_ref().map(|terms| terms.license_hash),
+        license_file: release.license_file().map(|file| file.path.clone()),
+        license_text: None,
+        standing: None,
+    })
+}
+
+/// The releases of a model, which come newest first, each followed by its variants.
+fn versions(store: &dyn Read, releases: &[ReleaseView]) -> Result<Vec<VersionRow>, Failure> {
+    let positions: BTreeMap<_, _> = releases.iter().map(|view| view.id).zip(0_usize..).collect();
+    let row = |view: &ReleaseView| {
+        let parent = view
+            .release
+            .parent
+            .and_then(|id| releases.get(*positions.get(&id)?));
+        let original = parent.and_then(|parent| view.variant_of(std::slice::from_ref(parent)));
+        VersionRow {
+            id: view.id,
+            version: view.release.version.clone(),
+            variant_of: original.map(|original| original.id),
+            runtime: view.release.runtime.to_string(),
+            size_bytes: view.release.size(),
+            access: view.release.access(),
+            published_at_ms: view.created_at_ms,
+            withdrawn: view.withdrawn.is_some(),
+            worse_than_parent: None,
+            is_latest: false,
+        }
+    };
+    let mut rows: Vec<VersionRow> = releases.iter().map(row).collect();
+    if let Some(latest) = rows
+        .iter_mut()
+        .find(|row| row.variant_of.is_none() && !row.withdrawn)
+    {
+        latest.is_latest = true;
+    }
+    rows.sort_by_key(|row| {
+        (
+            positions.get(&row.variant_of.unwrap_or(row.id)).copied(),
+            row.variant_of.is_some(),
+        )
+    });
+    rows.truncate(VERSIONS_MAX);
+    for row in &mut rows {
+        if let Some(view) = positions.get(&row.id).and_then(|at| releases.get(*at)) {
+            row.worse_than_parent = campaigns::worse_than_parent(store, view)?;
+        }
+    }
+    Ok(rows)
+}

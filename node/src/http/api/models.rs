@@ -1,0 +1,214 @@
+//! Releases: rows and details. How their files come here is [`exchange`]'s, how they go is [`super::held`]'s.
+
+pub(crate) mod exchange;
+mod plan;
+
+use axum::extract::State;
+use fieldmark_api::releases::{ArtifactRow, ReleaseDetail, ReleaseRow, TensorRow, WhichRelease};
+use fieldmark_ledger::catalogue::{self, ReleaseView};
+use fieldmark_ledger::names;
+use fieldmark_ledger::store::Overlay;
+use fieldmark_node_core::io::Reply;
+use fieldmark_node_core::registry::blobs::is_complete;
+use fieldmark_node_core::series::campaigns;
+use fieldmark_node_core::views::marketplace::texts;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::card::{self, Card};
+use fieldmark_protocol::machine::{Batch, Read, StoreError};
+use fieldmark_protocol::manifest::{MANIFEST_BYTES_MAX, MANIFEST_FILE};
+use fieldmark_protocol::release::{Artifact, Release};
+use fieldmark_store::{BlobHash, BlobStore};
+
+use super::extract::{Json, Path, Query};
+use crate::services::cards::{self, Audience};
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Bytes of a group, the unit in which downloads make progress.
+const GROUP_BYTES: u64 = 64 * 1024;
+
+/// Most bytes of a card's text that are told.
+const CARD_SHOWN_BYTES: usize = 64 * 1024;
+
+/// Returns a release with its files and tensors.
+#[utoipa::path(
+    get, path = "/releases/{reference}", params(WhichRelease), responses((status = OK, body = ReleaseDetail), Failure)
+)]
+pub(crate) async fn show(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Query(which): Query<WhichRelease>,
+) -> Result<Json<ReleaseDetail>, Failure> {
+    let node = handle.clone();
+    super::read(&handle, move |store| {
+        let view = find(store, &reference, &which)?;
+        Ok(Json(detail(&node, store, &view, Audience::Owner)?))
+    })
+    .await
+}
+
+/// The release that a reference means here, or the newest of its model.
+pub(crate) fn find(store: &dyn Read, reference: &str, which: &WhichRelease) -> Result<ReleaseView, Failure> {
+    let id = match which.newest {
+        true => catalogue::newest(store, reference)?,
+        false => catalogue::resolve(store, reference)?,
+    };
+    known(store, &id)
+}
+
+/// The release that a reference means to a visitor of the public pages. It must not depend on what this node holds.
+pub(crate) fn resolve_public(store: &dyn Read, reference: &str) -> Result<RecordId, Failure> {
+    let (mut view, mut unheld) = (Overlay::new(store), Batch::new());
+    for (words, _) in names::all(store)? {
+        names::forget(&mut unheld, &words);
+    }
+    view.apply(&unheld);
+    Ok(catalogue::resolve(&view, reference)?)
+}
+
+/// A release of the catalogue.
+pub(crate) fn known(store: &dyn Read, id: &RecordId) -> Result<ReleaseView, Failure> {
+    let view = catalogue::release(store, id)?;
+    view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))
+}
+
+/// The release that a reference names.
+pub(crate) async fn resolve(handle: &NodeHandle, reference: String) -> Result<RecordId, Failure> {
+    super::read(handle, move |store| Ok(catalogue::resolve(store, &reference)?)).await
+}
+
+/// The first record of a reply.
+pub(crate) fn recorded(reply: Reply) -> Result<RecordId, Failure> {
+    match reply {
+        Reply::Recorded(ids) => ids.first().copied().ok_or_else(unexpected),
+        _ => Err(unexpected()),
+    }
+}
+
+pub(crate) fn unexpected() -> Failure {
+    Failure::internal("unexpected response from the node; please report this bug")
+}
+
+/// The rows of releases, with their publishers and field evidence.
+pub(crate) fn rows(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    views: &[ReleaseView],
+) -> Result<Vec<ReleaseRow>, Failure> {
+    let reader = handle.reader()?;
+    let mut directory = fieldmark_node_core::views::marketplace::Directory::new(store, &reader);
+    handle.rows(store, views, &*handle.evidence(store, &reader)?, &mut directory)
+}
+
+/// The row of a release, without its publisher and field evidence.
+pub(crate) fn row(store: &dyn Read, view: &ReleaseView, blobs: &BlobStore) -> Result<ReleaseRow, StoreError> {
+    let release = &view.release;
+    let held_bytes = held_bytes(release, blobs);
+    Ok(ReleaseRow {
+        id: view.id,
+        name: release.name.clone(),
+        version: release.version.clone(),
+        author: view.author,
+        author_name: view.author_name.clone(),
+        license: release.license.clone(),
+        tags: release.tags.clone(),
+        task: release.task.clone(),
+        summary: release.summary.clone(),
+        runtime: release.runtime.to_string(),
+        size_bytes: release.size(),
+        held_bytes,
+        whole: held_bytes == release.size() && is_complete(store, &view.id)?,
+        published_at_ms: view.created_at_ms,
+        withdrawn: view.withdrawn.is_some(),
+        worse_than_parent: campaigns::worse_than_parent(store, view)?,
+        access: release.access(),
+        origin: release.origin.clone(),
+        publisher: None,
+        evidence: Vec::new(),
+    })
+}
+
+/// Bytes of a release's files that are here, to the group.
+pub(crate) fn held_bytes(release: &Release, blobs: &BlobStore) -> u64 {
+    let files = release.artifacts.iter();
+    files
+        .map(|a| blob_bytes(blobs, a.blake3.as_bytes(), a.size))
+        .sum()
+}
+
+/// Bytes of a blob that are here, to the group.
+fn blob_bytes(blobs: &BlobStore, hash: &[u8; 32], size: u64) -> u64 {
+    let hash = BlobHash(*hash);
+    if blobs.contains(&hash) {
+        return size;
+    }
+    let present = blobs
+        .present(&hash)
+        .ok()
+        .flatten()
+        .filter(|present| present.size == size);
+    let runs = present.iter().flat_map(|present| &present.runs);
+    let end = |group: u32| (u64::from(group) * GROUP_BYTES).min(size);
+    runs.map(|run| end(run.end) - end(run.start)).sum()
+}
+
+/// What the card says below its header, cut where it is too long.
+fn card_text(card: &str) -> String {
+    let text = card::body(card).trim();
+    let end = text.floor_char_boundary(CARD_SHOWN_BYTES);
+    text.get(..end).unwrap_or_default().to_owned()
+}
+
+fn artifact_row(artifact: &Artifact) -> ArtifactRow {
+    ArtifactRow {
+        path: artifact.path.clone(),
+        size: artifact.size,
+        blake3: artifact.blake3.to_string(),
+        sha256: artifact.sha256.to_string(),
+    }
+}
+
+pub(crate) fn detail(
+    handle: &NodeHandle,
+    store: &dyn Read,
+    view: &ReleaseView,
+    audience: Audience,
+) -> Result<ReleaseDetail, Failure> {
+    let release = &view.release;
+    let text = |file| cards::text(handle, store, view, file, audience);
+    let card = texts::card(view).and_then(text);
+    let is_manifest = |file: &&Artifact| file.path == MANIFEST_FILE && file.size <= MANIFEST_BYTES_MAX as u64;
+    let newest = catalogue::current(store, &view.model())?;
+    let tensors = |specs: &[fieldmark_protocol::release::TensorSpec]| {
+        let row = |s: &fieldmark_protocol::release::TensorSpec| TensorRow {
+            name: s.name.clone(),
+            datatype: s.datatype.clone(),
+            shape: s.shape.clone(),
+        };
+        specs.iter().map(row).collect()
+    };
+    Ok(ReleaseDetail {
+        row: row(store, view, &handle.blobs)?,
+        entry: release.entry.clone(),
+        artifacts: release.artifacts.iter().map(artifact_row).collect(),
+        inputs: tensors(&release.inputs),
+        outputs: tensors(&release.outputs),
+        labels: release.labels.clone(),
+        withdrawn_reason: view.withdrawn.as_ref().map(|w| w.reason.clone()),
+        author_equivocated: view.author_equivocated,
+        card_text: card.as_deref().map(card_text),
+        manifest: release.artifacts.iter().find(is_manifest).and_then(text),
+        card: card.and_then(|card| Card::parse(&card).ok()),
+        reference: catalogue::shortest(store, view)?,
+        newest_version: newest
+            .filter(|newer| newer.id != view.id && view.variant_of(std::slice::from_ref(newer)).is_none())
+            .map(|newer| newer.release.version),
+        parent: release.parent,
+        campaign: campaigns::origin(store, view)?,
+        // The trust policy is read from disk, so only where it is needed.
+        verdict: match release.trained {
+            Some(_) => campaigns::verdict(store, view, &handle.trust()?)?,
+            None => None,
+        },
+    })
+}

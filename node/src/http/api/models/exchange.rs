@@ -1,0 +1,206 @@
+//! How the files of releases come here: publishing a package folder, fetching from others. And the run of a release on
+//! its own sample.
+
+use std::future::ready;
+use std::pin::pin;
+use std::sync::Arc;
+
+use axum::extract::State;
+use fieldmark_api::releases::{Publish, Published, Pull, Pulled, ReleasePreview};
+use fieldmark_api::runs::Inferred;
+use fieldmark_ledger::catalogue;
+use fieldmark_node_core::io::{Command, CommandError, Reply};
+use fieldmark_node_core::kernel::author;
+use fieldmark_package::{self as package, Packed};
+use fieldmark_prediction::{output_tensors, predictions};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::release::Access;
+use fieldmark_store::BlobHash;
+
+use super::plan::Plan;
+use super::{artifact_row, known, recorded, unexpected};
+use crate::home::Role;
+use crate::http::api::held::room;
+use crate::http::extract::{Json, Path};
+use crate::http::{blocking, read};
+use crate::inference::runners::ask;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Publishes a package directory as a release.
+#[utoipa::path(post, path = "/releases", responses((status = OK, body = Published), Failure))]
+pub(crate) async fn publish(
+    State(handle): State<NodeHandle>,
+    Json(publish): Json<Publish>,
+) -> Result<Json<Published>, Failure> {
+    let plan = Plan::new(&handle, publish).await?;
+    let imported = match Box::pin(import(&handle, &plan)).await {
+        Err(Failure { code: room::FULL, .. }) => {
+            room::collect(&handle, true).await?;
+            Box::pin(import(&handle, &plan)).await
+        }
+        imported => imported,
+    };
+    let (release, packed) = imported?;
+    let (name, version) = (packed.release.name.clone(), packed.release.version.clone());
+    Ok(Json(Published {
+        release,
+        name,
+        version,
+        size_bytes: packed.release.size(),
+        served: handle.home.config.roles.contains(&Role::Provider),
+        access: packed.release.access(),
+        mirrors: packed.release.mirrors().to_vec(),
+        trial: packed.trial,
+        warnings: packed.advice,
+    }))
+}
+
+/// Publishes a package directory as a restricted release.
+///
+/// `POST /releases` does the same, but a node of an earlier version would ignore `access` there and publish the weights.
+#[utoipa::path(post, path = "/restricted-releases", responses((status = OK, body = Published), Failure))]
+pub(crate) async fn publish_restricted(
+    State(handle): State<NodeHandle>,
+    Json(request): Json<Publish>,
+) -> Result<Json<Published>, Failure> {
+    if request.access.unwrap_or_default() == Access::Public {
+        return Err(Failure::invalid("'access' must be \"request\" or \"feedback\""));
+    }
+    Box::pin(publish(State(handle), Json(request))).await
+}
+
+/// Checks and runs a package as publishing does, but stores and signs nothing.
+#[utoipa::path(post, path = "/release-previews", responses((status = OK, body = ReleasePreview), Failure))]
+pub(crate) async fn preview(
+    State(handle): State<NodeHandle>,
+    Json(publish): Json<Publish>,
+) -> Result<Json<ReleasePreview>, Failure> {
+    let plan = Plan::new(&handle, publish).await?;
+    let packed = Box::pin(package::pack(plan.folder(), handle.runners.builder())).await?;
+    let packed = plan.apply(&handle, packed).await?;
+    let identity = handle.home.identity.public();
+    read(&handle, move |store| {
+        let release = packed.release;
+        let paths = release.artifacts.iter().map(|file| file.path.clone());
+        Ok(Json(ReleasePreview {
+            release: author::published(store, &identity, &release)??,
+            size_bytes: release.size(),
+            artifacts: release.artifacts.iter().map(artifact_row).collect(),
+            access: release.access(),
+            mirrors: release.mirrors().to_vec(),
+            public_files: paths.filter(|path| !release.is_restricted_file(path)).collect(),
+            name: release.name,
+            version: release.version,
+            license: release.license,
+            summary: release.summary,
+            origin: release.origin,
+            trial: packed.trial,
+            warnings: packed.advice,
+        }))
+    })
+    .await
+}
+
+/// Takes a package in and signs its release. Nobody removes its files in between.
+async fn import(handle: &NodeHandle, plan: &Plan) -> Result<(RecordId, Packed), Failure> {
+    plan.close_files(handle).await?;
+    let _files = handle.runners.taking_in().await;
+    let builder = handle.runners.builder();
+    let packed = Box::pin(package::import(plan.folder(), builder, &handle.blobs)).await;
+    let packed = packed.map_err(room::import_failure)?;
+    let artifacts = packed.release.artifacts.clone();
+    let signed = async {
+        let packed = plan.apply(handle, packed).await?;
+        let reply = handle.command(Command::Publish(packed.release.clone())).await?;
+        Ok((recorded(reply)?, packed))
+    };
+    let signed = signed.await;
+    if signed.is_err() {
+        // What a release that is held needs stays without a pin.
+        for artifact in &artifacts {
+            let unpinned = handle.blobs.unpin(&BlobHash(*artifact.blake3.as_bytes()));
+            unpinned.map_err(|error| Failure::internal(error.to_string()))?;
+        }
+    }
+    signed
+}
+
+/// Downloads a release. Responds once every artifact has been downloaded.
+///
+/// A model name resolves to its newest release, and refers to that release from then on.
+#[utoipa::path(post, path = "/pulls", responses((status = OK, body = Pulled), Failure))]
+pub(crate) async fn pull(
+    State(handle): State<NodeHandle>,
+    Json(pull): Json<Pull>,
+) -> Result<Json<Pulled>, Failure> {
+    let view = read(&handle, move |store| {
+        let view = known(store, &catalogue::newest(store, &pull.release)?)?;
+        let worse = fieldmark_node_core::series::campaigns::worse_than_parent(store, &view)?;
+        Ok((view, worse))
+    });
+    let (view, worse_than_parent) = view.await?;
+    handle.home.policy_gate().check(&view)?;
+    room::prepare(&handle, &view).await?;
+    match fetch(&handle, Command::Pull { release: view.id }).await? {
+        Reply::Pulled { bytes } => Ok(Json(Pulled {
+            release: view.id,
+            size_bytes: bytes,
+            name: view.label(),
+            author: view.author,
+            author_name: view.author_name,
+            worse_than_parent,
+        })),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Asks the machines for a release, and waits until it is here.
+pub(crate) async fn fetch(handle: &NodeHandle, command: Command) -> Result<Reply, Failure> {
+    let files = handle.runners.taking_in().await;
+    let mut reply = pin!(handle.command(command));
+    // Once the machines were asked, they know what the release needs: whoever removes files asks them later.
+    let early = tokio::select! {
+        biased;
+        reply = &mut reply => Some(reply),
+        () = ready(()) => None,
+    };
+    drop(files);
+    let reply = match early {
+        Some(reply) => reply,
+        None => reply.await,
+    };
+    Ok(reply?)
+}
+
+/// Runs a release on its sample input. The result is not stored as a served prediction.
+#[utoipa::path(
+    post, path = "/releases/{reference}/sample", responses((status = OK, body = Inferred), Failure)
+)]
+pub(crate) async fn sample(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<Inferred>, Failure> {
+    let view = read(&handle, move |store| {
+        known(store, &catalogue::resolve(store, &reference)?)
+    });
+    let view = view.await?;
+    let model = handle.runners.model(view.id).await?;
+    let (runners, release) = (Arc::clone(&handle.runners), view.release.clone());
+    let unfit = |error: CommandError| {
+        CommandError::new(
+            error.code,
+            format!("{}; provide an input with --input", error.message),
+        )
+    };
+    let inputs = blocking(move || Ok(runners.sample(&release).map_err(unfit)?)).await?;
+    let outputs = ask(&model, inputs).await?;
+    let predictions = predictions(handle.runners.signature(view.id)?.as_ref(), &outputs);
+    Ok(Json(Inferred {
+        release: Some(view.id),
+        name: view.label(),
+        outputs: output_tensors(&outputs)?,
+        predictions,
+        request_ids: Vec::new(),
+    }))
+}

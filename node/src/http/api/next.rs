@@ -1,0 +1,63 @@
+//! The next window of a challenge: everything as before, with late models and without those that left.
+
+use axum::extract::State;
+use fieldmark_api::challenges::{NextWindow, RegisteredWindow};
+use fieldmark_node_core::io::Command;
+use fieldmark_node_core::specs::challenges::{self as compose, Next};
+
+use super::challenges::{self, now_ms};
+use super::extract::{Json, Path};
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Registers the next window of a challenge with the same settings. It adds the accepted submissions and any models named.
+#[utoipa::path(
+    post, path = "/challenges/{reference}/next", responses((status = OK, body = RegisteredWindow), Failure)
+)]
+pub(crate) async fn next(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(ask): Json<NextWindow>,
+) -> Result<Json<RegisteredWindow>, Failure> {
+    let operator = handle.home.identity.public();
+    let public_rows = ask.public_rows.clone();
+    let Next {
+        mut task,
+        challenge,
+        left,
+        submitted,
+        waiting,
+    } = super::read(&handle, move |store| {
+        Ok(compose::next(store, &reference, &operator, &ask, now_ms())?)
+    })
+    .await?;
+    crate::private_eval::check_outputs(&handle, &task).map_err(|error| {
+        Failure::invalid(format!(
+            "{}; leave it out of the window, or refuse its submission",
+            error.message
+        ))
+    })?;
+    Box::pin(crate::private_eval::place_edges(&handle, &mut task, public_rows)).await?;
+    let previous = challenge.previous;
+    let reply = handle
+        .command(Command::CreateChallenge {
+            task: task.clone(),
+            challenge: challenge.clone(),
+        })
+        .await?;
+    let id = super::models::recorded(reply)?;
+    let found = super::read(&handle, move |store| challenges::find(store, &id.to_string())).await?;
+    Ok(Json(RegisteredWindow {
+        challenge: id,
+        task: found.task.id,
+        previous: previous.ok_or_else(super::models::unexpected)?,
+        name: challenge.name,
+        window: task.window,
+        opens_at_ms: task.opens_at_ms,
+        closes_at_ms: task.closes_at_ms,
+        models: task.statistics.models(),
+        left,
+        submitted,
+        waiting,
+    }))
+}

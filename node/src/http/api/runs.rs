@@ -1,0 +1,252 @@
+//! Running models: one request, or local scores on a dataset. Nothing of this leaves the machine. The ids in
+//! an answer name the predictions it holds, for `POST feedback`.
+
+use std::path::PathBuf;
+
+use axum::extract::State;
+use axum::response::sse::{Event, KeepAlive, Sse};
+use fieldmark_api::failure::Refusal;
+use fieldmark_api::runs::{Evaluate, Infer, Inferred, Progress, Writing};
+use fieldmark_ledger::catalogue;
+use fieldmark_node_core::io::Command;
+use fieldmark_node_data::{DatasetFile, ReadOptions};
+use fieldmark_pipeline::{Entrant, Run, compare};
+use fieldmark_prediction::{output_tensors, predictions};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::RELEASES_MAX;
+use fieldmark_results::Evaluated;
+use fieldmark_results::traffic::Recorded;
+use fieldmark_tensors::{Tensor, values};
+use futures::{Stream, StreamExt as _};
+use serde_json::{Map, Value};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::datasets;
+use super::extract::{Json, Path};
+use crate::private_eval;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Events of an answer that may wait for its reader.
+const EVENTS_MAX: usize = 256;
+
+/// Runs a release on one request.
+#[utoipa::path(post, path = "/infer", responses((status = OK, body = Inferred), Failure))]
+pub(crate) async fn infer(
+    State(handle): State<NodeHandle>,
+    Json(infer): Json<Infer>,
+) -> Result<Json<Inferred>, Failure> {
+    let asked = Asked::read(&handle, infer).await?;
+    Ok(Json(asked.answer(&handle, None).await?))
+}
+
+/// Sends one prompt to a language model and streams the response as server-sent events.
+///
+/// Each event's data is one JSON object. Closing the connection stops the model, and no response is stored.
+#[utoipa::path(
+    post, path = "/infer/stream", responses((status = OK, body = Writing, content_type = "text/event-stream"), Failure)
+)]
+pub(crate) async fn stream(
+    State(handle): State<NodeHandle>,
+    Json(infer): Json<Infer>,
+) -> Result<Sse<impl Stream<Item = Result<Event, axum::Error>> + Send>, Failure> {
+    let asked = Asked::read(&handle, infer).await?;
+    let is_one_text = matches!(asked.inputs.as_slice(), [texts] if texts.text_elements().len() == 1);
+    if !handle.runners.signature(asked.id)?.answers_in_words() || !is_one_text {
+        return Err(Failure::invalid(format!(
+            "{}: streaming requires a language model and a single text input; use /infer instead",
+            asked.name
+        )));
+    }
+    let (events, told) = mpsc::channel(EVENTS_MAX);
+    tokio::spawn(async move {
+        tokio::select! {
+            () = Box::pin(asked.tell(&handle, &events)) => {}
+            () = events.closed() => {}
+        }
+    });
+    let told = ReceiverStream::new(told).map(|event| Event::default().json_data(event));
+    Ok(Sse::new(told).keep_alive(KeepAlive::default()))
+}
+
+/// A request to a release that is known here.
+struct Asked {
+    id: RecordId,
+    /// `name@version`.
+    name: String,
+    inputs: Vec<Tensor>,
+    /// How many of the records count.
+    records: usize,
+    /// The caller's id and slice, if it gave one of them.
+    caller: Option<(Option<String>, Option<String>)>,
+}
+
+impl Asked {
+    async fn read(handle: &NodeHandle, infer: Infer) -> Result<Self, Failure> {
+        super::read(handle, move |store| {
+            let id = catalogue::resolve(store, &infer.release)?;
+            let view = catalogue::release(store, &id)?;
+            let view = view.ok_or_else(|| {
+                Failure::not_found(format!("release {} not found on this node", id.short()))
+            })?;
+            Ok(Self {
+                id,
+                name: view.label(),
+                inputs: values::read(&infer.inputs, &view.release.inputs)?,
+                records: infer.records.unwrap_or(usize::MAX),
+                caller: (infer.id.is_some() || infer.slice.is_some()).then_some((infer.id, infer.slice)),
+            })
+        })
+        .await
+    }
+
+    /// Runs the release, and keeps its predictions.
+    async fn answer(
+        self,
+        handle: &NodeHandle,
+        pieces: Option<mpsc::Sender<String>>,
+    ) -> Result<Inferred, Failure> {
+        let id = self.id;
+        // Nothing is stored for a model that does not load.
+        handle.runners.model(id).await?;
+        let recordable = handle.runners.recordable(id)?;
+        let asked = (self.inputs.as_slice(), self.records);
+        let rows = match &recordable {
+            Some(model) => super::served::keep(handle, model, asked, self.caller).await?,
+            None => Vec::new(),
+        };
+        let inferred = handle.runners.answer(id, self.inputs.clone(), pieces).await?;
+        if let Some(model) = recordable.filter(|_| !rows.is_empty()) {
+            let recorded = Recorded {
+                responses: model.responses(&rows, &inferred.outputs),
+                ..Recorded::default()
+            };
+            handle.command(Command::Record(recorded)).await?;
+        }
+        let (signature, request_ids) = (
+            handle.runners.signature(id)?,
+            rows.iter().map(|(_, id)| *id).collect(),
+        );
+        let mut predictions = predictions(&signature, &inferred.outputs);
+        predictions.truncate(self.records);
+        Ok(Inferred {
+            release: Some(id),
+            name: self.name,
+            outputs: output_tensors(&inferred.outputs)?,
+            predictions,
+            request_ids,
+        })
+    }
+
+    /// Sends the pieces of the answer, then all of it. Whether anybody still listens is the caller's to see.
+    async fn tell(self, handle: &NodeHandle, events: &mpsc::Sender<Writing>) {
+        let (pieces, mut written) = mpsc::channel(1);
+        let passing_on = async {
+            while let Some(piece) = written.recv().await {
+                let _ = events.send(Writing::Piece(piece)).await;
+            }
+        };
+        let (answer, ()) = tokio::join!(self.answer(handle, Some(pieces)), passing_on);
+        let refused = |failure: Failure| {
+            Writing::Error(Refusal {
+                code: failure.code.to_owned(),
+                message: failure.message,
+            })
+        };
+        let _ = events.send(answer.map_or_else(refused, Writing::Answer)).await;
+    }
+}
+
+/// Returns the progress of a running evaluation.
+#[utoipa::path(get, path = "/evaluations/{name}", responses((status = OK, body = Progress), Failure))]
+pub(crate) async fn progress(
+    State(handle): State<NodeHandle>,
+    Path(name): Path<String>,
+) -> Result<Json<Progress>, Failure> {
+    let found = handle.evaluations.progress(&name);
+    found
+        .map(Json)
+        .ok_or_else(|| Failure::not_found(format!("no evaluation named '{name}' is running")))
+}
+
+/// Compares releases on a private dataset. No data leaves the machine, and no privacy budget is spent.
+#[utoipa::path(post, path = "/evaluate", responses((status = OK, body = Evaluated), Failure))]
+pub(crate) async fn evaluate(
+    State(handle): State<NodeHandle>,
+    Json(evaluate): Json<Evaluate>,
+) -> Result<Json<Evaluated>, Failure> {
+    let Evaluate {
+        releases,
+        dataset,
+        path,
+        reading,
+        name,
+        metric,
+        positive,
+        threshold,
+    } = evaluate;
+    if releases.is_empty() || releases.len() > RELEASES_MAX {
+        let found = releases.len();
+        return Err(Failure::invalid(format!(
+            "expected 1 to {RELEASES_MAX} releases to compare, found {found}"
+        )));
+    }
+    let ids = super::read(&handle, move |store| {
+        let id = |reference: &String| catalogue::resolve(store, reference);
+        Ok(releases.iter().map(id).collect::<Result<Vec<RecordId>, _>>()?)
+    })
+    .await?;
+    let file = file(&handle, &dataset, path, reading).await?;
+    let mut entrants = Vec::with_capacity(ids.len());
+    for id in ids {
+        entrants.push(Entrant {
+            release: Some(id),
+            signature: handle.runners.signature(id)?,
+            model: handle.runners.model(id).await?,
+            reference: None,
+            digest: None,
+        });
+    }
+    let watched = handle.evaluations.begin(name, file.summary().records);
+    let run = Run {
+        secret: handle.home.dataset_secret,
+        metrics: fieldmark_results::MetricOptions {
+            metric,
+            positive,
+            threshold,
+        },
+        ..Run::default()
+    };
+    let advance = |done| watched.advance(done);
+    let compared = compare(&entrants, (&dataset, file), &run, &advance, None);
+    Ok(Json(Box::pin(compared).await?))
+}
+
+/// The dataset called `name`, else the file at `path`.
+async fn file(
+    handle: &NodeHandle,
+    name: &str,
+    path: Option<PathBuf>,
+    reading: Map<String, Value>,
+) -> Result<DatasetFile, Failure> {
+    let known = private_eval::find(handle, name);
+    let path = match (known, path) {
+        (Ok(_), _) if !reading.is_empty() => {
+            return Err(Failure::invalid(format!(
+                "'{name}' is a registered dataset and is read with the options it was added with; to use other options, \
+                 pass the file's path"
+            )));
+        }
+        (Err(error), path) if error.code == "not-found" => path.ok_or_else(|| {
+            let there = "`fieldmark data list` lists the datasets";
+            Failure::not_found(format!("no dataset or file named '{name}'; {there}"))
+        })?,
+        (known, _) => return Ok(private_eval::file(handle, &known?).await?),
+    };
+    let reading = ReadOptions {
+        by_row: true,
+        ..datasets::options(reading)?.fresh()
+    };
+    super::blocking(move || Ok(fieldmark_node_data::open_with(&path, &reading)?)).await
+}

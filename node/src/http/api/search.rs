@@ -1,0 +1,23 @@
+//! The search route.
+
+use axum::extract::State;
+use fieldmark_api::releases::{Releases, Search};
+
+use super::extract::{Json, Query};
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Searches releases and their model cards.
+#[utoipa::path(get, path = "/releases", params(Search), responses((status = OK, body = Releases), Failure))]
+pub(crate) async fn list(
+    State(handle): State<NodeHandle>,
+    Query(search): Query<Search>,
+) -> Result<Json<Releases>, Failure> {
+    run(&handle, search).await.map(Json)
+}
+
+/// Runs a search on a blocking thread.
+pub(crate) async fn run(handle: &NodeHandle, search: Search) -> Result<Releases, Failure> {
+    let node = handle.clone();
+    super::read(handle, move |store| node.search(store, &search)).await
+}

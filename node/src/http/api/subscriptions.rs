@@ -1,0 +1,258 @@
+//! Subscriptions: make, list, end, fetch and confirm news; and a model's news as a feed.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::http::header::{CONTENT_TYPE, HOST};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use fieldmark_api::subscriptions::{
+    ConfirmNews, ConfirmedNews, EndedSubscription, ModelNews, PendingNews, Subscribe, Subscribed,
+    SubscriptionRow, Subscriptions, WaitForNews,
+};
+use fieldmark_ledger::catalogue;
+use fieldmark_node_core::io::{Command, Event, Reply};
+use fieldmark_node_core::subscriptions::{self, Channel, Subscription};
+use fieldmark_node_core::views::news::{self, News};
+use fieldmark_pages::{Author, FEED_ITEMS_MAX, FeedPage};
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::machine::Read;
+use tokio::time::{Instant, timeout_at};
+
+use super::extract::{Json, Path, Query};
+use super::models::{resolve, unexpected};
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+use crate::services::webhook;
+
+/// Longest time that a request for news waits for some.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// Fewest hex digits that name a subscription.
+const DIGITS_MIN: usize = 6;
+
+/// Lists this node's subscriptions.
+#[utoipa::path(get, path = "/subscriptions", responses((status = OK, body = Subscriptions), Failure))]
+pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Subscriptions>, Failure> {
+    let trust = handle.trust()?;
+    super::read(&handle, move |store| {
+        let mut rows = Vec::new();
+        for subscription in subscriptions::subscriptions(store)? {
+            let pending = subscriptions::pending(store, &subscription, &trust)?.len();
+            rows.push(SubscriptionRow {
+                subscription,
+                pending,
+            });
+        }
+        Ok(Json(Subscriptions { subscriptions: rows }))
+    })
+    .await
+}
+
+/// Subscribes to a model.
+#[utoipa::path(post, path = "/subscriptions", responses((status = OK, body = Subscribed), Failure))]
+pub(crate) async fn create(
+    State(handle): State<NodeHandle>,
+    Json(wish): Json<Subscribe>,
+) -> Result<Json<Subscribed>, Failure> {
+    let channel = match wish.webhook {
+        None => Channel::Reader,
+        Some(url) => {
+            webhook::check_address(&url, wish.allow_private).map_err(|e| Failure::refused(e.to_string()))?;
+            Channel::Webhook {
+                url,
+                allow_private: wish.allow_private,
+            }
+        }
+    };
+    let release = resolve(&handle, wish.model).await?;
+    let subscribe = Command::Subscribe {
+        release,
+        channel,
+        history: wish.history,
+    };
+    let Reply::Subscribed { subscription, known } = handle.command(subscribe).await? else {
+        return Err(unexpected());
+    };
+    let found = super::read(&handle, move |store| find(store, &subscription.to_string())).await?;
+    let key = handle.home.node_key.public();
+    Ok(Json(Subscribed {
+        subscription: found,
+        known,
+        key,
+    }))
+}
+
+/// Deletes a subscription.
+#[utoipa::path(
+    delete, path = "/subscriptions/{id}", responses((status = OK, body = EndedSubscription), Failure)
+)]
+pub(crate) async fn end(
+    State(handle): State<NodeHandle>,
+    Path(id): Path<String>,
+) -> Result<Json<EndedSubscription>, Failure> {
+    let found = super::read(&handle, move |store| find(store, &id)).await?;
+    let subscription = found.id;
+    handle.command(Command::Unsubscribe { subscription }).await?;
+    Ok(Json(EndedSubscription { ended: found }))
+}
+
+/// Returns a subscription's unconfirmed news, optionally waiting for new items.
+#[utoipa::path(
+    get, path = "/subscriptions/{id}/news", params(WaitForNews), responses((status = OK, body = PendingNews), Failure)
+)]
+pub(crate) async fn news_of(
+    State(handle): State<NodeHandle>,
+    Path(id): Path<String>,
+    Query(wait): Query<WaitForNews>,
+) -> Result<Json<PendingNews>, Failure> {
+    // Before the first look, so that nothing falls between the two.
+    let mut events = handle.subscribe();
+    let until = Instant::now() + Duration::from_secs(wait.wait).min(WAIT_MAX);
+    loop {
+        let (id, trust) = (id.clone(), handle.trust()?);
+        let (subscription, items) = super::read(&handle, move |store| {
+            let subscription = find(store, &id)?;
+            let items = subscriptions::pending(store, &subscription, &trust)?;
+            Ok((subscription.id, items))
+        })
+        .await?;
+        if !items.is_empty() || !heard(&mut events, subscription, until).await {
+            return Ok(Json(PendingNews {
+                subscription,
+                news: items,
+            }));
+        }
+    }
+}
+
+/// Whether there is news of a subscription before the time is over.
+async fn heard(
+    events: &mut tokio::sync::broadcast::Receiver<Event>,
+    of: ContentHash,
+    until: Instant,
+) -> bool {
+    use tokio::sync::broadcast::error::RecvError;
+    loop {
+        match timeout_at(until, events.recv()).await {
+            Ok(Ok(Event::News { subscription, .. })) if subscription == of => return true,
+            Ok(Ok(_)) => {}
+            // What was missed may have been some.
+            Ok(Err(RecvError::Lagged(_))) => return true,
+            Ok(Err(RecvError::Closed)) | Err(_) => return false,
+        }
+    }
+}
+
+/// Confirms news items so that they are not delivered again.
+#[utoipa::path(
+    post, path = "/subscriptions/{id}/confirm", responses((status = OK, body = ConfirmedNews), Failure)
+)]
+pub(crate) async fn confirm(
+    State(handle): State<NodeHandle>,
+    Path(id): Path<String>,
+    Json(ConfirmNews { items }): Json<ConfirmNews>,
+) -> Result<Json<ConfirmedNews>, Failure> {
+    let subscription = super::read(&handle, move |store| find(store, &id)).await?.id;
+    let count = items.len();
+    handle
+        .command(Command::ConfirmNews { subscription, items })
+        .await?;
+    Ok(Json(ConfirmedNews { confirmed: count }))
+}
+
+/// Lists all news of a model, whether or not this node subscribes to it.
+#[utoipa::path(get, path = "/models/{reference}/news", responses((status = OK, body = ModelNews), Failure))]
+pub(crate) async fn all(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<ModelNews>, Failure> {
+    let id = resolve(&handle, reference).await?;
+    let (_, items) = of_model(&handle, id.to_string()).await?;
+    Ok(Json(ModelNews { news: items }))
+}
+
+/// `GET /models/{id}/feed.atom` of the public pages.
+pub(crate) async fn feed(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    headers: HeaderMap,
+) -> Response {
+    let (view, mut items) = match of_model(&handle, reference).await {
+        Ok(found) => found,
+        Err(failure) if failure.status == StatusCode::NOT_FOUND => return failure.into_response(),
+        Err(failure) => return failure.status.into_response(),
+    };
+    items.drain(..items.len().saturating_sub(FEED_ITEMS_MAX));
+    let host = headers.get(HOST).and_then(|host| host.to_str().ok());
+    let page = FeedPage {
+        owner: Author {
+            identity: view.author,
+            name: view.author_name.clone(),
+        },
+        model: view.release.name.clone(),
+        release: view.id,
+        published_at_ms: view.created_at_ms,
+        base: host
+            .filter(|host| is_authority(host))
+            .map(|host| format!("http://{host}")),
+        items: &items,
+    };
+    let kind = "application/atom+xml; charset=utf-8";
+    ([(CONTENT_TYPE, kind)], fieldmark_pages::feed(&page)).into_response()
+}
+
+/// Whether a `Host` header can stand in a link.
+fn is_authority(host: &str) -> bool {
+    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':' | '[' | ']');
+    !host.is_empty() && host.len() <= 255 && host.chars().all(fits)
+}
+
+/// The news of a model, with the reference resolved as for the public pages.
+pub(crate) async fn of_model(
+    handle: &NodeHandle,
+    reference: String,
+) -> Result<(catalogue::ReleaseView, Vec<News>), Failure> {
+    let trust = handle.trust()?;
+    super::read(handle, move |store| {
+        let id = super::models::resolve_public(store, &reference)?;
+        let view = catalogue::release(store, &id)?;
+        let view =
+            view.ok_or_else(|| Failure::not_found(format!("release {} not found on this node", id.short())))?;
+        let items = news::news(store, &view.model(), &trust)?;
+        Ok((view, items))
+    })
+    .await
+}
+
+/// The subscription that `text` means: the start of its id.
+fn find(store: &dyn Read, text: &str) -> Result<Subscription, Failure> {
+    let digits = text.trim().to_ascii_lowercase();
+    let mut all = subscriptions::subscriptions(store)?;
+    all.retain(|s| digits.len() >= DIGITS_MIN && s.id.to_string().starts_with(&digits));
+    match all.len() {
+        1 => Ok(all.swap_remove(0)),
+        0 => Err(Failure::not_found(format!(
+            "subscription '{text}' not found; `fieldmark subscriptions` lists the subscriptions"
+        ))),
+        _ => Err(Failure::new(
+            StatusCode::CONFLICT,
+            "ambiguous",
+            format!("'{text}' matches several subscriptions; use a longer id prefix"),
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_host_can_stand_in_a_link() {
+        for host in ["127.0.0.1:8080", "fieldmark.example.org", "[::1]:80"] {
+            assert!(is_authority(host), "{host}");
+        }
+        for bad in ["", "a/b", "a\"b", "a b", "user@host", &"x".repeat(256)] {
+            assert!(!is_authority(bad), "{bad}");
+        }
+    }
+}

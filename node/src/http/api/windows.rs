@@ -1,0 +1,257 @@
+//! Feedback series: joining one, and what became of each window.
+
+use axum::extract::State;
+use fieldmark_api::challenges::{Mode, RunTime};
+use fieldmark_api::feedback::{EnrolRelease, EnrolledRelease, Enrolment, FilledWindow, Forecast, Windows};
+use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_node_core::io::{Command, CommandError, Reply, SourceBudget};
+use fieldmark_node_core::series::feedback::{self, Joining};
+use fieldmark_node_core::served::{self, view};
+use fieldmark_node_core::{registry::blobs, series::contributor};
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::{SKEW_MS, Task};
+
+use super::challenges::{self, now_ms};
+use super::extract::{Json, Path};
+use crate::private_eval;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Joins a feedback series: from now on, this node reports sampled production requests to its windows. What would fail is refused
+/// here, before anything is charged.
+#[utoipa::path(
+    post, path = "/challenges/{reference}/enrol", responses((status = OK, body = EnrolledRelease), Failure)
+)]
+pub(crate) async fn enrol(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(asked): Json<EnrolRelease>,
+) -> Result<Json<EnrolledRelease>, Failure> {
+    handle.refresh_trust().await?;
+    let trust = handle.home.trust_now()?;
+    let (view, standing) = super::read(&handle, move |store| {
+        let found = challenges::find_to_join(store, &reference)?;
+        contributor::describes(&found.challenge, &found.task)?;
+        let mode = challenges::detail(store, &found, &trust)?.mode;
+        Ok((found.task, mode))
+    })
+    .await?;
+    super::committee::await_certificates(&handle, &view.task).await?;
+    let mut joining = Joining {
+        budget: SourceBudget {
+            epsilon: asked.epsilon,
+            delta: asked.delta,
+            order: None,
+        },
+        mode: asked.mode.unwrap_or(standing),
+        traffic: asked.traffic,
+        is_dry_run: true,
+    };
+    let task = view.id;
+    let enrol = |joining| handle.command(Command::Enrol { task, joining });
+    let Reply::Enrolled {
+        enrolment,
+        opens_at_ms,
+    } = enrol(joining.clone()).await?
+    else {
+        return Err(super::models::unexpected());
+    };
+    let (node, task, traffic) = (handle.clone(), view.task.clone(), enrolment.traffic.clone());
+    let forecast = feedback::forecast(&task, task.statistics.records_max, now_ms());
+    let expected = forecast.clone();
+    let mut warnings = super::read(&handle, move |store| {
+        private_eval::replayable(&node, &task, &traffic)?;
+        Ok(outlook(store, &task, &traffic, expected.as_ref())?)
+    })
+    .await?;
+    let run_time = match run_time(&handle, &view.task, joining.mode).await {
+        Err(failure) if failure.code == "conflict" => {
+            warnings.push(failure.message);
+            None
+        }
+        timed => timed?,
+    };
+    if let Some(why) = futile(forecast.as_ref(), run_time.as_ref()).filter(|_| !asked.force && !asked.dry_run)
+    {
+        let message = format!("{why}. Nothing was charged; to join anyway, pass --force");
+        return Err(CommandError::new("refused", message).into());
+    }
+    if !asked.dry_run {
+        joining.is_dry_run = false;
+        enrol(joining).await?;
+    }
+    Ok(Json(EnrolledRelease {
+        enrolled: view.id,
+        isolation: Some(handle.runners.config().sandbox.level()),
+        mode: enrolment.mode,
+        traffic: enrolment.traffic,
+        forecast,
+        run_time,
+        first_window_at_ms: Some(opens_at_ms),
+        warnings,
+    }))
+}
+
+/// Leaves a feedback series. A report that has not been sent is withdrawn. Returns the remaining series and their windows.
+#[utoipa::path(delete, path = "/challenges/{reference}/enrol", responses((status = OK, body = Windows), Failure))]
+pub(crate) async fn leave(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+) -> Result<Json<Windows>, Failure> {
+    let found = super::read(&handle, move |store| challenges::find(store, &reference)).await?;
+    handle.command(Command::LeaveSeries(found.task.id)).await?;
+    list(State(handle)).await
+}
+
+/// Why no window would show a score from this node, whatever its traffic is.
+fn futile(forecast: Option<&Forecast>, run_time: Option<&RunTime>) -> Option<String> {
+    let hopeless = forecast.filter(|forecast| forecast.half_width.is_none() && !forecast.may_have_more);
+    hopeless.map(too_few).or_else(|| {
+        let time = run_time.filter(|time| !time.fits)?;
+        Some(format!(
+            "in isolated mode a report takes {:.0} s on this machine, but a window leaves {:.0} s for it. If you trust the \
+             models, join with --trust-models; otherwise the series needs longer windows or a smaller `records_max`",
+            time.seconds.ceil(),
+            time.available_seconds.floor()
+        ))
+    })
+}
+
+/// How long a window takes in isolated mode, if its models are here.
+async fn run_time(handle: &NodeHandle, task: &Task, mode: Mode) -> Result<Option<RunTime>, Failure> {
+    let is_here = |release| blobs::is_complete(&handle.store, release).is_ok_and(|is_here| is_here);
+    if mode == Mode::Trusted || !task.statistics.releases.iter().all(is_here) {
+        return Ok(None);
+    }
+    Ok(Some(Box::pin(super::joining::timed(handle, task, None)).await?.0))
+}
+
+/// Why full windows would show no score.
+pub(crate) fn too_few(forecast: &Forecast) -> String {
+    format!(
+        "even with {} reports of {} {} each, a window would show \"too few records\": it needs about {} in all, so \
+         the series needs a larger `records_max` or `epsilon`, more contributors, or fewer models and slices",
+        forecast.reports,
+        forecast.records,
+        forecast.requests(),
+        forecast.records_needed
+    )
+}
+
+/// What the owner should know about the stored traffic. It warns, and never decides whether a report is sent.
+fn outlook(
+    store: &dyn Read,
+    task: &Task,
+    traffic: &[String],
+    forecast: Option<&Forecast>,
+) -> Result<Vec<String>, StoreError> {
+    let (Some(series), Some(forecast)) = (task.recurrence, forecast) else {
+        return Ok(Vec::new());
+    };
+    let mut warnings = Vec::from_iter(forecast.half_width.is_none().then(|| too_few(forecast)));
+    let mut models = served::traffic::models(store)?;
+    models.retain(|model| traffic.contains(&model.name));
+    let is_taken = |id| models.iter().any(|model| model.id == id) || task.statistics.releases.contains(&id);
+    let until_ms = now_ms().saturating_sub(series.label_delay_ms);
+    let (mut stored, mut in_slices, mut recent, mut labelled) = (0u64, 0u64, 0u64, 0u64);
+    view::each(store, |kept| {
+        if is_taken(kept.release) {
+            let is_in = task
+                .statistics
+                .slices
+                .iter()
+                .any(|slice| feedback::is_in(slice, kept.slice.as_deref()));
+            let is_recent =
+                is_in && (until_ms.saturating_sub(series.period_ms)..until_ms).contains(&kept.at_ms);
+            let has_feedback = if task.reports_ratings() {
+                kept.rating.is_some()
+            } else {
+                kept.truth.is_some()
+            };
+            stored += 1;
+            in_slices += u64::from(is_in);
+            recent += u64::from(is_recent);
+            labelled += u64::from(is_recent && has_feedback);
+        }
+        Ok(())
+    })?;
+    let sampled = (recent * u64::from(series.rate_ppm) / 1_000_000).min(task.statistics.records_max.into());
+    let own = (sampled * labelled).checked_div(recent);
+    if stored == 0 {
+        warnings.push("no requests to the series' models are stored yet; record them with `fieldmark serve MODEL --feedback`, or name the model that you serve with --model".to_owned());
+    } else if in_slices == 0 {
+        let slices = task.statistics.slices.join(", ");
+        warnings.push(format!("none of your stored requests is in a slice of the series ({slices}); send the header X-Fieldmark-Slice"));
+    } else if let Some(own) = own.filter(|own| own * u64::from(forecast.reports) < forecast.records_needed) {
+        warnings.push(format!(
+            "your last period would have contributed about {own} {}; with {} such reports a window shows \"too few \
+             records\", because it needs about {} in all",
+            forecast.requests(), forecast.reports, forecast.records_needed
+        ));
+    }
+    Ok(warnings)
+}
+
+/// Lists the series that this node reports to, and what it contributed to each window, or why it did not.
+#[utoipa::path(get, path = "/windows", responses((status = OK, body = Windows), Failure))]
+pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Windows>, Failure> {
+    super::read(&handle, |store| {
+        let mut windows = Vec::new();
+        for view in tasks::tasks(store)? {
+            // The windows of a series that this node has left stay listed.
+            let enrolment = feedback::enrolment(store, &view)?;
+            if enrolment.is_some() || feedback::members(store, view.batch())?.is_some() {
+                windows.extend(window(store, &view, enrolment.as_ref())?);
+            }
+        }
+        windows.sort_by(|one, other| (&one.series, one.window).cmp(&(&other.series, other.window)));
+        Ok(Json(Windows {
+            series: feedback::enrolments(store)?,
+            windows,
+        }))
+    })
+    .await
+}
+
+/// `None` for a window from before the enrolment, and for one whose report is not due yet.
+fn window(
+    store: &dyn Read,
+    view: &TaskView,
+    enrolment: Option<&Enrolment>,
+) -> Result<Option<FilledWindow>, StoreError> {
+    let (task, batch) = (&view.task, view.batch());
+    let is_covered = enrolment.is_some_and(|enrolment| feedback::covers_until_ms(task) > enrolment.since_ms);
+    let is_missed = is_covered && now_ms() + SKEW_MS >= task.closes_at_ms;
+    let contribution = contributor::kept(store, batch)?;
+    let reported = contribution
+        .as_ref()
+        .and_then(|own| usize::try_from(own.counts.as_ref()?.labelled?).ok());
+    let (state, detail) = match (contribution, feedback::skipped(store, batch)?) {
+        (Some(contribution), _) => (contribution.name(), contribution.explained()),
+        (None, Some(reason)) => ("skipped", reason),
+        (None, None) if is_missed => (
+            "skipped",
+            "this node was stopped or disconnected until the window closed; nothing was charged".to_owned(),
+        ),
+        (None, None) => return Ok(None),
+    };
+    let members = feedback::members(store, batch)?.unwrap_or_default();
+    let mut labelled = reported.unwrap_or(0);
+    for id in members.iter().filter(|_| reported.is_none()) {
+        labelled += usize::from(served::prediction(store, id)?.is_some_and(
+            |kept| match task.reports_ratings() {
+                true => kept.rating.is_some(),
+                false => kept.reported_truth().is_some(),
+            },
+        ));
+    }
+    Ok(Some(FilledWindow {
+        series: task.name.clone(),
+        task: view.id,
+        window: task.window,
+        records: members.len(),
+        labelled,
+        state: state.to_owned(),
+        detail,
+    }))
+}

@@ -1,0 +1,6 @@
+//! Runs releases in their runners, and measures their speed and drift. Independent of a running node.
+
+pub mod drift;
+pub(crate) mod explain;
+pub mod runners;
+pub mod speed;

@@ -1,0 +1,251 @@
+//! Runs models on private datasets for tasks, whose reports leave this node: in isolated mode ([`trial`], then [`private`]) or in
+//! trusted mode ([`trusted`]). Campaigns use [`heads`] or [`rounds`], and rehearsals [`answers`].
+//!
+//! Every prediction is made by an isolated runner. What the model returns is hostile until its shape
+//! and its numbers are checked.
+
+use std::sync::Arc;
+
+use fieldmark_api::challenges::LocalCounts;
+use fieldmark_ledger::tasks;
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets::{self, Pinned};
+use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_node_data::{DatasetFile, ImageLimits, ReadOptions};
+use fieldmark_pipeline::{Fit, Registered};
+use fieldmark_prediction::DatasetSchema;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::task::{Statistic, Statistics, Task};
+
+use crate::daemon::core_thread::now_ms;
+use crate::services::handle::NodeHandle;
+
+mod answers;
+#[cfg(test)]
+mod audit;
+pub mod conformance;
+mod declared;
+mod edges;
+mod heads;
+#[cfg(test)]
+mod independence;
+mod judge;
+pub(crate) mod pace;
+mod private;
+mod progress;
+mod rounds;
+mod runnable;
+mod served;
+mod split;
+mod sums;
+mod supplied;
+mod trial;
+mod trusted;
+
+pub use answers::{Answers, answers};
+pub(crate) use declared::without_sizes;
+pub(crate) use edges::place_edges;
+pub use edges::{open_public_rows, public_edges};
+use heads::Step;
+use judge::Question;
+pub use pace::Largest;
+pub(crate) use progress::Evaluations;
+pub(crate) use rounds::Learners;
+pub(crate) use runnable::{check_outputs, runnable};
+pub(crate) use served::replayable;
+pub(crate) use split::{is_held_out, never_trains};
+pub(crate) use trial::{Tried, run_time};
+pub use trusted::Trusted;
+
+/// The `Trial` port; a round has a `lesson`. Returns the milliseconds that a report takes at most.
+pub(crate) async fn trial(
+    node: &NodeHandle,
+    (batch, dataset): (BatchId, &Pinned),
+    statistics: &Statistics,
+    lesson: Option<&Lesson>,
+) -> Result<u64, CommandError> {
+    // A campaign must not charge for its rounds if its comparison cannot be measured.
+    check_outputs(node, &task_of(node, batch)?)?;
+    let step = Box::pin(Step::find(node, batch, dataset)).await?;
+    match (step, lesson) {
+        (Some(step), _) => Box::pin(step.trial(node)).await,
+        (None, Some(lesson)) => Box::pin(rounds::prepare(node, dataset, statistics, lesson)).await,
+        (None, None) => Box::pin(trial::trial(node, batch, dataset)).await,
+    }
+}
+
+/// The `Learn` port: the report of a round.
+pub(crate) async fn learn(
+    node: &NodeHandle,
+    (batch, dataset): (BatchId, &Pinned),
+    statistics: &Statistics,
+    lesson: &Lesson,
+) -> Result<Vec<u64>, CommandError> {
+    let step = Box::pin(Step::find(node, batch, dataset)).await?;
+    match step {
+        Some(step) => Box::pin(step.learn(node, lesson)).await,
+        None => Box::pin(rounds::learn(node, (batch, dataset), statistics, lesson)).await,
+    }
+}
+
+/// The `Evaluate` port: the values of a task's statistics.
+pub(crate) async fn measure(
+    node: &NodeHandle,
+    batch: BatchId,
+    dataset: &Pinned,
+) -> Result<(Vec<u64>, LocalCounts), CommandError> {
+    let step = Box::pin(Step::find(node, batch, dataset)).await?;
+    match step {
+        Some(step) => Box::pin(step.compare(node)).await,
+        None => Box::pin(private::measure(node, batch, dataset)).await,
+    }
+}
+
+/// Runs disk work or a long computation off the async threads.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, CommandError> + Send + 'static,
+) -> Result<T, CommandError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|_| Err(storage("a background job was interrupted")))
+}
+
+/// Whether another try may get further: where no process could be had, or the store did not answer.
+pub(crate) fn may_pass(error: &CommandError) -> bool {
+    matches!(error.code, "runner" | "storage")
+}
+
+/// Whether the window of a batch is still open.
+pub(crate) fn is_open(node: &NodeHandle, batch: BatchId) -> bool {
+    let view = tasks::task(&node.store, &batch.task);
+    matches!(view, Ok(Some(view)) if now_ms() < view.task.closes_at_ms)
+}
+
+fn storage(error: impl std::fmt::Display) -> CommandError {
+    CommandError::new("storage", error.to_string())
+}
+
+fn invalid(error: impl std::fmt::Display) -> CommandError {
+    CommandError::new("invalid", error.to_string())
+}
+
+fn task_of(node: &NodeHandle, batch: BatchId) -> Result<Task, CommandError> {
+    let view = tasks::task(&node.store, &batch.task).map_err(storage)?;
+    Ok(view.ok_or_else(|| storage("the task is not in the store"))?.task)
+}
+
+/// What the owner of a dataset should know before an isolated task is evaluated on it. This never changes the report.
+pub(crate) fn warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> Vec<String> {
+    let statistics = &task.statistics;
+    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
+    let signatures = statistics
+        .releases
+        .iter()
+        .filter_map(|id| node.runners.signature(*id).ok());
+    let run = signatures.filter(|_| question.needs_models() && statistics.extra.supplied.is_none());
+    let run: Vec<_> = run.collect();
+    declared::label_notes(&question, run.iter().map(|signature| &**signature), data)
+}
+
+/// Reads a dataset for a dry run, and warns of the values that do not fit the task's models, as far as those are downloaded.
+pub(crate) fn input_warnings(node: &NodeHandle, task: &Task, data: &Dataset) -> Vec<String> {
+    let statistics = &task.statistics;
+    let question = Question::new(&statistics.slices, &statistics.extra, task.version);
+    let check = || {
+        let schema = declared::Declared::of(data)
+            .schema
+            .filter(|_| question.needs_models())?;
+        let fitted = |id: &RecordId| fit(node, *id, (&data.name, &schema), &question).ok();
+        let fits: Vec<Fit> = statistics.releases.iter().filter_map(fitted).collect();
+        fits.iter().find(|fit| fit.inputs.preparation.may_mismatch())?;
+        let file = registered(data)
+            .ok()?
+            .open(|reading| node.checked.open(&data.path, reading));
+        Some(file.map_or_else(
+            |error| vec![error.message],
+            |file| fieldmark_pipeline::input_warnings(&fits, file, &node.home.dataset_secret),
+        ))
+    };
+    check()
+        .into_iter()
+        .flatten()
+        .map(|text| format!("warning: {text}"))
+        .collect()
+}
+
+fn interrupted() -> CommandError {
+    storage("reading the dataset was interrupted")
+}
+
+/// How a release is asked about a dataset.
+fn fit(
+    node: &NodeHandle,
+    id: RecordId,
+    dataset: (&str, &DatasetSchema),
+    question: &Question<'_>,
+) -> Result<Fit, CommandError> {
+    let bins = match question.extra.collected.contains(&Statistic::InputDrift) {
+        true => node.runners.input_bins(&node.runners.release(id)?),
+        false => None,
+    };
+    let signature = node.runners.signature(id)?;
+    question.fit(&signature, bins, dataset)
+}
+
+/// A dataset as the pipeline opens it.
+///
+/// # Errors
+/// `storage` if its stored options cannot be read.
+pub fn registered(data: &Dataset) -> Result<Registered, CommandError> {
+    let unreadable = |error| {
+        storage(format!(
+            "cannot read the stored read options of dataset '{}': {error}",
+            data.name
+        ))
+    };
+    Ok(Registered {
+        name: data.name.clone(),
+        path: data.path.clone().into(),
+        options: ReadOptions::of_note(&data.reading).map_err(unreadable)?,
+        version: data.version.clone(),
+    })
+}
+
+pub(crate) async fn file(node: &NodeHandle, data: &Dataset) -> Result<DatasetFile, CommandError> {
+    file_within(node, data, None).await
+}
+
+/// The same, with images that are decoded only within these limits.
+async fn file_within(
+    node: &NodeHandle,
+    data: &Dataset,
+    limits: Option<ImageLimits>,
+) -> Result<DatasetFile, CommandError> {
+    let (registered, path, checked) = (registered(data)?, data.path.clone(), Arc::clone(&node.checked));
+    let open = move |reading: &ReadOptions| match limits {
+        None => checked.open(&path, reading),
+        Some(limits) => match checked.known(&path, reading) {
+            Some(file) => Ok(file.with_image_limits(limits)),
+            None => DatasetFile::open_with_image_limits(path.as_ref(), reading, limits),
+        },
+    };
+    let opened = tokio::task::spawn_blocking(move || registered.open(open));
+    opened.await.unwrap_or_else(|_| Err(interrupted()))
+}
+
+/// The dataset that a task was joined with, as long as it is the same.
+fn joined(node: &NodeHandle, dataset: &Pinned) -> Result<Dataset, CommandError> {
+    datasets::pinned(&node.store, dataset).map_err(storage)?
+}
+
+/// The dataset called `name`.
+pub(crate) fn find(node: &NodeHandle, name: &str) -> Result<Dataset, CommandError> {
+    let data = datasets::dataset(&node.store, name).map_err(storage)?;
+    let missing = || {
+        CommandError::new(
+            "not-found",
+            format!("dataset '{name}' not found; `fieldmark data list` lists the datasets"),
+        )
+    };
+    data.ok_or_else(missing)
+}

@@ -1,0 +1,193 @@
+//! What models make of each record of their owner's data, measured as a contributor's node measures it for a task. Rehearsals
+//! divide these outcomes among sites; nothing leaves, and no budget is spent.
+//!
+//! A contributor counts a failed answer as a wrong one. Here the failure is told with its record, so that it is known before others
+//! meet it.
+
+use fieldmark_fl::schema::{RecordOutcome, ViewOutcome};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::contributor;
+use fieldmark_node_data::{DatasetFile, Source, View, alike};
+use fieldmark_pipeline::{Candidate, Entrant, Fit, Output, Predicted, Reading, Selection};
+use fieldmark_prediction::{DatasetSchema, Decoder};
+use fieldmark_protocol::task::{Extra, TASK_VERSION_MAX};
+
+use super::conformance::note;
+use super::judge::Question;
+use crate::inference::drift::{Features, InputBins};
+
+/// Most columns that an error lists.
+const LISTED_MAX: usize = 12;
+
+/// What models made of the records of a dataset.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Answers {
+    /// One for each source record, in the order of the data. Records without a view in any slice are left out, as a contributor
+    /// leaves them out.
+    pub outcomes: Vec<RecordOutcome>,
+    /// What each of these records has in the column that was asked for; empty where it has nothing.
+    pub column: Option<Vec<String>>,
+}
+
+/// Asks each model about each record of a dataset, and measures it for a task with these slices and choices. `column` names one of
+/// the data's, `secret` keys corrupted views, and `advance` hears how many more records are done. With the answers comes what is
+/// worth knowing about them.
+///
+/// # Errors
+/// What a contributor's node would refuse, what does not fit between a model and the data, is wrong with a record, or went wrong in a
+/// runner.
+pub async fn answers(
+    entrants: &[Entrant],
+    (name, file, column): (&str, DatasetFile, Option<&str>),
+    (slices, extra): (&[String], &Extra),
+    secret: &[u8; 32],
+    mut advance: impl FnMut(usize),
+) -> Result<(Answers, Vec<String>), CommandError> {
+    let (options, data) = (
+        file.reading().clone(),
+        note(name, file.summary(), file.profile(), file.reading()),
+    );
+    contributor::measurable((slices, extra), &data)?;
+    let place = column
+        .map(|column| Place::find(name, &file, column))
+        .transpose()?;
+    if extra.prompt.is_some() || extra.supplied.is_some() {
+        return Err(super::invalid(
+            "a challenge with a prompt or supplied scores cannot be rehearsed on your own data; use `fieldmark evaluate`, and \
+             pass its scores to `fieldmark challenge plan` with --score and --gap",
+        ));
+    }
+    let question = Question::new(slices, extra, TASK_VERSION_MAX).reading(&options);
+    let titles: Vec<String> = entrants
+        .iter()
+        .map(|model| model.signature.title.clone())
+        .collect();
+    let reading = Reading::ahead(file, secret, Selection::All);
+    let candidate = |entrant: &Entrant| {
+        let fit = fit(entrant, (name, &reading.given), &question)?;
+        let is_unknown = |label: &&String| {
+            extra.contract.is_none() && question.rules().class(label, fit.decoder.classes()).is_none()
+        };
+        if let (Decoder::Class(_), Some(label)) = (&fit.decoder, data.labels.iter().find(is_unknown)) {
+            let (model, classes) = (&fit.name, fit.decoder.classes());
+            return Err(super::invalid(format!(
+                "dataset '{name}' and {model}: the data has the label '{label}', but the model's labels are {classes:?}"
+            )));
+        }
+        Ok(Candidate::new(fit, entrant.model.clone()))
+    };
+    let asked = entrants.iter().filter(|_| question.needs_models());
+    let candidates: Vec<Candidate> = asked.map(candidate).collect::<Result<_, _>>()?;
+    let (mut outcomes, mut values) = (Vec::new(), Vec::new());
+    let take = |predicted: &Predicted| {
+        for (source, outputs) in predicted.records() {
+            let views = views(&question, &candidates, source, outputs)?;
+            if let Some(outcome) = question.outcome(source, &views, &titles) {
+                outcomes.push(outcome);
+                values.extend(place.as_ref().map(|place| place.value(source)));
+            }
+            advance(1);
+        }
+        Ok(())
+    };
+    reading.predict(&candidates, slices, &|_| {}, take).await?;
+    let mut notes =
+        super::declared::label_notes(&question, entrants.iter().map(|one| &*one.signature), &data);
+    for Candidate { fit, .. } in &candidates {
+        notes.extend(fit.notes.iter().cloned());
+        notes.append(&mut fit.finish()?);
+    }
+    let column = place.map(|_| values);
+    Ok((Answers { outcomes, column }, notes))
+}
+
+/// How a loaded model is asked about a dataset for a task.
+pub(super) fn fit(
+    entrant: &Entrant,
+    dataset: (&str, &DatasetSchema),
+    question: &Question<'_>,
+) -> Result<Fit, CommandError> {
+    let signature = &entrant.signature;
+    let reference = entrant.reference.as_ref();
+    let bins = reference.and_then(|reference| InputBins::new(reference, &Features::of(signature)));
+    question.fit(signature, bins, dataset)
+}
+
+/// The outcomes of a record's views from the outputs of the models in turn, by slice. An unusable prediction is an error.
+pub(super) fn views(
+    question: &Question<'_>,
+    candidates: &[Candidate],
+    source: &Source,
+    outputs: &[Option<Output>],
+) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
+    let fits = candidates
+        .iter()
+        .flat_map(|candidate| std::iter::repeat_n(&candidate.fit, question.slices.len()));
+    let view = |(fit, output): (&Fit, &Option<Output>)| {
+        let Some(Output { prediction, bin, .. }) = output else {
+            return Ok(None);
+        };
+        let view = question
+            .read(&fit.decoder, &source.target, prediction)
+            .map_err(|error| CommandError::new("runner", format!("{}: {error}", fit.name)))?;
+        Ok(Some(ViewOutcome {
+            outlying: *bin,
+            ..view
+        }))
+    };
+    fits.zip(outputs).map(view).collect()
+}
+
+/// Where records have the value of a column.
+#[derive(Debug)]
+enum Place {
+    Label,
+    Group,
+    Attribute(String),
+    /// Among the numbers of a view.
+    Feature(usize),
+}
+
+impl Place {
+    fn find(name: &str, file: &DatasetFile, column: &str) -> Result<Self, CommandError> {
+        let (summary, attributes) = (file.summary(), &file.profile().attributes);
+        if let Some(found) = attributes.iter().find(|attribute| alike(&attribute.name, column)) {
+            return Ok(Self::Attribute(found.name.clone()));
+        }
+        if let Some(at) = summary.columns.iter().position(|feature| alike(feature, column)) {
+            return Ok(Self::Feature(at));
+        }
+        let label = file.label().unwrap_or("label");
+        if alike(column, label) {
+            return Ok(Self::Label);
+        }
+        let has_groups = !summary.groups.is_empty();
+        if has_groups && alike(column, "group") {
+            return Ok(Self::Group);
+        }
+        let names = attributes.iter().map(|attribute| &attribute.name);
+        let mut known: Vec<&str> = names.chain(&summary.columns).map(String::as_str).collect();
+        known.extend(has_groups.then_some("group"));
+        known.push(label);
+        let more = if known.len() > LISTED_MAX { ", …" } else { "" };
+        known.truncate(LISTED_MAX);
+        let message = format!(
+            "{name} has no column '{column}' to group by; available columns: {}{more}",
+            known.join(", ")
+        );
+        Err(CommandError::new("invalid", message))
+    }
+
+    fn value(&self, source: &Source) -> String {
+        let value = match self {
+            Self::Label => Some(source.target.to_string()),
+            Self::Group => source.group.clone(),
+            Self::Attribute(name) => source.attributes.get(name).cloned(),
+            Self::Feature(at) => source.views.values().next().and_then(|view| match view {
+                View::Numbers(numbers) => numbers.get(*at).map(f64::to_string),
+                _ => None,
+            }),
+        };
+        value.unwrap_or_default()
+    }
+}

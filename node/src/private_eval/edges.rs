@@ -1,0 +1,181 @@
+//! Bin edges from the models' scores on public rows. Edges are signed without noise, so registered records are refused.
+
+use std::path::Path;
+
+use fieldmark_fl::registry::{Observation, default_edges, quantile_edges};
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_core::specs::challenges::edges;
+use fieldmark_node_data::{DatasetFile, ReadOptions, Target, open_with};
+use fieldmark_pipeline::{Candidate, Entrant, Predicted, Reading, Selection, data};
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::task::{Extra, Task};
+
+use super::judge::Question;
+use super::{answers, blocking, invalid, storage};
+use crate::daemon::core_thread::now_ms;
+use crate::services::handle::NodeHandle;
+
+/// Most rows that are scored. More would not improve the quantiles.
+const ROWS_MAX: u32 = 2_000;
+
+/// Places a task's bin edges on public rows, if any are named. Its window keeps its length.
+pub(crate) async fn place_edges(
+    node: &NodeHandle,
+    task: &mut Task,
+    rows: Option<String>,
+) -> Result<(), CommandError> {
+    let Some(path) = rows else { return Ok(()) };
+    let extra = &task.statistics.extra;
+    let bins =
+        edges::bins(extra).ok_or_else(|| invalid("only a binned metric, such as auroc, uses public rows"))?;
+    if !Path::new(&path).is_absolute() {
+        return Err(invalid(format!(
+            "public_rows: expected an absolute path, found '{path}'"
+        )));
+    }
+    let mut entrants = Vec::new();
+    for id in &task.statistics.releases {
+        entrants.push(Entrant {
+            release: Some(*id),
+            model: node.runners.model(*id).await?,
+            signature: node.runners.signature(*id)?,
+            reference: None,
+            digest: None,
+        });
+    }
+    let (signatures, owner) = (
+        Vec::from_iter(entrants.iter().map(|one| one.signature.clone())),
+        node.clone(),
+    );
+    let open = move || {
+        let file = open_public_rows(
+            &path,
+            &Vec::from_iter(signatures.iter().map(|signature| &**signature)),
+        )?;
+        check_public(&owner, &file).map(|()| file)
+    };
+    // Training moves the scores, so half of a campaign's edges stay the default ones.
+    let fixed = if task.training.is_some() {
+        (bins - 1) / 2
+    } else {
+        0
+    };
+    let mut found = public_edges(
+        &entrants,
+        blocking(open).await?,
+        (extra, task.version),
+        bins - fixed,
+    )
+    .await?;
+    for edges in &mut found {
+        edges.extend(default_edges(fixed + 1));
+        edges.sort_unstable();
+    }
+    if let Some(ranking) = &mut task.statistics.extra.ranking {
+        ranking.edges = found;
+    }
+    if task.training.is_none() {
+        let late_ms = now_ms().saturating_sub(task.opens_at_ms);
+        task.opens_at_ms += late_ms;
+        task.closes_at_ms = task.closes_at_ms.saturating_add(late_ms);
+    }
+    Ok(())
+}
+
+/// Opens public rows, which need no labels.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn open_public_rows(path: &str, models: &[&Signature]) -> Result<DatasetFile, CommandError> {
+    let open = |may_lack_label| {
+        data::found(
+            path,
+            ReadOptions {
+                may_lack_label,
+                ..ReadOptions::default()
+            },
+            models,
+        )
+    };
+    let opened = open(false).or_else(|_| open(true));
+    Ok(opened
+        .map_err(|error| invalid(format!("public_rows: {error:#}")))?
+        .0)
+}
+
+/// Refuses a registered file, and one that shares records with a registered source. It compares samples, so it can miss a few.
+fn check_public(node: &NodeHandle, file: &DatasetFile) -> Result<(), CommandError> {
+    let again = file
+        .again()
+        .map_or_else(|| open_with(file.path(), file.reading()), Ok);
+    let sketch = again
+        .and_then(|file| crate::datasets::sketch::of(file, &node.home.dataset_secret))
+        .map_err(invalid)?;
+    let mut registered = datasets::datasets(&node.store).map_err(storage)?.into_iter();
+    let same = registered
+        .find(|data| data.version == file.summary().version || Path::new(&data.path) == file.path());
+    let overlapping = datasets::source_with_any_row(&node.store, &sketch).map_err(storage)?;
+    let Some(source) = same.map(|data| data.source).or(overlapping) else {
+        return Ok(());
+    };
+    let message = format!(
+        "public_rows: {} has records of the private data source '{source}', and bin edges are published without noise; use \
+         public or synthetic rows, or leave them out for the default edges",
+        file.path().display()
+    );
+    Err(CommandError::new("refused", message))
+}
+
+/// Each model's edges, at the quantiles of its scores as a task with these choices and this version reads them.
+///
+/// # Errors
+/// The rows are too few or do not fit a model, or a model fails.
+pub async fn public_edges(
+    entrants: &[Entrant],
+    file: DatasetFile,
+    (extra, version): (&Extra, u32),
+    bins: u16,
+) -> Result<Vec<Vec<i32>>, CommandError> {
+    let (name, slices) = (file.path().display().to_string(), file.summary().slices.clone());
+    let selection = Selection::limited(
+        Some(ROWS_MAX),
+        usize::try_from(file.summary().records).map_err(invalid)?,
+    );
+    let (question, reading) = (
+        Question::new(&slices, extra, version),
+        Reading::ahead(file, &[0; 32], selection),
+    );
+    let (mut candidates, mut scores) = (Vec::new(), vec![Vec::new(); entrants.len()]);
+    for entrant in entrants {
+        let fit = answers::fit(entrant, (&name, &reading.given), &question)?;
+        candidates.push(Candidate::new(fit, entrant.model.clone()));
+    }
+    // A score does not depend on the label.
+    let label = Target::Class(extra.classes.first().cloned().unwrap_or_default());
+    let take = |predicted: &Predicted| {
+        for (_, outputs) in predicted.records() {
+            for ((outputs, candidate), scores) in outputs
+                .chunks(slices.len().max(1))
+                .zip(&candidates)
+                .zip(&mut scores)
+            {
+                for output in outputs.iter().flatten() {
+                    let view = question.read(&candidate.fit.decoder, &label, &output.prediction);
+                    if let Ok(Observation::Class(class)) = view.map(|view| view.observation) {
+                        scores.push(class.score);
+                    }
+                }
+            }
+        }
+        Ok(())
+    };
+    reading.predict(&candidates, &slices, &|_| {}, take).await?;
+    let edges = |(scores, candidate): (Vec<f32>, &Candidate)| {
+        let (model, rows) = (&candidate.fit.name, scores.len());
+        quantile_edges(scores, bins).filter(|_| rows >= usize::from(bins)).ok_or_else(|| {
+            invalid(format!("public_rows: {model} scores {rows} rows of {name}, but {bins} are needed; use a few hundred"))
+        })
+    };
+    scores.into_iter().zip(&candidates).map(edges).collect()
+}

@@ -1,0 +1,237 @@
+//! The ports of a head campaign. Rounds and the comparison are computed from cached features, without model code.
+//!
+//! In isolated mode, the first step that finds no cache computes the features, after its charge and within its planned time. In
+//! trusted mode, `campaign join` has already filled the cache. Planned times depend only on public sizes and on whether the cache
+//! counts, which no record can influence.
+
+mod comparison;
+mod isolated;
+#[cfg(test)]
+pub(super) mod testing;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use fieldmark_api::challenges::{LocalCounts, Mode};
+use fieldmark_fl::head::{Example, Head};
+use fieldmark_ledger::campaigns as ledger;
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets::Pinned;
+use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_node_core::series::contributor;
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::manifest::HEAD_FILE;
+use fieldmark_protocol::task::Task;
+
+use super::declared::Declared;
+use super::trial::{Prepared, prepare_backbone};
+use super::{blocking, invalid, joined, pace, storage, task_of};
+use crate::services::handle::NodeHandle;
+use crate::training::features::{self, Base, Cache, Record, Stamp};
+
+/// One round, or the comparison, on this node's dataset.
+#[derive(Debug)]
+pub(super) struct Step {
+    batch: BatchId,
+    task: Task,
+    /// The campaign's name.
+    name: String,
+    data: Dataset,
+    mode: Mode,
+    base: Arc<Base>,
+}
+
+impl Step {
+    /// The step of a batch; `None` unless it belongs to a head campaign. Fails if the campaign does not match its base release.
+    pub(super) async fn find(
+        node: &NodeHandle,
+        batch: BatchId,
+        dataset: &Pinned,
+    ) -> Result<Option<Self>, CommandError> {
+        let task = task_of(node, batch)?;
+        let Some(training) = &task.training else {
+            return Ok(None);
+        };
+        let view = ledger::campaign(&node.store, &training.campaign).map_err(storage)?;
+        let campaign = view
+            .ok_or_else(|| storage("the campaign is not in the store"))?
+            .campaign;
+        let length = campaign.round.round().map(|round| round.length);
+        let (Some(id), Some(length), true) = (campaign.base(), length, campaign.head.is_some()) else {
+            return Ok(None);
+        };
+        let head = head_of(node, id).await?;
+        let base = Base::new(
+            &node.runners.release(id)?,
+            head,
+            &campaign.round.statistics,
+            length,
+        )?;
+        let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
+        Ok(Some(Self {
+            batch,
+            task,
+            name: campaign.name().to_owned(),
+            data: joined(node, dataset)?,
+            mode: contribution.map_or(Mode::Isolated, |contribution| contribution.mode),
+            base: Arc::new(base),
+        }))
+    }
+
+    /// The `Trial` port. Returns the milliseconds that a report takes at most.
+    pub(super) async fn trial(&self, node: &NodeHandle) -> Result<u64, CommandError> {
+        let from_cache = match self.task.round() {
+            Some(round) => pace::head_round(&self.base, round.number),
+            None => {
+                comparison::check_result(node, &self.task).await?;
+                pace::head_comparison(&self.base, self.task.statistics.records_max)
+            }
+        };
+        if self.has_cache(node).await? {
+            return Ok(from_cache);
+        }
+        let prepared = self.prepare(node).await?;
+        let work_ms = prepared.work_ms.saturating_add(pace::features(&self.base));
+        node.tried.keep(self.batch, prepared);
+        Ok(work_ms.saturating_add(from_cache))
+    }
+
+    /// The `Learn` port: the class sums or the clipped gradients of all records that train.
+    ///
+    /// # Errors
+    /// What no record can cause: the dataset's file has changed, or a process does not start.
+    pub(super) async fn learn(&self, node: &NodeHandle, lesson: &Lesson) -> Result<Vec<u64>, CommandError> {
+        let (Some(start), Some(shape)) = (lesson.head, lesson.shape()) else {
+            return Err(invalid(
+                "the round's length or bound is outside the range that a report supports",
+            ));
+        };
+        let records = self.records(node).await?;
+        let (base, lesson) = (Arc::clone(&self.base), lesson.clone());
+        blocking(move || {
+            // More records than the campaign counts were not declared.
+            let most = usize::try_from(base.statistics.records_max).unwrap_or(usize::MAX);
+            let training = records.into_iter().filter(|record| !record.held_out);
+            let examples: Vec<Example> = training.take(most).map(Record::into_example).collect();
+            let report = features::replay(&lesson, start, &base.head.linear).report(shape, &examples);
+            Ok(report.into_iter().map(i64::cast_unsigned).collect())
+        })
+        .await
+    }
+
+    /// The `Evaluate` port: the statistics of both heads on the held-out records.
+    ///
+    /// # Errors
+    /// As [`Self::learn`].
+    pub(super) async fn compare(&self, node: &NodeHandle) -> Result<(Vec<u64>, LocalCounts), CommandError> {
+        let mut models = Vec::new();
+        for id in &self.task.statistics.releases {
+            models.push((node.runners.signature(*id)?, head_of(node, *id).await?.linear));
+        }
+        let records = self.records(node).await?;
+        let (base, task) = (Arc::clone(&self.base), self.task.clone());
+        blocking(move || comparison::sums(&task, &base, &models, &records)?.finish()).await
+    }
+
+    fn cache(&self, node: &NodeHandle) -> Cache {
+        Cache::new(node.home.path(), &self.base, &self.data, self.mode)
+    }
+
+    /// Whether the step can be planned without computing features. An outdated or damaged cache is removed.
+    async fn has_cache(&self, node: &NodeHandle) -> Result<bool, CommandError> {
+        let (cache, data, node) = (self.cache(node), self.data.clone(), node.clone());
+        blocking(move || {
+            // The trial is not padded, so checking or removing such a cache here would show that it exists.
+            if !was_reported(&node, cache.claimed_step())? {
+                return Ok(false);
+            }
+            let counts = cache.stamp().is_some_and(|stamp| stamp.is_current(&data));
+            if !counts {
+                cache.remove();
+            }
+            Ok(counts)
+        })
+        .await
+    }
+
+    /// Loads and times the backbone, for all records that a company may have.
+    async fn prepare(&self, node: &NodeHandle) -> Result<Prepared, CommandError> {
+        if self.mode == Mode::Trusted {
+            let contribution = contributor::kept(&node.store, self.batch).map_err(storage)?;
+            let limit = contribution.and_then(|contribution| contribution.epsilon_max);
+            let epsilon = limit.map_or_else(|| "EPSILON".to_owned(), |epsilon| epsilon.to_string());
+            let (name, dataset) = (&self.name, &self.data.name);
+            let message = format!(
+                "the cached features of dataset '{dataset}' are missing or damaged, or its files have changed; compute them again \
+                 with `fieldmark campaign join {name} --dataset {dataset} --epsilon-max {epsilon} --trust-models`"
+            );
+            return Err(CommandError::new("not-found", message));
+        }
+        // A comparison admits more records than a round, but the planned time covers only the campaign's number.
+        let (records, most) = (self.data.records, self.base.statistics.records_max);
+        if records > u64::from(most) {
+            let message = format!(
+                "the dataset has {records} source records, but campaign '{}' computes the features of at most {most}",
+                self.name
+            );
+            return Err(CommandError::new("refused", message));
+        }
+        let task = Task {
+            statistics: self.base.statistics.clone(),
+            ..self.task.clone()
+        };
+        Box::pin(prepare_backbone(node, &task, &Declared::of(&self.data))).await
+    }
+
+    /// All records of the dataset, from the cache or else computed into it.
+    async fn records(&self, node: &NodeHandle) -> Result<Vec<Record>, CommandError> {
+        let cache = self.cache(node);
+        if let Some((stamp, records)) = blocking(move || Ok(cache.read())).await?
+            && (stamp.step == Some(self.batch) || was_reported(node, stamp.step)?)
+        {
+            return Ok(records);
+        }
+        // After a restart of this node, the trial is repeated.
+        let prepared = match node.tried.take(&self.batch) {
+            Some(prepared) => prepared,
+            None => self.prepare(node).await?,
+        };
+        self.compute(node, &prepared).await
+    }
+
+    /// Computes and caches the features in isolated mode.
+    async fn compute(&self, node: &NodeHandle, prepared: &Prepared) -> Result<Vec<Record>, CommandError> {
+        let (data, batch, cache) = (self.data.clone(), self.batch, self.cache(node));
+        let stamp = blocking(move || Ok(Stamp::new(&data, Some(batch)))).await?;
+        let watched = node
+            .evaluations
+            .begin(Some(self.batch.task.to_string()), self.data.records);
+        let computing = isolated::records(node, (&self.base, prepared), &self.data, || watched.advance(1));
+        let records = Box::pin(computing).await?;
+        blocking(move || {
+            // This step has been charged, so its report is sent anyway. The next trial then plans for computing the features again.
+            if let Err(error) = cache.write(stamp, &records) {
+                tracing::warn!(%error, "the features will have to be computed again");
+            }
+            Ok(records)
+        })
+        .await
+    }
+}
+
+/// Whether the step that computed a cache, if any did, has sent its report. Until then the cache exists or not depending on how
+/// long the records took. If that showed in a later step's schedule, an author could measure it by aborting rounds, at no charge.
+fn was_reported(node: &NodeHandle, step: Option<BatchId>) -> Result<bool, CommandError> {
+    let Some(batch) = step else { return Ok(true) };
+    let contribution = contributor::kept(&node.store, batch).map_err(storage)?;
+    Ok(contribution.is_some_and(|own| own.schedule.leaves_at_ms > 0 && !own.schedule.held_back))
+}
+
+/// The head of a release whose artifacts are here.
+async fn head_of(node: &NodeHandle, id: RecordId) -> Result<Head, CommandError> {
+    let release = node.runners.release(id)?;
+    let path = node.runners.file_of(&release, HEAD_FILE);
+    blocking(move || features::read_head(&release, path)).await
+}

@@ -1,0 +1,65 @@
+//! Which class of a task a label means, and which labels are outside its data contract.
+
+use fieldmark_node_data::{ReadOptions, Target};
+use fieldmark_prediction::{Decoder, LabelRules, binary_names};
+use fieldmark_protocol::task::METRIC_VERSION;
+
+use super::Question;
+
+impl<'a> Question<'a> {
+    /// The same task, for a file that is read with these options.
+    pub(in crate::private_eval) fn reading(self, options: &'a ReadOptions) -> Self {
+        Self {
+            rules: LabelRules::of(options).under(self.extra),
+            ..self
+        }
+    }
+
+    pub(in crate::private_eval) fn rules(&self) -> LabelRules<'a> {
+        self.rules
+    }
+
+    /// The classes that labels are matched with. Before version 9 they are each model's `own`, so an index could mean a different
+    /// class for each model.
+    pub(in crate::private_eval) fn label_classes<'c>(&'c self, own: &'c [String]) -> &'c [String] {
+        if self.version >= METRIC_VERSION {
+            self.classes(own)
+        } else {
+            own
+        }
+    }
+
+    /// The task's names for a model's classes 0 and 1, of which 1 is the positive class; `None` for other models.
+    pub(in crate::private_eval) fn names_for(&self, own: &[String]) -> Option<Vec<String>> {
+        let classes = &self.extra.classes;
+        let positive = classes.get(usize::from(self.extra.positive?))?;
+        binary_names(own, classes, positive).filter(|_| self.version >= METRIC_VERSION)
+    }
+
+    pub(super) fn with_task_classes(&self, mut decoder: Decoder) -> Decoder {
+        if let Decoder::Class(classifier) = &mut decoder
+            && let Some(names) = self
+                .names_for(&classifier.classes)
+                .filter(|_| !classifier.assumed)
+        {
+            classifier.classes = names;
+        }
+        decoder
+    }
+
+    /// Whether a label is outside the task's contract.
+    pub(in crate::private_eval) fn is_unlabelled(&self, target: &Target) -> bool {
+        let Some(contract) = &self.extra.contract else {
+            return false;
+        };
+        if self.extra.target_range.is_some() {
+            return !target.value().is_some_and(|value| self.extra.admits_value(value));
+        }
+        let classes = contract.class_names();
+        !classes.is_empty()
+            && target
+                .class()
+                .and_then(|label| self.rules.class(label, &classes))
+                .is_none()
+    }
+}

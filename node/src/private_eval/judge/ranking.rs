@@ -1,0 +1,108 @@
+//! What a task's ranking metric and threshold need of a model, and what the metric reads of each prediction.
+
+use fieldmark_fl::registry::{Kind, Needs, Observation, Ranked};
+use fieldmark_fl::schema::ViewOutcome;
+use fieldmark_node_data::{Source, Target, whole_number};
+use fieldmark_prediction::{Decoder, Prediction, Unfit};
+use fieldmark_protocol::release::Threshold;
+use fieldmark_protocol::task::{METRIC_VERSION, ScoreKind};
+use fieldmark_scorers::Target as Scored;
+
+use super::Question;
+
+impl Question<'_> {
+    /// Applies the task's threshold, and refuses a model that lacks what the metric needs.
+    pub(super) fn for_metric(&self, mut decoder: Decoder) -> Result<Decoder, Unfit> {
+        let extra = self.extra;
+        let lacks = |metric: &str, what: &str| {
+            Unfit::Answer(format!("{metric} needs {what}, but {}", decoder.limitation()))
+        };
+        if self.version >= METRIC_VERSION
+            && extra.score == ScoreKind::BrierScore
+            && decoder.provides() == Needs::Scores
+        {
+            return Err(lacks(extra.score.name(), "probabilities"));
+        }
+        if let Some(ranked) = Ranked::of(extra) {
+            let metric = ranked
+                .metric()
+                .map_err(|error| Unfit::Answer(error.to_string()))?;
+            match ranked.setting.kind {
+                kind if decoder.kind() != Some(kind) => {
+                    let message =
+                        "either all models of a task with a ranking metric are multi-label, or none is";
+                    return Err(Unfit::Answer(format!(
+                        "{message}; `multi_label` is {} here",
+                        kind == Kind::Labels
+                    )));
+                }
+                Kind::Labels => self.fits(decoder.classes()).map_err(Unfit::Answer)?,
+                _ => {}
+            }
+            if metric.needs > decoder.provides() {
+                return Err(lacks(
+                    metric.name,
+                    if metric.needs == Needs::Scores {
+                        "class scores"
+                    } else {
+                        "probabilities"
+                    },
+                ));
+            }
+        }
+        if extra.threshold_micro > 0 {
+            let positive = extra.positive.and_then(|at| extra.classes.get(usize::from(at)));
+            let threshold = Threshold::from_micro(extra.threshold_micro)
+                .ok_or_else(|| Unfit::Answer("the task's threshold must be below 1".to_owned()))?;
+            decoder.set_threshold(positive.map(String::as_str), threshold)?;
+        }
+        Ok(decoder)
+    }
+
+    /// What the ranking metric reads of a prediction, or of a failure.
+    pub(super) fn observe(
+        &self,
+        decoder: &Decoder,
+        target: &Target,
+        prediction: Option<&Prediction>,
+    ) -> Observation {
+        let extra = self.extra;
+        let label = || target.class().map(|label| whole_number(label).unwrap_or(label));
+        let target = match decoder {
+            _ if extra.ranking.is_none() => None,
+            Decoder::Value(_) => target
+                .value()
+                .filter(|value| value.is_finite())
+                .map(Scored::Value),
+            Decoder::Labels(_) => label().map(Scored::Text),
+            _ => label().and_then(|label| Some(Scored::Text(self.rules.class(label, &extra.classes)?))),
+        };
+        target.map_or(Observation::Unlabelled, |target| {
+            decoder.observe(prediction, target, &extra.classes, extra.positive)
+        })
+    }
+
+    /// The outcome of a model that gave no usable prediction: the worst, in every metric.
+    pub(in crate::private_eval) fn failed(&self, decoder: &Decoder, source: &Source) -> ViewOutcome {
+        ViewOutcome {
+            observation: self.observe(decoder, &source.target, None),
+            ..self.unanswered(source)
+        }
+    }
+
+    /// A model's views, with their scores placed among its bin edges.
+    pub(super) fn binned(&self, model: usize, views: &[Option<ViewOutcome>]) -> Vec<Option<ViewOutcome>> {
+        let mut views = views.to_vec();
+        if let Some(edges) = self
+            .extra
+            .ranking
+            .as_ref()
+            .and_then(|ranking| ranking.edges.get(model))
+        {
+            for view in views.iter_mut().flatten() {
+                view.observation = view.observation.binned(edges);
+            }
+        }
+        views
+    }
+}

@@ -1,0 +1,329 @@
+//! How long the work on private records takes at most, whatever they hold. It is measured on generated records before the first
+//! record is read, and a report leaves when it is over.
+
+use std::time::Duration;
+
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_data::{DataKind, ImageLimits, Picture, ReadOptions, find_decoder, image_times};
+use fieldmark_prediction::Signature;
+use fieldmark_protocol::task::{PIXELS_DEFAULT, Statistics, TEXT_BYTES_DEFAULT, Task};
+use fieldmark_supervisor::{Answers, RunnerSpec};
+use fieldmark_tensors::{Elements, Tensor, concatenate};
+
+use super::{interrupted, storage};
+use crate::daemon::core_thread::now_ms;
+use crate::training::features::Base;
+
+/// What generated texts are made of.
+const PROSE: &str = "The delivery of order 48213 arrived late on Tuesday, and although customer support apologised, nobody could \
+    explain why two of the replacement parts were missing. ";
+/// Bytes of ordinary text for each token of a language model. The margin of an allowance covers denser text.
+const BYTES_PER_TOKEN: u32 = 4;
+/// Tokens of a text where its release says nothing.
+const TOKENS: u32 = 512;
+/// Reading and preprocessing one view of an array of images, which all have the size in its header.
+pub(super) const ARRAY_IMAGE: Duration = Duration::from_millis(30);
+/// The time for decoding an image, in multiples of a generated one of the largest size. It lets a photo of 12 megapixels be scaled
+/// down to the default size.
+const DECODING_MARGIN: u32 = 6;
+/// What ending the decoder takes after an image has used its time.
+const DECODER_END: Duration = Duration::from_millis(30);
+/// The largest image where a task states none and its window is too short for the default.
+const SMALLER_DEFAULTS: [u32; 2] = [512 * 512, 128 * 128];
+/// Opening a dataset, and whatever else does not grow with it.
+const START: Duration = Duration::from_millis(250);
+
+/// Nanoseconds planned for the arithmetic of a head campaign. They allow for several nodes on one core, and for unoptimised builds.
+mod nanos {
+    /// For each parameter and view: its part of a gradient, which is clipped and added up.
+    pub(super) const GRADIENT: u64 = 60;
+    /// For each parameter and view: its part of a projection or a prediction.
+    pub(super) const PRODUCT: u64 = 10;
+    /// For each number that is read from or written to a file or a tensor.
+    pub(super) const NUMBER: u64 = 300;
+    /// For each view, whatever its size.
+    pub(super) const VIEW: u64 = 50_000;
+    /// For each class: comparing its name with a label that is spelled differently or unknown.
+    pub(super) const CLASS: u64 = 15_000;
+    /// For each parameter: its shares and its part of the proof.
+    pub(super) const SHARE: u64 = 40_000;
+}
+
+/// The part of a task's window that reports may wait for, so that models have more time for a record than their samples make
+/// likely: some work longer on some records.
+const PATIENCE: u32 = 50;
+
+/// The time limit that even the fastest model should have for a record. The kernel charges a process for interrupts and for a
+/// hypervisor's page faults, so a prediction of under a millisecond occasionally costs many milliseconds of CPU time.
+const RECORD_TIME_MIN: Duration = Duration::from_millis(50);
+/// Reports wait for at most one in so many parts of the window to allow for that.
+const RECORD_TIME_MIN_PATIENCE: u32 = 10;
+
+/// How long each of so many steps may take for one record within the [`PATIENCE`], and at least [`room_min`].
+pub(super) fn room(task: &Task, steps: usize) -> Duration {
+    (left_per_step(task, steps) / PATIENCE).max(room_min(task, steps))
+}
+
+/// [`RECORD_TIME_MIN`], or as much of it as the window allows.
+pub(super) fn room_min(task: &Task, steps: usize) -> Duration {
+    (left_per_step(task, steps) / RECORD_TIME_MIN_PATIENCE).min(RECORD_TIME_MIN)
+}
+
+fn left_per_step(task: &Task, steps: usize) -> Duration {
+    let steps = u32::try_from(steps).unwrap_or(u32::MAX);
+    left(task) / task.statistics.records_max.saturating_mul(steps).max(1)
+}
+
+fn left(task: &Task) -> Duration {
+    Duration::from_millis(task.closes_at_ms.saturating_sub(now_ms().max(task.opens_at_ms)))
+}
+
+/// What is planned for work that took this long on a generated record.
+pub(super) fn with_margin(time: Duration) -> Duration {
+    time.mul_f64(2.5) + Duration::from_millis(1)
+}
+
+/// How encoded images are decoded within a record's time.
+#[derive(Debug)]
+pub(super) struct Images {
+    pub(super) limits: ImageLimits,
+    /// Generated images of the largest size, an ordinary one first.
+    pub(super) largest: Vec<Picture>,
+    /// The number of corrupted views of a record, and the time for all of them.
+    corrupted: u32,
+    corrupting: Duration,
+}
+
+impl Images {
+    /// Times generated images of the task's size. With `room`, larger images have more time to be scaled down. A task that states no
+    /// size gets the default, or a smaller one if its window leaves no time for that.
+    pub(super) async fn timed(
+        options: ReadOptions,
+        task: Option<&Task>,
+        room: Duration,
+    ) -> Result<Self, CommandError> {
+        let stated = task.map_or(0, |task| task.statistics.extra.pixels_max);
+        let share = task.map_or(Duration::MAX, |task| {
+            left(task) / 2 / task.statistics.records_max.max(1)
+        });
+        let of = move |pixels_max: u32| {
+            let (decoder, pixels_max) = (find_decoder().map_err(storage)?, u64::from(pixels_max));
+            let times = image_times(&decoder, pixels_max, &options).map_err(storage)?;
+            let least = times.decoding * DECODING_MARGIN + Duration::from_millis(3);
+            let time = room.clamp(least, least * 8);
+            Ok(Self {
+                corrupted: u32::try_from(options.corruptions.len()).unwrap_or(0),
+                corrupting: with_margin(times.deriving),
+                limits: ImageLimits {
+                    decoder,
+                    pixels_max,
+                    time,
+                },
+                largest: times.largest,
+            })
+        };
+        let timed = tokio::task::spawn_blocking(move || {
+            if stated != 0 {
+                return of(stated);
+            }
+            let mut images: Self = of(PIXELS_DEFAULT)?;
+            for pixels_max in SMALLER_DEFAULTS {
+                if images.limits.time + images.corrupting > share {
+                    images = of(pixels_max)?;
+                }
+            }
+            Ok(images)
+        });
+        timed.await.unwrap_or_else(|_| Err(interrupted()))
+    }
+}
+
+/// The largest record of a task.
+#[derive(Debug, Clone, Default)]
+pub struct Largest {
+    /// The number of its views.
+    pub views: usize,
+    /// The task's limit on texts; 0 if it states none.
+    pub text_bytes: u32,
+    /// The model's inputs for the largest image.
+    pub image: Option<Vec<Tensor>>,
+}
+
+impl Largest {
+    /// The author's sample with generated inputs of the largest size; `None` if it is already that large.
+    pub(crate) fn generated(
+        &self,
+        spec: &RunnerSpec,
+        signature: &Signature,
+        sample: &[Tensor],
+    ) -> Option<Vec<Tensor>> {
+        if let Some(image) = &self.image {
+            let per_row = |inputs: &[Tensor]| {
+                let rows = inputs
+                    .first()
+                    .and_then(|input| input.shape.first())
+                    .filter(|_| signature.is_by_record());
+                let bytes: usize = inputs.iter().map(|input| input.elements.bytes()).sum();
+                bytes
+                    / rows
+                        .and_then(|rows| usize::try_from(*rows).ok())
+                        .unwrap_or(1)
+                        .max(1)
+            };
+            return (per_row(image) > per_row(sample)).then(|| image.clone());
+        }
+        let text = self.text(spec)?;
+        let mut generated = sample.to_vec();
+        for input in &mut generated {
+            let declared = signature
+                .inputs
+                .iter()
+                .find(|declared| declared.name == input.name);
+            let is_free = declared.is_none_or(|declared| declared.categories.is_empty());
+            // The length of a text in bytes says little about its tokens.
+            let counts_tokens = spec.tokenizer.is_some() || spec.language.is_some();
+            if let (Elements::Texts(texts), true) = (&mut input.elements, is_free) {
+                let shorter = texts
+                    .iter_mut()
+                    .filter(|own| counts_tokens || own.len() < text.len());
+                shorter.for_each(|own| *own = text.clone().into());
+            }
+        }
+        (generated != sample).then_some(generated)
+    }
+
+    /// A text that takes the model as long as the longest of the task.
+    fn text(&self, spec: &RunnerSpec) -> Option<String> {
+        let stated = Some(self.text_bytes).filter(|bytes| *bytes > 0);
+        let tokens = match (&spec.tokenizer, &spec.language) {
+            (Some(tokenizer), _) if tokenizer.tokens_max > 0 => {
+                tokenizer.tokens_max.min(stated.unwrap_or(u32::MAX))
+            }
+            (Some(_), _) => TOKENS,
+            (None, Some(language)) => {
+                let response = match language.answers {
+                    Answers::Text { tokens_max, .. } => tokens_max,
+                    Answers::Vector => 0,
+                };
+                // Half of the context leaves room for the instruction, and the margin covers the rest.
+                (stated? / BYTES_PER_TOKEN).min(language.context.saturating_sub(response) / 2)
+            }
+            (None, None) => {
+                let bytes = stated.unwrap_or(TEXT_BYTES_DEFAULT) as usize;
+                return Some(PROSE.chars().cycle().take(bytes).collect());
+            }
+        };
+        Some("a ".repeat(tokens.max(1) as usize))
+    }
+}
+
+/// A sample with all the views of a record where the model takes several at once, and how many calls a record takes.
+pub(crate) fn with_views(is_by_record: bool, sample: Vec<Tensor>, views: usize) -> (Vec<Tensor>, u32) {
+    let calls = u32::try_from(views).unwrap_or(u32::MAX);
+    if !is_by_record {
+        return (sample, calls);
+    }
+    let together = sample.iter().map(|input| {
+        let rows = input
+            .shape
+            .first()
+            .copied()
+            .and_then(|rows| usize::try_from(rows).ok());
+        let copies = views.div_ceil(rows.unwrap_or(1).max(1));
+        concatenate(&input.name, vec![input.clone(); copies])
+    });
+    match together.collect() {
+        Ok(together) => (together, 1),
+        Err(_) => (sample, calls),
+    }
+}
+
+/// Milliseconds that a report takes at most, where each model may take so long for one record. `read` describes the records, if
+/// they have to be read.
+pub(super) fn report(
+    read: Option<(DataKind, Option<&Images>)>,
+    statistics: &Statistics,
+    models: &[Duration],
+) -> u64 {
+    let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
+    let reading = match read {
+        None => Duration::ZERO,
+        // Any view that is not a corruption may be a file of its own.
+        Some((_, Some(images))) => {
+            (images.limits.time + DECODER_END) * views.saturating_sub(images.corrupted).max(1)
+                + images.corrupting
+        }
+        Some((DataKind::Table | DataKind::Texts, None)) => Duration::from_micros(200) * views,
+        Some((DataKind::Pictures, None)) => ARRAY_IMAGE * views,
+    };
+    let record = reading + models.iter().sum::<Duration>();
+    let start = if read.is_some() { START } else { Duration::ZERO };
+    let whole = start + record.saturating_mul(statistics.records_max);
+    u64::try_from(whole.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Milliseconds that a round of a head campaign takes at most from cached features, after so many `released` rounds.
+pub(super) fn head_round(base: &Base, released: u32) -> u64 {
+    let length = base.length() as u64;
+    let gradients = all_views(base, base.statistics.records_max) + u64::from(released);
+    from_cache(
+        base,
+        gradients.saturating_mul(length * nanos::GRADIENT) + length * nanos::SHARE,
+    )
+}
+
+/// The same for its comparison of two heads, which counts at most `held_out` records.
+pub(super) fn head_comparison(base: &Base, held_out: u32) -> u64 {
+    let (length, classes) = (base.length() as u64, base.labels.len() as u64);
+    let prediction = nanos::VIEW + length * nanos::PRODUCT + classes * nanos::CLASS;
+    from_cache(base, all_views(base, held_out).saturating_mul(2 * prediction))
+}
+
+/// Milliseconds for matching labels, projecting the backbone's vectors and writing the cache. They add to the backbone's time.
+pub(super) fn features(base: &Base) -> u64 {
+    let projection = &base.head.projection;
+    let (inputs, dimension) = (projection.inputs() as u64, projection.dimension() as u64);
+    let view = nanos::VIEW + (inputs + dimension) * nanos::NUMBER + inputs * dimension * nanos::PRODUCT;
+    let records = base.statistics.records_max;
+    let labels = u64::from(records) * base.labels.len() as u64 * nanos::CLASS;
+    planned_ms(
+        all_views(base, records)
+            .saturating_mul(view)
+            .saturating_add(labels),
+    )
+}
+
+/// Milliseconds for reading the head and the cache, and for so many nanoseconds of `work`.
+fn from_cache(base: &Base, work: u64) -> u64 {
+    let projection = &base.head.projection;
+    let head = projection.matrix().len() as u64 * nanos::NUMBER;
+    let view = nanos::VIEW + projection.dimension() as u64 * nanos::NUMBER;
+    let cache = all_views(base, base.statistics.records_max).saturating_mul(view);
+    planned_ms(work.saturating_add(head).saturating_add(cache))
+}
+
+fn all_views(base: &Base, records: u32) -> u64 {
+    u64::from(records) * base.statistics.slices.len() as u64
+}
+
+fn planned_ms(nanoseconds: u64) -> u64 {
+    u64::try_from((START + Duration::from_nanos(nanoseconds)).as_millis()).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_gets_the_minimum_time_if_a_tenth_of_the_window_allows_it() {
+        let opens_at_ms = now_ms() + 3_600_000;
+        for (window_ms, expected_ms) in [(100_000, [5, 5]), (2_000_000, [50, 50]), (20_000_000, [50, 200])] {
+            let mut task = Task::example().with_window(opens_at_ms, opens_at_ms + window_ms);
+            task.statistics.records_max = 1_000;
+            assert_eq!(
+                [room_min(&task, 2), room(&task, 2)],
+                expected_ms.map(Duration::from_millis)
+            );
+        }
+    }
+}

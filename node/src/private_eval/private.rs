@@ -1,0 +1,256 @@
+//! Isolated mode: what a record contributes to a report depends on that record and the releases alone.
+//!
+//! Each record is answered by a process of its own, a fork of one that has loaded the release and seen its public sample alone.
+//! Whatever a record does to that (a crash, a time-out, an answer that is none) is a wrong answer about that record. One works at
+//! a time, and nothing else of this node's on the same task: they would slow each other.
+
+use std::sync::Arc;
+
+use fieldmark_api::challenges::LocalCounts;
+use fieldmark_fl::schema::ViewOutcome;
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets::Pinned;
+use fieldmark_node_core::served::text::TEXT_BYTES_MAX;
+use fieldmark_node_data::{Source, Target, View};
+use fieldmark_pipeline::{Fit, Output, Reading};
+use fieldmark_prediction::{DatasetSchema, Decoder, Prediction, Record, Request};
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::task::{ExternalModel, Task};
+use fieldmark_serving::{Kind, Model};
+
+use super::declared;
+use super::judge::Question;
+use super::sums::Sums;
+use super::trial::{Prepared, prepare_batch};
+use super::{file_within, fit, joined, never_trains, served, task_of};
+use crate::services::handle::NodeHandle;
+
+/// A release that is asked about private records.
+#[derive(Debug)]
+pub(super) struct Alone {
+    pub(super) fit: Fit,
+    pub(super) model: Model,
+    /// The most pixels that preprocessing may make of an image.
+    pub(super) pixels_max: usize,
+}
+
+impl Alone {
+    /// Its prediction for each slice of a record, with the drift bin of the input. A failure or a missing view has no prediction.
+    ///
+    /// # Errors
+    /// When the process has ended whose forks answer, which no record can cause. All records are to be asked about again then.
+    pub(super) async fn predict(
+        &self,
+        source: &Arc<Source>,
+        slices: &[String],
+    ) -> Result<Vec<(Option<Prediction>, Option<u16>)>, CommandError> {
+        let (inputs, record) = (Arc::clone(&self.fit.inputs), Arc::clone(source));
+        let (names, pixels_max) = (slices.to_vec(), self.pixels_max);
+        let made = tokio::task::spawn_blocking(move || {
+            let mut pictures = record.views.values().filter_map(View::picture);
+            let fits = pictures.all(|picture| inputs.preparation.pixels(picture) <= pixels_max);
+            let present = names.iter().map(String::as_str);
+            let present: Vec<&str> = present
+                .filter(|slice| record.views.contains_key(*slice))
+                .collect();
+            let view = present.first().and_then(|slice| record.views.get(*slice));
+            inputs.count_unknown(
+                view.map(|view| Record {
+                    view,
+                    words: &record.attributes,
+                })
+                .as_slice(),
+            );
+            fits.then(|| inputs.alone(&record, &present))?
+        });
+        let mut outputs = Vec::new();
+        // Nothing that a record does to this ends more than its own answer.
+        for (request, bins) in made.await.ok().flatten().unwrap_or_default() {
+            let said = ask(&self.model, &self.fit.decoder, request).await?;
+            let said = said
+                .into_iter()
+                .flatten()
+                .map(Some)
+                .chain(std::iter::repeat(None));
+            outputs.extend(said.zip(bins));
+        }
+        let mut outputs = outputs.into_iter();
+        let view = |slice: &String| {
+            let has_view = source.views.contains_key(slice.as_str());
+            has_view.then(|| outputs.next()).flatten().unwrap_or_default()
+        };
+        Ok(slices.iter().map(view).collect())
+    }
+
+    /// What counts of its predictions for a record, by slice.
+    ///
+    /// # Errors
+    /// As [`Self::predict`].
+    pub(super) async fn judge(
+        &self,
+        source: &Arc<Source>,
+        question: &Question<'_>,
+    ) -> Result<Vec<Option<ViewOutcome>>, CommandError> {
+        let predictions = self.predict(source, question.slices).await?;
+        let view = |(slice, (prediction, bin)): (&String, (Option<Prediction>, Option<u16>))| {
+            let output = prediction.map(|prediction| Output {
+                prediction,
+                bin,
+                latency: None,
+            });
+            let view = question.judged(&self.fit.decoder, (source, slice), output.as_ref())?;
+            Some(ViewOutcome {
+                outlying: bin,
+                ..view
+            })
+        };
+        Ok(question.slices.iter().zip(predictions).map(view).collect())
+    }
+}
+
+/// The `Evaluate` port: the values of the task's statistics, of all records or, in a campaign, of those that never train.
+///
+/// # Errors
+/// What no record can cause: the dataset's file has changed, a process does not start.
+pub(super) async fn measure(
+    node: &NodeHandle,
+    batch: BatchId,
+    dataset: &Pinned,
+) -> Result<(Vec<u64>, LocalCounts), CommandError> {
+    let task = task_of(node, batch)?;
+    let members = served::members(&node.store, batch)?;
+    let data = members.is_none().then(|| joined(node, dataset)).transpose()?;
+    // After a restart of this node, the trial is repeated.
+    let prepared = match node.tried.take(&batch) {
+        Some(prepared) => prepared,
+        None => Box::pin(prepare_batch(node, (batch, &task), data.as_ref())).await?,
+    };
+    let Some(data) = data else {
+        let models: Vec<Model> = prepared.models.iter().map(|timed| timed.model.clone()).collect();
+        return match prepared.scored {
+            Some(sums) => sums.finish(),
+            None => served::window(node, &task, (&models, false), &members.unwrap_or_default())
+                .await?
+                .finish(),
+        };
+    };
+    let mut sums = empty_sums(node, &task)?;
+    let watched = node.evaluations.begin(Some(batch.task.to_string()), data.records);
+    add_dataset(node, (&task, &prepared), &data, &mut sums, || watched.advance(1)).await?;
+    sums.finish()
+}
+
+/// The report of no records.
+pub(super) fn empty_sums(node: &NodeHandle, task: &Task) -> Result<Sums, CommandError> {
+    let statistics = &task.statistics;
+    let titles = statistics
+        .releases
+        .iter()
+        .map(|id| Ok(node.runners.signature(*id)?.title.clone()));
+    let external = statistics.extra.external.iter().map(ExternalModel::title).map(Ok);
+    let titles: Vec<String> = titles.chain(external).collect::<Result<_, CommandError>>()?;
+    Sums::new(statistics, &titles)
+}
+
+/// Adds every record of a dataset, one at a time.
+pub(super) async fn add_dataset(
+    node: &NodeHandle,
+    (task, prepared): (&Task, &Prepared),
+    data: &Dataset,
+    sums: &mut Sums,
+    advance: impl Fn(),
+) -> Result<(), CommandError> {
+    let file = file_within(
+        node,
+        data,
+        prepared.images.as_ref().map(|images| images.limits.clone()),
+    )
+    .await?;
+    let given = declared::without_sizes(DatasetSchema::of(&file), data);
+    let (statistics, options) = (&task.statistics, file.reading().clone());
+    let question = Question::new(&statistics.slices, &statistics.extra, task.version).reading(&options);
+    let mut models = Vec::new();
+    for (id, timed) in statistics.releases.iter().zip(&prepared.models) {
+        models.push(Alone {
+            fit: fit(node, *id, (&data.name, &given), &question)?,
+            model: timed.model.clone(),
+            pixels_max: timed.pixels_max,
+        });
+    }
+    let columns: Vec<String> = models
+        .iter()
+        .flat_map(|model| model.fit.inputs.preparation.columns())
+        .collect();
+    let mut reading = Reading::in_turn(file, &node.home.dataset_secret);
+    reading.keep_spellings(models.iter().map(|model| &model.fit));
+    while let Some(chunk) = reading.next().await {
+        for mut source in chunk {
+            advance();
+            if task.training.is_some() && !never_trains(&source) {
+                continue;
+            }
+            sums.counts.truncated +=
+                u64::from(truncate(&mut source, &columns, statistics.extra.text_bytes_max));
+            let (source, mut views) = (Arc::new(source), Vec::new());
+            for model in &models {
+                views.extend(model.judge(&source, &question).await?);
+            }
+            sums.add(&question, &source, &views);
+        }
+    }
+    let unknown = models
+        .iter()
+        .flat_map(|model| model.fit.finish().unwrap_or_else(|error| vec![error.message]));
+    node.evaluations.keep_warnings(
+        (task, data),
+        unknown.map(|text| format!("warning: {text}")).collect(),
+    );
+    reading.finish().await
+}
+
+/// Cuts the texts that models read to the task's limit, if it states one, and says whether any was longer. An expected response is
+/// cut to what its scoring time is planned for.
+pub(super) fn truncate(source: &mut Source, columns: &[String], text_bytes_max: u32) -> bool {
+    let cut = |text: &mut String, most: usize| {
+        let is_longer = text.len() > most;
+        text.truncate(text.floor_char_boundary(most));
+        is_longer
+    };
+    if let Target::Class(expected) = &mut source.target {
+        cut(expected, TEXT_BYTES_MAX);
+    }
+    let most = Some(text_bytes_max as usize)
+        .filter(|most| *most > 0)
+        .unwrap_or(usize::MAX);
+    let views = source.views.iter_mut().filter_map(|(_, view)| match view {
+        View::Text(text) => Some(text),
+        _ => None,
+    });
+    let words = source
+        .attributes
+        .iter_mut()
+        .filter(|(name, _)| columns.contains(name));
+    let texts = views.chain(words.map(|(_, text)| text));
+    texts.fold(false, |any, text| cut(text, most) | any)
+}
+
+/// A model's answers about one record; nothing where it gave none.
+///
+/// # Errors
+/// When the process has ended whose forks answer.
+pub(super) async fn ask(
+    model: &Model,
+    decoder: &Decoder,
+    mut request: Request,
+) -> Result<Option<Vec<Prediction>>, CommandError> {
+    match model.infer(std::mem::take(&mut request.inputs)).await {
+        Ok(outputs) => {
+            let read = decoder.decode(&outputs, request.rows);
+            Ok(read.and_then(|said| request.answers(said)).ok())
+        }
+        Err(failure) if failure.kind == Kind::Unavailable => {
+            Err(CommandError::new("runner", failure.message))
+        }
+        Err(_) => Ok(None),
+    }
+}

@@ -1,0 +1,312 @@
+//! The ports of a TorchScript campaign: the release returns a gradient for each record, and their clipped sum is the report.
+//!
+//! A campaign has many rounds over the same records. Between them the process is kept whose forks answer, and so are the records as
+//! the model takes them, where they are not too many.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use fieldmark_fl::gradient::GradientSum;
+use fieldmark_fl::training::Training;
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::privacy::datasets::Pinned;
+use fieldmark_node_core::series::campaigns::Lesson;
+use fieldmark_node_data::DataKind;
+use fieldmark_package::Weights;
+use fieldmark_pipeline::Reading;
+use fieldmark_prediction::{DatasetSchema, LabelRules};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::task::Statistics;
+use fieldmark_tensors::Tensor;
+use tokio::sync::Mutex as AsyncMutex;
+
+use super::declared::{self, Declared};
+use super::pace::{self, Images, Largest};
+use super::{file, file_within, joined, never_trains};
+use crate::services::handle::NodeHandle;
+use crate::training::learner::{Exercise, Learner, Trained, weights};
+
+/// How long a process waits for the next round of its campaign.
+const KEPT: Duration = Duration::from_secs(300);
+/// Bytes of records that are kept between rounds; where there may be more, all are read again.
+const KEPT_BYTES: usize = 256 << 20;
+/// The time planned for receiving, clipping and adding up one entry of a gradient.
+const PER_PARAMETER: Duration = Duration::from_nanos(100);
+
+/// Processes that answer with gradients, by campaign.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Learners(Arc<Mutex<BTreeMap<RecordId, Arc<Kept>>>>);
+
+/// A process and what it needs for the next round.
+#[derive(Debug)]
+struct Kept {
+    learner: Learner,
+    /// The trained parameters as the release has them.
+    base: Vec<f32>,
+    /// How long one record takes at most.
+    record: Duration,
+    /// How encoded images are decoded.
+    images: Option<Images>,
+    /// The dataset's version.
+    version: String,
+    /// Whether its records are kept once they were read. That follows from what is public: how long a round takes is planned
+    /// by it.
+    keeps: bool,
+    exercises: AsyncMutex<Option<Arc<Vec<Exercise>>>>,
+    used: Mutex<Instant>,
+}
+
+impl Learners {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<RecordId, Arc<Kept>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The process for a campaign, for a while.
+    fn get(&self, campaign: &RecordId, version: &str) -> Option<Arc<Kept>> {
+        let kept = self.lock().get(campaign).cloned();
+        let kept = kept.filter(|kept| kept.version == version)?;
+        *kept.used.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        Some(kept)
+    }
+
+    /// Has the next round begin with another process.
+    fn drop(&self, campaign: &RecordId) {
+        self.lock().remove(campaign);
+    }
+
+    fn keep(&self, campaign: RecordId, kept: Kept) -> Arc<Kept> {
+        let kept = Arc::new(kept);
+        self.lock().insert(campaign, Arc::clone(&kept));
+        let (learners, watched) = (self.clone(), Arc::downgrade(&kept));
+        tokio::spawn(async move {
+            let mut idle = Duration::ZERO;
+            while idle < KEPT {
+                tokio::time::sleep(KEPT - idle).await;
+                let Some(kept) = watched.upgrade() else { return };
+                idle = kept.used.lock().unwrap_or_else(PoisonError::into_inner).elapsed();
+            }
+            learners.lock().remove(&campaign);
+        });
+        kept
+    }
+}
+
+/// The `Trial` port for a round: the release takes a backward pass on its public sample. Answers with the milliseconds that a
+/// report takes at most.
+pub(super) async fn prepare(
+    node: &NodeHandle,
+    dataset: &Pinned,
+    statistics: &Statistics,
+    lesson: &Lesson,
+) -> Result<u64, CommandError> {
+    let data = joined(node, dataset)?;
+    let kept = kept(node, &data, statistics, lesson).await?;
+    let is_read = kept.exercises.lock().await.is_some();
+    let kind = DataKind::named(&data.kind).unwrap_or(DataKind::Table);
+    let read = (!is_read).then_some((kind, kept.images.as_ref()));
+    let views = u32::try_from(statistics.slices.len()).unwrap_or(u32::MAX);
+    let resizing = kept
+        .images
+        .as_ref()
+        .filter(|_| !is_read)
+        .map(|_| pace::ARRAY_IMAGE * views);
+    Ok(pace::report(
+        read,
+        statistics,
+        &[kept.record, resizing.unwrap_or_default()],
+    ))
+}
+
+/// The `Learn` port: the sum of the clipped gradients of all records that train.
+///
+/// # Errors
+/// What no record can cause: the dataset's file has changed, the process has ended or does not start.
+pub(super) async fn learn(
+    node: &NodeHandle,
+    (batch, dataset): (BatchId, &Pinned),
+    statistics: &Statistics,
+    lesson: &Lesson,
+) -> Result<Vec<u64>, CommandError> {
+    let learnt = gradients(node, (batch, dataset), statistics, lesson).await;
+    if learnt.is_err() {
+        node.learners.drop(&lesson.campaign);
+    }
+    learnt
+}
+
+async fn gradients(
+    node: &NodeHandle,
+    (batch, dataset): (BatchId, &Pinned),
+    statistics: &Statistics,
+    lesson: &Lesson,
+) -> Result<Vec<u64>, CommandError> {
+    let data = joined(node, dataset)?;
+    let kept = kept(node, &data, statistics, lesson).await?;
+    let shape = lesson.shape().ok_or_else(|| {
+        CommandError::new(
+            "invalid",
+            "the gradient's length or norm is outside the range that a report \
+            supports",
+        )
+    })?;
+    let mut training = Training::new(lesson.recipe, &kept.base);
+    for released in &lesson.released {
+        training.step(released);
+    }
+    let (weights, mut sum) = (weights(&training.weights()), GradientSum::new(shape));
+    let most = usize::try_from(statistics.records_max).unwrap_or(usize::MAX);
+    let clip = lesson.recipe.clip;
+    let mut before = kept.exercises.lock().await;
+    let total = before
+        .as_ref()
+        .map_or(data.records, |exercises| exercises.len() as u64);
+    let watched = node.evaluations.begin(Some(batch.task.to_string()), total);
+    if let Some(exercises) = before.as_ref() {
+        for exercise in exercises.iter() {
+            add(&kept.learner, (&weights, exercise), clip, &mut sum).await?;
+            watched.advance(1);
+        }
+    } else {
+        let file = file_within(
+            node,
+            &data,
+            kept.images.as_ref().map(|images| images.limits.clone()),
+        )
+        .await?;
+        let options = file.reading().clone();
+        // Released nodes ignore the class order that a file declares.
+        let rules = LabelRules {
+            order: &[],
+            ..LabelRules::of(&options).under(&statistics.extra)
+        };
+        let (mut reading, mut read) = (Reading::in_turn(file, &node.home.dataset_secret), Vec::new());
+        let mut records = 0;
+        while let Some(chunk) = reading.next().await {
+            for source in &chunk {
+                watched.advance(1);
+                // More than the task counts were not declared.
+                if never_trains(source) || records >= most {
+                    continue;
+                }
+                records += 1;
+                if source
+                    .target
+                    .value()
+                    .is_none_or(|value| statistics.extra.admits_value(value))
+                    && let Some(exercise) = kept.learner.exercise(source, &statistics.slices, rules)
+                {
+                    add(&kept.learner, (&weights, &exercise), clip, &mut sum).await?;
+                    if kept.keeps {
+                        read.push(exercise);
+                    }
+                }
+            }
+        }
+        reading.finish().await?;
+        *before = kept.keeps.then(|| Arc::new(read));
+    }
+    Ok(sum.report().into_iter().map(i64::cast_unsigned).collect())
+}
+
+/// Adds the gradient of a record, if it has one.
+async fn add(
+    learner: &Learner,
+    (weights, exercise): (&Tensor, &Exercise),
+    clip: f64,
+    sum: &mut GradientSum,
+) -> Result<(), CommandError> {
+    if let Some(gradient) = learner.gradient(weights, exercise).await? {
+        sum.add(&gradient, clip);
+    }
+    Ok(())
+}
+
+/// The campaign's process, started and tried on the public sample if it is not there.
+async fn kept(
+    node: &NodeHandle,
+    data: &Dataset,
+    statistics: &Statistics,
+    lesson: &Lesson,
+) -> Result<Arc<Kept>, CommandError> {
+    // The same file has other labels once it is added with another mapping.
+    let version = format!("{} {}", data.version, data.reading);
+    if let Some(kept) = node.learners.get(&lesson.campaign, &version) {
+        return Ok(kept);
+    }
+    let release = node.runners.release(lesson.base)?;
+    let Declared { schema, images, .. } = Declared::of(data);
+    let given = match schema {
+        Some(given) => given,
+        None => declared::without_sizes(DatasetSchema::of(&file(node, data).await?), data),
+    };
+    let images = match images {
+        Some(options) => Some(Images::timed(options, None, Duration::ZERO).await?),
+        None => None,
+    };
+    let base = base(node, lesson)?;
+    let spec = Box::pin(node.runners.spec(lesson.base)).await?;
+    let signature = node.runners.signature(lesson.base)?.under(&statistics.extra);
+    let (sample, views) = (node.runners.sample(&release)?, statistics.slices.len());
+    let generated = Largest::default().generated(&spec, &signature, &sample);
+    let (sample, calls) = pace::with_views(signature.is_by_record(), generated.unwrap_or(sample), views);
+    let bytes: usize = sample.iter().map(|input| input.elements.bytes()).sum();
+    let trained = Trained {
+        parameters: &lesson.parameters,
+        loss: lesson.loss,
+    };
+    // A label that the model does not know gives its record no gradient.
+    let of = (&given, &[][..]);
+    let learner = Learner::private(
+        node.runners.config(),
+        spec,
+        &signature,
+        of,
+        trained,
+        (sample, &base),
+    )
+    .await?;
+    let record = learner.runner().status().record_time.unwrap_or_default();
+    let most = usize::try_from(calls.saturating_mul(statistics.records_max)).unwrap_or(usize::MAX);
+    let kept = Kept {
+        learner,
+        base,
+        images,
+        record: (record + PER_PARAMETER * lesson.length) * calls,
+        keeps: bytes.saturating_mul(most) <= KEPT_BYTES,
+        version,
+        exercises: AsyncMutex::default(),
+        used: Mutex::new(Instant::now()),
+    };
+    Ok(node.learners.keep(lesson.campaign, kept))
+}
+
+/// The trained parameters as the base release has them.
+fn base(node: &NodeHandle, lesson: &Lesson) -> Result<Vec<f32>, CommandError> {
+    let release = node.runners.release(lesson.base)?;
+    let path = node.runners.file_of(&release, &release.entry);
+    let missing = || {
+        CommandError::new(
+            "not-found",
+            "the artifacts of the base release are not on this node",
+        )
+    };
+    let read = || {
+        let mut file = File::open(path.ok_or_else(missing)?).map_err(super::storage)?;
+        let places = Weights::find(&mut file, &lesson.parameters);
+        let values = places.and_then(|places| places.read(&mut file));
+        values.map_err(|error| CommandError::new("invalid", error.to_string()))
+    };
+    let values: Vec<f32> = read()?;
+    if u32::try_from(values.len()) != Ok(lesson.length) {
+        let message = format!(
+            "the campaign trains {} parameters, but the release has {} under these names",
+            lesson.length,
+            values.len()
+        );
+        return Err(CommandError::new("invalid", message));
+    }
+    Ok(values)
+}

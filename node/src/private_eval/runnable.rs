@@ -1,0 +1,166 @@
+//! Whether any contributor could run the models of a challenge, as far as their releases and manifests tell.
+
+use fieldmark_api::challenges::{ChallengeSpec, Mistake};
+use fieldmark_api::contract::ColumnSpec;
+use fieldmark_ledger::catalogue;
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::specs::challenges::{Draft, collect_failures};
+use fieldmark_node_core::{registry::blobs, series::contributor};
+use fieldmark_node_data::alike;
+use fieldmark_pipeline::SignedPrompt;
+use fieldmark_prediction::{Decoder, class_of};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::task::{ScoreKind, Statistic, TASK_VERSION_MAX, Task};
+
+use super::judge::Question;
+use super::{invalid, storage};
+use crate::services::handle::NodeHandle;
+
+/// The specification with the defaults that depend on its models, and the models that nobody could run. Other mistakes are left to
+/// [`Draft::mistakes_here`].
+pub(crate) fn runnable(
+    node: &NodeHandle,
+    spec: &ChallengeSpec,
+) -> Result<(ChallengeSpec, Vec<Mistake>), CommandError> {
+    let mut spec = Draft(spec).completed(&node.store).map_err(storage)?;
+    // Only the manifest says whether labels are independent, or how many unnamed classes there are.
+    let first = spec
+        .models
+        .first()
+        .and_then(|name| catalogue::resolve(&node.store, name).ok());
+    if Draft(&spec).is_ranked()
+        && let Some(Ok(signature)) = first.map(|id| node.runners.signature(id))
+    {
+        let decoder = Decoder::of(&signature);
+        spec.multi_label |= matches!(decoder, Decoder::Labels(_));
+        if Draft(&spec).lacks_classes() {
+            spec.classes = decoder.classes().to_vec();
+        }
+    }
+    let is_run = |extra: &fieldmark_protocol::task::Extra| {
+        !matches!(extra.score, ScoreKind::Preference | ScoreKind::Supplied)
+    };
+    let Some(extra) = Draft(&spec).extra().ok().filter(is_run) else {
+        return Ok((spec, Vec::new()));
+    };
+    let prompt = match extra.prompt.as_ref().map(SignedPrompt::parse).transpose() {
+        Ok(prompt) => prompt,
+        Err(error) => return Ok((spec, vec![Mistake::new("task", error.message)])),
+    };
+    let (question, mut mistakes) = (Question::new(&[], &extra, TASK_VERSION_MAX), Vec::new());
+    for (at, name) in spec.models.clone().iter().enumerate() {
+        let Ok(id) = catalogue::resolve(&node.store, name) else {
+            continue;
+        };
+        match decoder(node, id, &question, prompt.as_ref()) {
+            // Released nodes would take its classes from their data.
+            Ok(Some(Decoder::Labels(_))) if spec.feedback.is_none() => collect_failures(&mut spec),
+            Ok(_) => {}
+            Err(error) => mistakes.push(Mistake {
+                at: Some(at),
+                ..Mistake::new(
+                    "models",
+                    format!("no contributor could run '{name}': {}", error.message),
+                )
+            }),
+        }
+    }
+    if spec.feedback.is_some() {
+        let known = |name: &String| {
+            node.runners
+                .signature(catalogue::resolve(&node.store, name).ok()?)
+                .ok()
+        };
+        let signatures: Vec<_> = spec.models.iter().filter_map(known).collect();
+        let pairs = signatures
+            .iter()
+            .flat_map(|served| signatures.iter().map(move |other| (served, other)));
+        let mut reasons = pairs.filter_map(|(served, other)| super::served::mismatch(served, other));
+        mistakes.extend(reasons.next().map(|why| Mistake::new("models", why)));
+    }
+    Ok((spec, mistakes))
+}
+
+/// Checks that a task's models output what its ranking metric and its threshold need, as far as this node knows them.
+pub(crate) fn check_outputs(node: &NodeHandle, task: &Task) -> Result<(), CommandError> {
+    let extra = &task.statistics.extra;
+    let question = Question::new(&[], extra, task.version);
+    for id in task
+        .statistics
+        .releases
+        .iter()
+        .filter(|_| extra.ranking.is_some() || extra.threshold_micro > 0)
+    {
+        if let Ok(signature) = node.runners.signature(*id) {
+            decoder(node, *id, &question, None)
+                .map_err(|error| invalid(format!("{}: {}", signature.title, error.message)))?;
+        }
+    }
+    Ok(())
+}
+
+/// How a release's outputs would be read; `None` for free text, and if that depends on a manifest that is not here.
+fn decoder(
+    node: &NodeHandle,
+    id: RecordId,
+    question: &Question<'_>,
+    prompt: Option<&SignedPrompt>,
+) -> Result<Option<Decoder>, CommandError> {
+    let (release, signature) = (node.runners.release(id)?, node.runners.signature(id)?);
+    contributor::counts(&release)?;
+    if signature.writes() {
+        return Ok(None);
+    }
+    if prompt.is_some_and(|prompt| prompt.labels().is_empty()) {
+        return Err(invalid(
+            "it does not generate text, and the task has no labels to classify into",
+        ));
+    }
+    // What an output's scores are may follow only from the model's file.
+    let extra = question.extra;
+    let needs_files = release.described || extra.ranking.is_some() || extra.threshold_micro > 0;
+    if needs_files && !blobs::is_complete(&node.store, &id).map_err(storage)? {
+        return Ok(None);
+    }
+    let decoder = question.decoder(&signature).map_err(invalid)?;
+    let of_probabilities = [
+        Statistic::ScoreHistogram,
+        Statistic::CalibrationBins,
+        Statistic::Brier,
+        Statistic::LogLoss,
+    ];
+    if let Some(statistic) = of_probabilities.iter().find(|one| extra.collected.contains(one)) {
+        // A leaderboard knows only what the release declares.
+        let mut declared = (*signature).clone();
+        declared.rules.inferred.clear();
+        if Decoder::of(&declared).has_probabilities() && !decoder.has_probabilities() {
+            return Err(invalid(format!(
+                "its scores are not probabilities, so '{}' would be wrong; remove that statistic, or import and publish the model again",
+                statistic.name()
+            )));
+        }
+    }
+    let stated = question
+        .extra
+        .contract
+        .as_ref()
+        .map_or(&[][..], |contract| &contract.columns);
+    let mut taken = ColumnSpec::of_inputs(&signature.inputs);
+    taken.retain(|column| !stated.is_empty() && !stated.iter().any(|own| alike(&own.name, &column.name)));
+    if !taken.is_empty() {
+        let names = super::declared::listed(taken.iter().map(|column| &column.name));
+        return Err(invalid(format!(
+            "it reads {names}, which the data contract lacks; add a [[column]] for each"
+        )));
+    }
+    let is_known = |label: &String| class_of(label, decoder.classes(), &[]).is_some();
+    match (prompt.map(SignedPrompt::labels), &decoder) {
+        (Some(labels), Decoder::Class(own)) if !own.assumed && !labels.iter().any(is_known) => {
+            Err(invalid(format!(
+                "its classes {:?} include none of the task's labels {labels:?}",
+                own.classes
+            )))
+        }
+        _ => Ok(Some(decoder)),
+    }
+}

@@ -1,0 +1,12 @@
+//! The [`handle`] of a running node, and the services whose state it holds.
+
+pub(crate) mod cards;
+pub(crate) mod downloads;
+pub mod failure;
+pub mod handle;
+pub(crate) mod marketplace;
+pub(crate) mod reach;
+pub mod search;
+pub(crate) mod sharing;
+pub mod traffic;
+pub mod webhook;

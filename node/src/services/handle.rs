@@ -1,0 +1,404 @@
+//! What the HTTP layer and the command line hold of a running node: commands in, views and events out.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::{Duration, Instant};
+
+use fieldmark_api::audit::AuditEvent;
+pub use fieldmark_api::node::{Ready, RunnerView, Status, Unreached};
+use fieldmark_ledger_rocks::RocksReader;
+use fieldmark_libp2p::{Multiaddr, NodeKey, Protocol, Scope, peer_id_of, scope_of};
+use fieldmark_node_core::io::{Command, CommandError, CommandId, Event, Holdings, Input, Reply};
+use fieldmark_node_core::kernel::audit::{External, Settings};
+use fieldmark_node_core::recovery;
+use fieldmark_node_core::views::board::TrendCache;
+use fieldmark_protocol::{PublicKey, RecordId};
+use fieldmark_store::BlobStore;
+use fieldmark_supervisor::RunnerStatus;
+use fieldmark_tensors::Tensor;
+use tokio::sync::{Notify, broadcast, mpsc, oneshot};
+
+use crate::datasets::checked::Checked;
+use crate::home::Home;
+use crate::inference::runners::{Inferred, Runners};
+use crate::inference::speed::Speeds;
+use crate::private_eval::{Evaluations, Learners, Tried};
+use crate::services::reach;
+use crate::services::webhook::Authorities;
+
+/// After a node has found others it soon knows what they know.
+const CATCH_UP: Duration = Duration::from_secs(5);
+/// Events kept for a watcher that is slow; older ones are dropped for it.
+pub const EVENTS_MAX: usize = 1024;
+
+/// Addresses without an answer that are remembered.
+const UNREACHED_MAX: usize = 64;
+
+tokio::task_local! {
+    /// The local user that the current API request names.
+    pub(crate) static USER: String;
+}
+
+type Waiting = BTreeMap<CommandId, oneshot::Sender<Result<Reply, CommandError>>>;
+
+fn runner(status: RunnerStatus) -> RunnerView {
+    RunnerView {
+        name: status.name,
+        state: format!("{:?}", status.state).to_lowercase(),
+        layers: status.layers,
+        restarts: status.restarts,
+        memory_bytes: status.memory_bytes,
+        memory_bytes_max: status.limits.memory_bytes_max,
+        cpu_seconds_max: status.limits.cpu_seconds_max,
+        threads: status.threads,
+        device: status.device,
+        request_timeout_ms: u64::try_from(status.limits.request_timeout.as_millis()).unwrap_or(u64::MAX),
+        last_failure: status.last_failure,
+    }
+}
+
+/// Where others can connect to this node.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Reachable {
+    /// Addresses to hand out, best first.
+    pub(crate) addresses: Vec<String>,
+    pub(crate) from: &'static str,
+    /// The same without this node's name.
+    pub(crate) multiaddrs: Vec<String>,
+    /// The blob plane's address; nothing before the node is up.
+    pub(crate) blobs: Option<SocketAddr>,
+}
+
+/// Where a connected peer was met.
+#[derive(Debug, Clone)]
+pub(crate) struct Met {
+    /// Its address, or that of the relay.
+    pub(crate) addr: Multiaddr,
+    /// Whether it came to this node, so that others may not be able to dial the address.
+    pub(crate) inbound: bool,
+}
+
+impl Met {
+    /// Whether the whole world can dial this address.
+    pub(crate) fn is_open(&self) -> bool {
+        !self.inbound && scope_of(&self.addr) == Some(Scope::World)
+    }
+}
+
+/// Counters that the shells keep.
+#[derive(Debug, Default)]
+pub struct Counters {
+    pub(crate) blob_bytes_fetched: AtomicU64,
+    pub(crate) message_bytes_sent: AtomicU64,
+    /// Connected peers, each with the address at which it was met last.
+    pub(crate) peers: Mutex<BTreeMap<PublicKey, Met>>,
+    /// Addresses to join through that do not answer, each with the cause.
+    pub(crate) unreached: Mutex<BTreeMap<Multiaddr, String>>,
+    pub(crate) clock_ahead_ms: Mutex<Option<i64>>,
+    /// Whether another machine has connected to this one.
+    pub(crate) reached: AtomicBool,
+    pub(crate) reachable: Mutex<Reachable>,
+    pub(crate) holdings: Mutex<Holdings>,
+    /// When it last looked for others or found one.
+    looked: Mutex<Option<Instant>>,
+}
+
+impl Counters {
+    /// Others are being looked for, or one was found, who may have news.
+    pub(crate) fn looks_for_news(&self) {
+        *self.looked.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// An address that this node was told to dial does not answer.
+    pub(crate) fn does_not_answer(&self, addr: &Multiaddr, cause: String) {
+        let mut unreached = self.unreached.lock().unwrap_or_else(PoisonError::into_inner);
+        if unreached.len() < UNREACHED_MAX || unreached.contains_key(addr) {
+            unreached.insert(addr.clone(), cause);
+        }
+    }
+
+    /// A node answers at an address.
+    pub(crate) fn answers(&self, addr: &Multiaddr, node: &NodeKey) {
+        let mut unreached = self.unreached.lock().unwrap_or_else(PoisonError::into_inner);
+        let peer = peer_id_of(node).ok().map(Protocol::P2p);
+        unreached.retain(|known, _| known != addr && (peer.is_none() || known.iter().last() != peer));
+    }
+
+    pub(crate) fn is_catching_up(&self) -> bool {
+        let looked = *self.looked.lock().unwrap_or_else(PoisonError::into_inner);
+        looked.is_some_and(|looked| looked.elapsed() < CATCH_UP)
+    }
+}
+
+/// A running node.
+#[derive(Debug, Clone)]
+pub struct NodeHandle {
+    /// What is committed in the ledger and beside it.
+    pub store: RocksReader,
+    pub blobs: BlobStore,
+    /// The data folder.
+    pub home: Arc<Home>,
+    pub runners: Arc<Runners>,
+    /// Whose certificates webhooks may show.
+    pub(crate) authorities: Arc<Authorities>,
+    pub(crate) counters: Arc<Counters>,
+    pub(crate) inputs: mpsc::Sender<Input>,
+    pub(crate) events: broadcast::Sender<Event>,
+    pub(crate) ready: Arc<Mutex<Option<Ready>>>,
+    pub(crate) stop: Arc<Notify>,
+    /// How fast releases were here when they were last timed.
+    pub(crate) speeds: Arc<Speeds>,
+    /// Local evaluations that are running.
+    pub(crate) evaluations: Evaluations,
+    /// Models that passed their samples for a private task.
+    pub(crate) tried: Tried,
+    pub(crate) learners: Learners,
+    /// Datasets that were checked since the start.
+    pub(crate) checked: Arc<Checked>,
+    /// Trends as far as they were folded in for readers before.
+    pub(crate) trends: Arc<Mutex<TrendCache>>,
+    pub(crate) searcher: Arc<crate::services::search::Searcher>,
+    pub(crate) evidence: Arc<crate::services::marketplace::EvidenceCache>,
+    pub(crate) cards: Arc<crate::services::cards::Cards>,
+    /// Held by whoever reads the spool of servers.
+    pub(crate) spooling: Arc<tokio::sync::Mutex<()>>,
+    waiting: Arc<Mutex<Waiting>>,
+    next: Arc<AtomicU64>,
+    /// Orders to the network, once it runs.
+    pub(crate) net: Arc<OnceLock<mpsc::Sender<fieldmark_libp2p::Command>>>,
+}
+
+/// What a handle is made of.
+pub(crate) struct Parts {
+    pub(crate) store: RocksReader,
+    pub(crate) blobs: BlobStore,
+    pub(crate) home: Arc<Home>,
+    pub(crate) runners: Arc<Runners>,
+    pub(crate) authorities: Arc<Authorities>,
+    pub(crate) inputs: mpsc::Sender<Input>,
+}
+
+impl NodeHandle {
+    pub(crate) fn new(parts: Parts) -> Self {
+        Self {
+            store: parts.store,
+            blobs: parts.blobs,
+            home: parts.home,
+            runners: parts.runners,
+            authorities: parts.authorities,
+            counters: Arc::default(),
+            inputs: parts.inputs,
+            events: broadcast::Sender::new(EVENTS_MAX),
+            ready: Arc::default(),
+            stop: Arc::default(),
+            speeds: Arc::default(),
+            evaluations: Evaluations::default(),
+            tried: Tried::default(),
+            learners: Learners::default(),
+            checked: Arc::default(),
+            trends: Arc::default(),
+            searcher: Arc::default(),
+            evidence: Arc::default(),
+            cards: Arc::default(),
+            spooling: Arc::default(),
+            waiting: Arc::default(),
+            next: Arc::default(),
+            net: Arc::default(),
+        }
+    }
+
+    /// Connects to nodes at these libp2p addresses, without waiting for them.
+    ///
+    /// # Errors
+    /// `invalid` for what is no address, `stopping` when the node ends.
+    pub async fn dial(&self, addresses: Vec<String>) -> Result<(), CommandError> {
+        let stopping = || CommandError::new("stopping", "the node is stopping");
+        self.counters.looks_for_news();
+        for text in addresses {
+            let addr: Multiaddr = text.parse().map_err(|_| {
+                CommandError::new("invalid", format!("'{text}' is not a valid libp2p address"))
+            })?;
+            let net = self.net.get().ok_or_else(stopping)?;
+            net.send(fieldmark_libp2p::Command::Dial { addr })
+                .await
+                .map_err(|_| stopping())?;
+        }
+        Ok(())
+    }
+
+    /// Asks the machines for something and waits for the reply.
+    ///
+    /// # Errors
+    /// What the machines say, or `stopping` when the node ends first.
+    pub async fn command(&self, command: Command) -> Result<Reply, CommandError> {
+        let (reply, answer) = oneshot::channel();
+        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        self.waiting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(id, reply);
+        let stopping = || CommandError::new("stopping", "the node is stopping");
+        let command = match USER.try_with(String::clone) {
+            Ok(user) => Command::AsUser(user, Box::new(command)),
+            Err(_) => command,
+        };
+        let input = Input::Command {
+            id,
+            command: Box::new(command),
+        };
+        self.inputs.send(input).await.map_err(|_| stopping())?;
+        answer.await.map_err(|_| stopping())?
+    }
+
+    /// Passes the current trust policy and company policy to the state machines.
+    ///
+    /// # Errors
+    /// `invalid` when the trust policy's file cannot be read, `stopping` when the node ends first.
+    pub async fn refresh_trust(&self) -> Result<(), CommandError> {
+        let trust = self
+            .home
+            .trust_now()
+            .map_err(|e| CommandError::new("invalid", e.to_string()))?;
+        let policy = crate::home::read_policy(self.home.path());
+        self.log_policy(self.home.policy_text()).await?;
+        self.command(Command::CompanyPolicy(policy)).await?;
+        self.command(Command::Trust(trust)).await.map(|_| ())
+    }
+
+    /// Adds the content of the policy file to the audit log, if it has changed.
+    pub(crate) async fn log_policy(&self, policy: Option<Vec<u8>>) -> Result<(), CommandError> {
+        let (event, settings) = (AuditEvent::Settings, Settings { trust: None, policy });
+        self.command(Command::Audit(External { event, settings }))
+            .await
+            .map(drop)
+    }
+
+    pub(crate) fn reply(&self, id: CommandId, result: Result<Reply, CommandError>) {
+        let waiting = self
+            .waiting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&id);
+        if let Some(waiting) = waiting {
+            // A caller that left does not want to know.
+            let _ = waiting.send(result);
+        }
+    }
+
+    /// Forgets every caller that waits; they are told that the node is stopping.
+    pub(crate) fn drop_waiting(&self) {
+        self.waiting
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clear();
+    }
+
+    /// The node's events from now on.
+    #[must_use]
+    pub fn subscribe(&self) -> broadcast::Receiver<Event> {
+        self.events.subscribe()
+    }
+
+    /// The node's state; `None` until it is up.
+    #[must_use]
+    pub fn status(&self) -> Option<Status> {
+        let ready = self
+            .ready
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()?;
+        let usage = self.blobs.usage();
+        let counters = &self.counters;
+        let reachable = counters
+            .reachable
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let holdings = *counters.holdings.lock().unwrap_or_else(PoisonError::into_inner);
+        let peers = counters.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(Status {
+            // Addresses change when a machine moves.
+            ready: Ready {
+                multiaddrs: reachable.multiaddrs,
+                blobs: reachable.blobs.unwrap_or(ready.blobs),
+                ..ready
+            },
+            name: self.home.config.name.clone(),
+            isolation: Some(self.runners.config().sandbox.level()),
+            peers: peers.keys().copied().collect(),
+            through: through(&peers),
+            unreached: self.unreached(),
+            clock_ahead_ms: *counters
+                .clock_ahead_ms
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner),
+            reachable: reachable.addresses,
+            reachable_from: reachable.from.to_owned(),
+            reached: counters.reached.load(Ordering::Relaxed),
+            catching_up: counters.is_catching_up(),
+            logs: holdings.logs,
+            records: holdings.records,
+            forks: holdings.forks,
+            blob_bytes_fetched: self.counters.blob_bytes_fetched.load(Ordering::Relaxed),
+            message_bytes_sent: self.counters.message_bytes_sent.load(Ordering::Relaxed),
+            blob_bytes_stored: usage.bytes,
+            memory_bytes: resident_bytes(),
+            runners: self.runners.status().into_iter().map(runner).collect(),
+            drift: self.runners.drift(),
+            unreadable: recovery::unreadable(&self.store).unwrap_or_default(),
+        })
+    }
+
+    /// Where a connected peer was met; nothing for others.
+    pub(crate) fn met(&self, peer: &PublicKey) -> Option<Met> {
+        let peers = self.counters.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.get(peer).cloned()
+    }
+
+    fn unreached(&self) -> Vec<Unreached> {
+        let unreached = self
+            .counters
+            .unreached
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let told = |(address, cause): (&Multiaddr, &String)| Unreached {
+            address: address.to_string(),
+            cause: cause.clone(),
+        };
+        unreached.iter().map(told).collect()
+    }
+
+    /// Runs a release on one request.
+    ///
+    /// # Errors
+    /// `not-found` when its artifacts are not here, or the runner's one clear error.
+    pub async fn infer(&self, release: RecordId, inputs: Vec<Tensor>) -> Result<Inferred, CommandError> {
+        self.runners.infer(release, inputs).await
+    }
+
+    /// Asks the node to end in an orderly way.
+    pub fn shutdown(&self) {
+        self.stop.notify_waiters();
+        self.stop.notify_one();
+    }
+}
+
+/// Addresses of connected peers that the whole world can dial, with their names at the end.
+fn through(peers: &BTreeMap<PublicKey, Met>) -> Vec<String> {
+    let open = peers.iter().filter(|(_, met)| met.is_open());
+    open.map(|(peer, met)| reach::named(&met.addr, peer.as_bytes()))
+        .collect()
+}
+
+/// Resident memory of this process, in bytes; 0 where the kernel does not say.
+fn resident_bytes() -> u64 {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let line = status
+        .lines()
+        .find_map(|l| l.strip_prefix("VmRSS:"))
+        .unwrap_or_default();
+    let kib = line.split_whitespace().next().and_then(|n| n.parse::<u64>().ok());
+    kib.unwrap_or(0) * 1024
+}

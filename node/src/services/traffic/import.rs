@@ -1,0 +1,365 @@
+//! Labels and ratings from a table, for `feedback import`.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::served::labels::{self, Preview};
+use fieldmark_node_core::served::{self, report::is_named};
+use fieldmark_node_data::{RawTable, ReadOptions, alike, is_gap, located_table, whole_number};
+use fieldmark_protocol::ServedId;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_results::traffic::{Feedback, FeedbackOutcome, satisfaction};
+use fieldmark_spool::{Keys, Spool};
+use serde_json::Value;
+
+use crate::daemon::core_thread::now_ms;
+use crate::home::Home;
+
+/// The most items of one request to the node.
+const CHUNK_ITEMS: usize = 20_000;
+/// The bytes of text after which a request takes no further item.
+const CHUNK_BYTES: usize = 2 << 20;
+/// About how many labels of a larger file are compared with the classes before it is imported.
+const CHECKED_MAX: usize = 4_096;
+/// From here on, floating-point numbers skip integers.
+const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
+
+/// Which columns hold the feedback.
+#[derive(Debug, Clone, Default)]
+pub struct Columns {
+    pub id: String,
+    pub label: Option<String>,
+    pub rating: Option<String>,
+    /// The best rating; without it, ratings are thumbs.
+    pub scale: Option<u16>,
+    /// The column with the rows of batched requests.
+    pub row: Option<String>,
+    /// The name of the model that all the feedback is for.
+    pub model: Option<String>,
+}
+
+/// The feedback in a table.
+#[derive(Debug, Default)]
+pub struct Imported {
+    /// In the order of the rows, so that a later row corrects an earlier one.
+    pub items: Vec<Feedback>,
+    /// The number of rows without a label or rating.
+    pub empty: u64,
+    /// The rows that cannot be used.
+    pub outcome: FeedbackOutcome,
+    /// What the reader did without being asked.
+    pub notes: Vec<String>,
+}
+
+fn invalid(message: String) -> CommandError {
+    CommandError::new("invalid", message)
+}
+
+fn text(value: &Value) -> Cow<'_, str> {
+    match value {
+        Value::Null => Cow::Borrowed(""),
+        Value::String(text) => Cow::Borrowed(text.trim()),
+        other => {
+            let text = other.to_string();
+            Cow::Owned(
+                whole_number(&text)
+                    .filter(|_| other.is_f64())
+                    .unwrap_or(&text)
+                    .to_owned(),
+            )
+        }
+    }
+}
+
+fn position(path: &Path, table: &RawTable, name: &str) -> Result<usize, CommandError> {
+    let exact = table.names.iter().position(|other| other == name);
+    exact
+        .or_else(|| table.names.iter().position(|other| alike(other, name)))
+        .ok_or_else(|| {
+            invalid(format!(
+                "{}: column '{name}' not found (available: {})",
+                path.display(),
+                table.names.join(", ")
+            ))
+        })
+}
+
+/// An id as text.
+fn id(value: &Value) -> Result<String, String> {
+    if value.is_f64() && value.as_f64().is_some_and(|number| number.abs() >= EXACT_MAX) {
+        return Err(format!(
+            "the id {value} has lost digits as a floating-point number; write ids as strings"
+        ));
+    }
+    Ok(text(value).into_owned())
+}
+
+/// Reads the id `4711.0` as `4711`: pandas writes integers so if a value is missing. Other rows have no say in this.
+pub fn restore_integer_id(item: &mut Feedback) {
+    if item.id.ends_with(".0") && whole_number(&item.id).is_some() {
+        item.id.truncate(item.id.len() - 2);
+    }
+}
+
+/// A label as text; a class index becomes the name that the file gives it.
+fn label(value: &Value, classes: Option<&Vec<String>>) -> Result<Option<String>, String> {
+    if value.is_array() || value.is_object() {
+        return Err("the label is a list or an object; expected one value".to_owned());
+    }
+    Ok(match value.as_i64().zip(classes) {
+        Some((index, classes)) => usize::try_from(index)
+            .ok()
+            .and_then(|index| classes.get(index))
+            .cloned(),
+        None => Some(text(value).into_owned()).filter(|label| !label.is_empty()),
+    })
+}
+
+fn row_number(text: &str) -> Result<u16, String> {
+    let number = whole_number(text).unwrap_or(text).parse().ok();
+    number.ok_or_else(|| {
+        format!(
+            "the row {:?} is not a whole number from 0",
+            text.chars().take(40).collect::<String>()
+        )
+    })
+}
+
+/// Reads a table. A word for a missing value, such as `NA`, is a label only if `is_class` says so.
+///
+/// # Errors
+/// The file cannot be read, lacks a column, or has a rating or a row number that is invalid. The error names the row.
+pub fn read(
+    path: &Path,
+    columns: &Columns,
+    reading: ReadOptions,
+    mut is_class: impl FnMut(&str) -> bool,
+) -> anyhow::Result<Imported> {
+    let options = ReadOptions {
+        id: Some(columns.id.clone()),
+        label: columns.label.clone().or_else(|| columns.rating.clone()),
+        // With all three stated, no other column has to be readable.
+        text: Some(columns.id.clone()),
+        ..reading
+    };
+    let (table, locations) = located_table(path, &options)?;
+    let find = |name: &Option<String>| name.as_ref().map(|name| position(path, &table, name)).transpose();
+    let (at_id, at_label) = (position(path, &table, &columns.id)?, find(&columns.label)?);
+    let (at_rating, at_row) = (find(&columns.rating)?, find(&columns.row)?);
+    let classes = at_label.and_then(|at| table.classes.get(table.names.get(at)?));
+    let (mut imported, at_ms) = (Imported::default(), now_ms());
+    imported.notes.clone_from(&table.notes);
+    for (row, location) in table.rows.iter().zip(locations) {
+        let cell = |at: Option<usize>| at.and_then(|at| row.get(at)).unwrap_or(&Value::Null);
+        let number = |at: Option<usize>| Some(text(cell(at))).filter(|text| !is_gap(text));
+        let refused = |why: String| {
+            invalid(format!(
+                "{}, {location}: {why}; nothing was imported",
+                path.display()
+            ))
+        };
+        let label = label(cell(at_label), classes).map_err(refused)?;
+        let label = match at_label.and(options.mapping.label(label.as_deref().unwrap_or_default())) {
+            Some(class) => Some(class.to_owned()).filter(|class| !class.is_empty()),
+            None => label.filter(|label| !is_gap(label) || is_class(label)),
+        };
+        let rating = number(at_rating).map(|rating| satisfaction(&rating.replace(',', "."), columns.scale));
+        if label.is_none() && rating.is_none() {
+            imported.empty += 1;
+            continue;
+        }
+        let item = Feedback {
+            id: id(cell(Some(at_id))).map_err(refused)?,
+            row: number(at_row)
+                .map(|row| row_number(&row))
+                .transpose()
+                .map_err(refused)?,
+            model: columns.model.clone(),
+            column: columns
+                .label
+                .as_ref()
+                .map(|name| options.mapping.original(name).to_owned()),
+            by_name: !options.mapping.labels.is_empty(),
+            label,
+            satisfaction: rating.transpose().map_err(refused)?,
+            at_ms,
+        };
+        match item.check() {
+            Ok(()) => imported.items.push(item),
+            Err(why) if item.id.is_empty() => imported.outcome.add_rejected(&location.to_string(), why),
+            Err(why) => imported.outcome.add_rejected(&item.id, why),
+        }
+    }
+    Ok(imported)
+}
+
+/// The stored predictions that an item is for, or why it is invalid.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn find(
+    home: &Home,
+    store: &dyn Read,
+    item: &Feedback,
+) -> Result<Result<Vec<ServedId>, String>, StoreError> {
+    labels::find(store, &Keys::new(&home.dataset_secret).prefix(&item.id), item)
+}
+
+/// Replaces an unknown id such as `4725.0` by `4725`, and previews the import: of every item if `is_complete`, or
+/// else of evenly spaced ones. If the items will be queued, their requests may be in the spool, so that all stored models count.
+/// The items of a large import are reordered.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn prepare(
+    home: &Home,
+    store: &dyn Read,
+    items: &mut [Feedback],
+    (is_complete, is_queued): (bool, bool),
+) -> Result<Preview, StoreError> {
+    let is_stored = |item: &Feedback| find(home, store, item).map(|found| found != Ok(Vec::new()));
+    for item in items.iter_mut() {
+        let whole = whole_number(&item.id).map(|id| Feedback {
+            id: id.to_owned(),
+            ..item.clone()
+        });
+        if let Some(whole) = whole
+            && !is_stored(item)?
+        {
+            if is_stored(&whole)? {
+                *item = whole;
+            } else {
+                restore_integer_id(item);
+            }
+        }
+    }
+    let step = if is_complete {
+        1
+    } else {
+        items.len() / CHECKED_MAX + 1
+    };
+    let keys = Keys::new(&home.dataset_secret);
+    if items.len() > CHUNK_ITEMS {
+        // In the order of its keys, the store reads each block once. Rows with the same id keep their order.
+        items.sort_by_cached_key(|item| keys.prefix(&item.id));
+    }
+    let checked = items.iter().step_by(step);
+    let keyed = checked.clone().map(|item| (keys.prefix(&item.id), item));
+    let mut preview = labels::preview(store, keyed, super::class_of_item)?;
+    if is_queued && preview.outcome.accepted == 0 {
+        let (mut models, name) = (
+            served::traffic::models(store)?,
+            items.first().and_then(|item| item.model.as_ref()),
+        );
+        models.retain(|model| name.is_none_or(|name| is_named(model, name)));
+        if !models.is_empty() && models.iter().all(|model| !model.labels.is_empty()) {
+            for item in checked.filter(|item| item.label.is_some()) {
+                preview.labels += 1;
+                preview.matched += usize::from(
+                    models
+                        .iter()
+                        .any(|model| super::class_of_item(item, &model.labels).is_some()),
+                );
+            }
+            preview.classes = models.into_iter().flat_map(|model| model.labels).collect();
+        }
+    }
+    Ok(preview)
+}
+
+/// Divides feedback into requests that the node accepts.
+pub fn chunks(mut items: &[Feedback]) -> impl Iterator<Item = &[Feedback]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let fits = |item: &&Feedback| {
+            bytes += item.id.len() + item.label.as_ref().map_or(0, String::len);
+            bytes <= CHUNK_BYTES
+        };
+        let count = items.iter().take(CHUNK_ITEMS).take_while(fits).count().max(1);
+        let (chunk, rest) = items.split_at_checked(count)?;
+        items = rest;
+        Some(chunk)
+    })
+}
+
+/// Writes feedback durably to the spool of a node that is not running.
+///
+/// # Errors
+/// The spool cannot be written.
+pub fn queue(home: &Home, items: &[Feedback]) -> Result<FeedbackOutcome, CommandError> {
+    Spool::new(home.path())
+        .queue(items)
+        .map_err(|error| super::storage(format!("cannot queue the feedback: {error}")))?;
+    Ok(FeedbackOutcome {
+        queued: items.len() as u64,
+        ..FeedbackOutcome::default()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn imported(name: &str, content: &str, columns: &Columns) -> Result<Imported, String> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(name);
+        std::fs::write(&path, content).unwrap();
+        read(&path, columns, ReadOptions::default(), |label| label == "NA").map_err(|error| error.to_string())
+    }
+
+    fn labels() -> Columns {
+        Columns {
+            id: "ticket".into(),
+            label: Some("category".into()),
+            ..Columns::default()
+        }
+    }
+
+    #[test]
+    fn ids_stay_text_and_rows_without_a_label_are_counted() {
+        let content = "ticket;category\n007;refund\n12345678901234567890123;NA\n1.0;bug\n8;\n9;#N/A\n;bug\n";
+        let found = imported("a.csv", content, &labels()).unwrap();
+        let ids: Vec<&str> = found.items.iter().map(|item| item.id.as_str()).collect();
+        assert_eq!(
+            (ids, found.empty, found.outcome.rejected),
+            (vec!["007", "12345678901234567890123", "1.0"], 2, 1)
+        );
+        for (name, content) in [
+            ("a.csv", "ticket,category\n4711.0,bug\n"),
+            ("a.jsonl", r#"{"ticket":4711.0,"category":"bug"}"#),
+        ] {
+            let mut item = imported(name, content, &labels()).unwrap().items.remove(0);
+            restore_integer_id(&mut item);
+            assert_eq!(item.id, "4711");
+        }
+        assert!(
+            imported("a.csv", "ticket,kind\n1,bug\n", &labels())
+                .unwrap_err()
+                .contains("ticket, kind")
+        );
+    }
+
+    #[test]
+    fn stars_are_never_read_as_thumbs() {
+        let mut columns = Columns {
+            id: "id".into(),
+            rating: Some("stars".into()),
+            ..Columns::default()
+        };
+        let content = "id,stars\na,1\nb,4\n";
+        let error = imported("a.csv", content, &columns).unwrap_err();
+        assert!(
+            error.contains("line 3") && error.contains("nothing was imported"),
+            "{error}"
+        );
+        columns.scale = Some(5);
+        let items = imported("a.csv", content, &columns).unwrap().items;
+        assert_eq!(
+            Vec::from_iter(items.iter().map(|item| item.satisfaction)),
+            [Some(0.0), Some(0.75)]
+        );
+        let many = vec![items[0].clone(); CHUNK_ITEMS + 1];
+        assert_eq!(Vec::from_iter(chunks(&many).map(<[_]>::len)), [CHUNK_ITEMS, 1]);
+    }
+}

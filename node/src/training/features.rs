@@ -1,0 +1,232 @@
+//! Features of records: a backbone's vectors, projected by the head of a campaign's base release. They are computed once for each
+//! record and cached as private data.
+//!
+//! The functions here are for commands, and run the backbone in trusted mode. In isolated mode, the node computes the features itself
+//! (`evaluate/heads.rs`).
+
+mod base;
+mod batched;
+mod cache;
+mod record;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Context as _;
+use fieldmark_api::challenges::Mode;
+use fieldmark_fl::head::Example;
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_core::series::contributor;
+use fieldmark_node_data::{DataKind, DatasetFile, Source, Target, View, open_with};
+use fieldmark_pipeline::models::Models;
+use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Selection};
+use fieldmark_prediction::{DatasetSchema, LabelRules, Preparation, Signature};
+use fieldmark_protocol::campaign::Campaign;
+use fieldmark_protocol::manifest::HEAD_FILE;
+
+use crate::private_eval::registered;
+
+pub(crate) use base::{Base, read_head, replay};
+pub(crate) use batched::Batched;
+pub(crate) use cache::{Cache, Stamp, prune};
+pub(crate) use record::{Record, Vectors, fit};
+
+/// The slice of texts that are not part of a dataset.
+const TEXT_SLICE: &str = "clean";
+
+/// The backbone's vectors for one record.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Row {
+    /// One for each slice that the record has; empty if the backbone failed on it.
+    pub views: Vec<Vec<f32>>,
+    /// Its label, as the dataset writes it.
+    pub target: Target,
+    /// Whether a campaign would hold it out from training.
+    pub held_out: bool,
+}
+
+/// The features of a dataset for one campaign.
+#[derive(Debug, Clone, Default)]
+pub struct Features {
+    /// The records that are trained on.
+    pub training: Vec<Example>,
+    /// The records of the comparison.
+    pub held_out: Vec<Example>,
+    /// Records with a view on which the backbone failed.
+    pub failed: u64,
+    /// Records whose label is not a class of the base release.
+    pub unknown_labels: u64,
+    /// Notes for the owner of the data.
+    pub notes: Vec<String>,
+}
+
+impl Features {
+    fn new(records: Vec<Record>, notes: Vec<String>) -> Self {
+        let mut features = Self {
+            notes,
+            ..Self::default()
+        };
+        for record in records {
+            features.failed += u64::from(record.has_failed());
+            features.unknown_labels += u64::from(record.label.is_none());
+            if record.held_out {
+                features.held_out.push(record.into_example());
+            } else {
+                features.training.push(record.into_example());
+            }
+        }
+        features
+    }
+}
+
+/// Runs a backbone on the views of a file in these slices, and shows the progress. A `limit` selects evenly spaced records. Returns
+/// the rows, and notes for the user.
+///
+/// # Errors
+/// The model is not found, outputs no vector, does not fit the data, or fails on every record.
+pub fn vectors(
+    host: &Context,
+    model: &str,
+    file: &DatasetFile,
+    slices: &[String],
+    limit: Option<usize>,
+) -> anyhow::Result<(Vec<Row>, Vec<String>)> {
+    let name = file.path().file_name().unwrap_or_default().to_string_lossy();
+    let limit = limit.map(|limit| u32::try_from(limit).unwrap_or(u32::MAX));
+    let batched = Batched {
+        name: &name,
+        file,
+        schema: DatasetSchema::of(file),
+        extra: &fieldmark_protocol::task::Extra::default(),
+        slices,
+        selection: Selection::limited(limit, usize::try_from(file.summary().records)?),
+        secret: host.secret(),
+    };
+    let (models, checkpoints) = (backbone(host, model)?, host.cache().ok());
+    batched.with_progress(host, &models, checkpoints.as_deref(), |source, vectors| Row {
+        views: vectors.views.into_iter().flatten().collect(),
+        target: source.target.clone(),
+        held_out: vectors.held_out,
+    })
+}
+
+/// The backbone's vector for each text; `None` if the model does not take a single text as its input.
+///
+/// # Errors
+/// The model is not found, outputs no vector, or fails.
+pub fn text_vectors(host: &Context, model: &str, texts: &[String]) -> anyhow::Result<Option<Vec<Vec<f32>>>> {
+    let schema = DatasetSchema {
+        kind: DataKind::Texts,
+        columns: Vec::new(),
+        words: Vec::new(),
+        prose: None,
+        pair: None,
+        image: None,
+        range: None,
+    };
+    let models = backbone(host, model)?;
+    let takes_texts = |signature: &Signature| Preparation::new(signature, &schema).is_ok();
+    if !models.signatures().into_iter().all(takes_texts) {
+        return Ok(None);
+    }
+    let source = |text: &String| Source {
+        record_id: text.clone(),
+        target: Target::Class(String::new()),
+        group: None,
+        attributes: BTreeMap::new(),
+        views: [(TEXT_SLICE.into(), View::Text(text.clone()))]
+            .into_iter()
+            .collect(),
+    };
+    let (sources, slices): (Vec<Source>, _) = (texts.iter().map(source).collect(), [TEXT_SLICE.to_owned()]);
+    let run = async |entrants: &[Entrant]| -> Result<Vec<Vec<f32>>, CommandError> {
+        let entrant = batched::only(entrants)?;
+        let fit = fit(&entrant.signature, ("class names", &schema))?;
+        let candidates = [Candidate::new(fit, entrant.model.clone())];
+        let predicted = Predicted::new(&candidates, &slices, sources, &|_| {}).await?;
+        let outputs = predicted.records().flat_map(|(_, outputs)| outputs);
+        Ok(outputs
+            .map(|output| record::vector(output.as_ref().map(|output| &output.prediction)))
+            .collect())
+    };
+    models.ask(run).map(Some)
+}
+
+/// The features with which a node takes part in a head campaign in trusted mode. They are computed and cached in the data directory
+/// `home`, unless that was already done in trusted mode.
+///
+/// # Errors
+/// The dataset does not fit the campaign or has changed, the backbone fails on every record, or the cache cannot be written.
+pub fn for_join(
+    host: &Context,
+    home: &Path,
+    campaign: &Campaign,
+    dataset: &Dataset,
+) -> anyhow::Result<Features> {
+    cached_or_computed(host, home, campaign, dataset, &[Mode::Trusted])
+}
+
+/// The features for refitting a campaign's head, which stay on this machine: those cached in either mode, or else as [`for_join`].
+///
+/// # Errors
+/// As [`for_join`].
+pub fn for_refit(
+    host: &Context,
+    home: &Path,
+    campaign: &Campaign,
+    dataset: &Dataset,
+) -> anyhow::Result<Features> {
+    cached_or_computed(host, home, campaign, dataset, &[Mode::Trusted, Mode::Isolated])
+}
+
+/// Reads the first cache of these modes that exists, or fills that of trusted mode.
+fn cached_or_computed(
+    host: &Context,
+    home: &Path,
+    campaign: &Campaign,
+    dataset: &Dataset,
+    modes: &[Mode],
+) -> anyhow::Result<Features> {
+    let (Some(id), Some(round), Some(_)) = (campaign.base(), campaign.round.round(), &campaign.head) else {
+        let message = format!(
+            "campaign '{}' trains parameters inside a TorchScript model, not a head, so it has no features",
+            campaign.name()
+        );
+        return Err(CommandError::new("invalid", message).into());
+    };
+    let statistics = &campaign.round.statistics;
+    contributor::measurable((&statistics.slices, &statistics.extra), dataset)?;
+    let models = backbone(host, &id.to_string())?;
+    let (_, folder, release) = models.first().context("the base release was not found")?;
+    let head = read_head(release, Some(folder.join(HEAD_FILE)))?;
+    let base = Base::new(release, head, statistics, round.length)?;
+
+    let spinner = host.spinner(&format!("reading {}", dataset.name));
+    let (stamp, registered) = (Stamp::new(dataset, None), registered(dataset)?);
+    let file = registered.open(|options| open_with(&registered.path, options));
+    spinner.finish_and_clear();
+    let file = file?;
+    let cache = |mode: Mode| Cache::new(home, &base, dataset, mode);
+    if let Some((before, records)) = modes.iter().find_map(|mode| cache(*mode).read()) {
+        // The file's content was just checked, so only its modification time can differ.
+        if before.step.is_none() && before != stamp {
+            cache(Mode::Trusted).write(stamp, &records)?;
+        }
+        return Ok(Features::new(records, Vec::new()));
+    }
+    let batched = Batched::registered(dataset, &file, statistics, host.secret());
+    let checkpoints = cache(Mode::Trusted).checkpoints();
+    let (records, notes) = batched.with_progress(host, &models, Some(&checkpoints), |source, vectors| {
+        base.record(source, &vectors, LabelRules::of(file.reading()))
+    })?;
+    cache(Mode::Trusted).write(stamp, &records)?;
+    Ok(Features::new(records, notes))
+}
+
+/// A model that outputs its backbone's vector, on a GPU or on all cores.
+fn backbone(host: &Context, model: &str) -> anyhow::Result<Models> {
+    let spinner = host.spinner("loading the model");
+    let models = Models::find(host, &[model.to_owned()], &spinner);
+    spinner.finish_and_clear();
+    Ok(models?.on_gpus().on_all_cores().with_vector_outputs())
+}

@@ -1,0 +1,140 @@
+//! Trusted mode: a backbone runs on batches of records, in the pipeline of `evaluate` and under its guard against outputs that depend
+//! on the batch.
+
+use std::path::Path;
+
+use fieldmark_node_core::io::{CommandError, Dataset};
+use fieldmark_node_data::{DatasetFile, Source, open_with};
+use fieldmark_pipeline::models::Models;
+use fieldmark_pipeline::{Candidate, Context, Entrant, Predicted, Reading, SCORE_AGAIN, Selection};
+use fieldmark_prediction::DatasetSchema;
+use fieldmark_protocol::task::{Extra, Statistics};
+
+use super::record::{Vectors, fit};
+use crate::private_eval::{is_held_out, without_sizes};
+
+/// The records that a backbone runs on.
+#[derive(Debug)]
+pub(crate) struct Batched<'a> {
+    /// The dataset's name in messages.
+    pub(super) name: &'a str,
+    pub(super) file: &'a DatasetFile,
+    pub(super) schema: DatasetSchema,
+    pub(super) slices: &'a [String],
+    pub(super) extra: &'a Extra,
+    pub(super) selection: Selection,
+    /// The key of corrupted views.
+    pub(super) secret: [u8; 32],
+}
+
+impl<'a> Batched<'a> {
+    /// All records of a private dataset. The sizes of its images do not affect how any of them is preprocessed.
+    pub(crate) fn registered(
+        dataset: &'a Dataset,
+        file: &'a DatasetFile,
+        statistics: &'a Statistics,
+        secret: [u8; 32],
+    ) -> Self {
+        Self {
+            name: &dataset.name,
+            file,
+            schema: without_sizes(DatasetSchema::of(file), dataset),
+            slices: &statistics.slices,
+            extra: &statistics.extra,
+            selection: Selection::All,
+            secret,
+        }
+    }
+
+    /// As [`Self::run`], with a progress bar and checkpoints. The model runs only during this call.
+    pub(super) fn with_progress<T>(
+        &self,
+        host: &Context,
+        models: &Models,
+        checkpoints: Option<&Path>,
+        convert: impl Fn(&Source, Vectors) -> T,
+    ) -> anyhow::Result<(Vec<T>, Vec<String>)> {
+        self.file.check_slices(self.slices.iter().map(String::as_str))?;
+        // Inputs that do not fit are refused before the model is loaded.
+        for signature in models.signatures() {
+            fit(&signature.under(self.extra), (self.name, &self.schema))?;
+        }
+        let records = self
+            .selection
+            .count(usize::try_from(self.file.summary().records)?);
+        let bar = host.records_bar(&format!("computing features of {}", self.name));
+        bar.set_length((records * self.slices.len()) as u64);
+        let advance =
+            |done: Option<usize>| done.map_or_else(|| bar.set_position(0), |done| bar.inc(done as u64));
+        let computed = models.ask(async |entrants: &[Entrant]| {
+            self.run(only(entrants)?, checkpoints, &advance, &convert).await
+        });
+        bar.finish_and_clear();
+        computed
+    }
+
+    /// Runs the backbone and converts each record's vectors. Returns the results in the order of the file, and notes for the owner.
+    /// `advance` receives the number of further views, or `None` when the records are computed again.
+    pub(crate) async fn run<T>(
+        &self,
+        entrant: &Entrant,
+        checkpoints: Option<&Path>,
+        advance: &(dyn Fn(Option<usize>) + Sync),
+        convert: impl Fn(&Source, Vectors) -> T,
+    ) -> Result<(Vec<T>, Vec<String>), CommandError> {
+        let fit = fit(&entrant.signature.under(self.extra), (self.name, &self.schema))?;
+        let columns = fit.inputs.preparation.columns();
+        // The same release has other outputs in `evaluate`, whose checkpoints must not be used here.
+        let run = format!(
+            "vectors {} {}",
+            self.file.summary().version,
+            self.selection.count(0)
+        );
+        let candidate = Candidate::guarded(fit, entrant, checkpoints.map(|root| (root, run.as_str())));
+        let candidates = std::slice::from_ref(&candidate);
+        loop {
+            let mut converted = Vec::new();
+            let take = |predicted: &Predicted| {
+                for (source, outputs) in predicted.records() {
+                    let predictions = outputs
+                        .iter()
+                        .map(|output| output.as_ref().map(|output| &output.prediction));
+                    let vectors =
+                        Vectors::new(source, self.slices, predictions, is_held_out(source, &columns));
+                    converted.push(convert(source, vectors));
+                }
+                Ok(())
+            };
+            let reading = Reading::ahead(self.reopen()?, &self.secret, self.selection.clone());
+            let result = reading
+                .predict(candidates, self.slices, &|done| advance(Some(done)), take)
+                .await;
+            match result {
+                Ok(()) => return Ok((converted, candidate.complete()?)),
+                // The model switches to single records at most once.
+                Err(error) if error.code == SCORE_AGAIN => advance(None),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The file once more, without checking it again if that is possible.
+    fn reopen(&self) -> Result<DatasetFile, CommandError> {
+        if let Some(file) = self.file.again() {
+            return Ok(file);
+        }
+        let file = open_with(self.file.path(), self.file.reading());
+        let file = file.map_err(|error| CommandError::new("invalid", error.to_string()))?;
+        if file.summary().version != self.file.summary().version {
+            let message = format!("{} changed while it was being read", file.path().display());
+            return Err(CommandError::new("conflict", message));
+        }
+        Ok(file)
+    }
+}
+
+/// The one model that was loaded.
+pub(super) fn only(entrants: &[Entrant]) -> Result<&Entrant, CommandError> {
+    let missing = || CommandError::new("runner", "the model was not loaded");
+    entrants.first().ok_or_else(missing)
+}

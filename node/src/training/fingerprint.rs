@@ -1,0 +1,126 @@
+//! Fingerprints of the rows that a base head was fitted on, by which publishing recognises private data.
+//!
+//! `campaign plan` needs no node, and the rows may be registered later, so they are compared when the head is published. The
+//! fingerprint is stored twice: as a hidden file of the package, which follows it to other machines but is not part of a
+//! release, and in the data directory under the hash of the head, which also covers repackaged and compressed copies.
+
+use std::fs;
+use std::io::{ErrorKind, Write as _};
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use fieldmark_fl::budget::{CellSketch, RecordSketch};
+use fieldmark_fl::head::Head;
+use fieldmark_node_core::io::DatasetSketch;
+use fieldmark_node_core::privacy::datasets;
+use fieldmark_node_data::{DatasetFile, open_with};
+use fieldmark_package::Package;
+use fieldmark_package::head::{self, FINGERPRINT_FILE};
+use fieldmark_protocol::machine::Read;
+use fieldmark_protocol::manifest::HEAD_FILE;
+use serde::{Deserialize, Serialize};
+
+use crate::home::Home;
+use crate::services::failure::Failure;
+
+/// The directory of fingerprints in the data directory.
+const DIRECTORY: &str = "heads";
+
+/// The hash of a file and its [`DatasetSketch`], in hex.
+#[derive(Serialize, Deserialize)]
+struct Fingerprint {
+    version: String,
+    records: String,
+    cells: String,
+}
+
+/// Returns the fingerprint of the `rows` that `head` was fitted on, and stores it in `home`.
+///
+/// # Errors
+/// The rows can no longer be read, or the fingerprint cannot be written.
+pub fn record(rows: &DatasetFile, head: &Head, home: Option<&Home>) -> anyhow::Result<Vec<u8>> {
+    let file = rows
+        .again()
+        .map_or_else(|| open_with(rows.path(), rows.reading()), Ok)?;
+    let sketch = crate::datasets::sketch::of(file, &home.map_or([0; 32], |home| home.dataset_secret))?;
+    // Without the node's secret, hashes of single values could be inverted, and would match nothing.
+    let cells = if home.is_some() {
+        sketch.cells
+    } else {
+        CellSketch::default()
+    };
+    let bytes = serde_json::to_vec(&Fingerprint {
+        version: rows.summary().version.clone(),
+        records: hex::encode(sketch.records.encode()),
+        cells: hex::encode(cells.encode()),
+    })?;
+    if let Some(home) = home {
+        let directory = home.path().join(DIRECTORY);
+        let write = || {
+            fs::create_dir_all(&directory)?;
+            let mut file = tempfile::NamedTempFile::new_in(&directory)?;
+            file.write_all(&bytes)?;
+            file.persist(stored(home, head))?.sync_all()
+        };
+        write().with_context(|| format!("{}: cannot write to the directory", directory.display()))?;
+    }
+    Ok(bytes)
+}
+
+/// Refuses a package whose head was fitted without noise on private records: refitted, or planned on a registered source.
+pub(crate) fn check_publishable(store: &dyn Read, home: &Home, package: &Package) -> Result<(), Failure> {
+    if let Some(message) = package.private_data_refusal() {
+        return Err(Failure::refused(message));
+    }
+    if package.manifest().head.is_none() {
+        return Ok(());
+    }
+    let refusal = |problem: String| {
+        Failure::refused(format!(
+            "{}: {problem}. A release cannot be deleted. Plan the campaign again on public rows, or, if the records may be \
+             disclosed, pass --allow-private-data",
+            package.title()
+        ))
+    };
+    let head = head::read(&package.folder().join(HEAD_FILE))?;
+    for path in [package.folder().join(FINGERPRINT_FILE), stored(home, &head)] {
+        let decoded = match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            bytes => bytes.ok().and_then(|bytes| decode(&bytes)),
+        };
+        let (version, sketch) = decoded.ok_or_else(|| {
+            refusal(format!(
+                "{} is unreadable, so the head may have been fitted on private records",
+                path.display()
+            ))
+        })?;
+        let same = datasets::datasets(store)?
+            .into_iter()
+            .find(|dataset| dataset.version == version);
+        if let Some(source) = same
+            .map(|dataset| dataset.source)
+            .or(datasets::overlapping_source(store, &sketch)?)
+        {
+            return Err(refusal(format!(
+                "its head was fitted without noise on records of the private data source '{source}', so anyone who has the \
+                 package can learn about them"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn stored(home: &Home, head: &Head) -> PathBuf {
+    home.path()
+        .join(DIRECTORY)
+        .join(format!("{}.json", blake3::hash(&head::encode(head))))
+}
+
+fn decode(bytes: &[u8]) -> Option<(String, DatasetSketch)> {
+    let fingerprint: Fingerprint = serde_json::from_slice(bytes).ok()?;
+    let sketch = DatasetSketch {
+        records: RecordSketch::decode(&hex::decode(fingerprint.records).ok()?).ok()?,
+        cells: CellSketch::decode(&hex::decode(fingerprint.cells).ok()?).ok()?,
+    };
+    Some((fingerprint.version, sketch))
+}

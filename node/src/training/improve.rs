@@ -1,0 +1,209 @@
+//! The release that comes of a campaign: its base with other weights. Anyone with the base and the released rounds computes the same
+//! bytes.
+//!
+//! Only the manifest and one file change: the head file of a head campaign, or else the TorchScript archive.
+
+use std::fs::{self, File, OpenOptions};
+use std::path::{Path, PathBuf};
+
+use fieldmark_fl::head::{self, Head, Start};
+use fieldmark_fl::training::Training;
+use fieldmark_node_core::io::CommandError;
+use fieldmark_node_core::series::campaigns::{Finished, Lesson};
+use fieldmark_package::{Weights, import, place};
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
+use fieldmark_protocol::release::Release;
+use toml_edit::{DocumentMut, Item, value};
+
+use crate::private_eval::blocking;
+use crate::services::handle::NodeHandle;
+use crate::training::features;
+
+fn failed(error: impl std::fmt::Display) -> CommandError {
+    CommandError::new("storage", error.to_string())
+}
+
+/// The `Improve` port: makes the release, tries it on its sample, and keeps its artifacts.
+pub(crate) async fn improve(node: &NodeHandle, finished: &Finished) -> Result<Release, CommandError> {
+    let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(failed)?;
+    let _files = node.runners.taking_in().await;
+    let (handle, outcome, path) = (node.clone(), finished.clone(), folder.path().to_owned());
+    blocking(move || lay_out(&handle, &outcome, &path)).await?;
+    let packed = Box::pin(import(folder.path(), node.runners.builder(), &node.blobs)).await;
+    let packed = packed.map_err(|error| CommandError::new("runner", error.to_string()))?;
+    Ok(Release {
+        trained: Some(finished.last),
+        ..packed.release
+    })
+}
+
+/// The file of a release that holds the trained parameters.
+pub(crate) fn trained_file<'r>(release: &'r Release, lesson: &Lesson) -> &'r str {
+    match lesson.head {
+        Some(_) => HEAD_FILE,
+        None => release.entry.as_str(),
+    }
+}
+
+/// The hash of the result's [`trained_file`], from the base release and the released rounds alone.
+fn hash(node: &NodeHandle, finished: &Finished) -> Result<ContentHash, CommandError> {
+    let lesson = &finished.lesson;
+    let base = node.runners.release(lesson.base)?;
+    if let Some(start) = lesson.head {
+        return Ok(hash_of(&trained_head(node, &base, lesson, start)?));
+    }
+    let folder = tempfile::tempdir_in(&node.runners.builder().home).map_err(failed)?;
+    let archive = folder.path().join("archive");
+    write_archive(&held(node, &base, &base.entry)?, &archive, lesson)?;
+    let mut hasher = blake3::Hasher::new();
+    hasher
+        .update_reader(File::open(archive).map_err(failed)?)
+        .map_err(failed)?;
+    Ok(ContentHash::new(*hasher.finalize().as_bytes()))
+}
+
+/// Checks that a release has the weights that the rounds give. In a head campaign, it must also have the recomputed manifest, and
+/// otherwise be its base. Only the base's artifacts have to be on this node.
+///
+/// # Errors
+/// `refused`, naming the first difference.
+pub(crate) fn check(node: &NodeHandle, finished: &Finished, result: &Release) -> Result<(), CommandError> {
+    let lesson = &finished.lesson;
+    let base = node.runners.release(lesson.base)?;
+    let mut expected = vec![(trained_file(&base, lesson), hash(node, finished)?)];
+    if lesson.head.is_some() {
+        let manifest = manifest(node, &base, finished)?;
+        expected.push((MANIFEST_FILE, hash_of(manifest.as_bytes())));
+        let unchanged = base
+            .artifacts
+            .iter()
+            .map(|file| (file.path.as_str(), file.blake3));
+        expected.extend(unchanged.filter(|(path, _)| ![HEAD_FILE, MANIFEST_FILE].contains(path)));
+    }
+    let refused = |difference: String| {
+        let message = format!(
+            "{}@{} does not match the result of its campaign: {difference}",
+            result.name, result.version
+        );
+        Err(CommandError::new("refused", message))
+    };
+    for (path, computed) in &expected {
+        match result.artifacts.iter().find(|file| file.path == *path) {
+            Some(file) if file.blake3 == *computed => {}
+            Some(file) => {
+                return refused(format!(
+                    "its {path} hashes to {}, but recomputing it from the base release and the released rounds gives {computed}",
+                    file.blake3
+                ));
+            }
+            None => return refused(format!("it has no {path}")),
+        }
+    }
+    if result.entry != base.entry {
+        return refused(format!("its model file is {}, not {}", result.entry, base.entry));
+    }
+    if lesson.head.is_none() {
+        return Ok(());
+    }
+    let mut paths = result.artifacts.iter().map(|file| file.path.as_str());
+    if let Some(added) = paths.find(|path| expected.iter().all(|(known, _)| known != path)) {
+        return refused(format!(
+            "it has the file {added}, which the base release does not have"
+        ));
+    }
+    let is_alike = result.runtime == base.runtime
+        && result.labels == base.labels
+        && result.inputs == base.inputs
+        && result.outputs == base.outputs;
+    if !is_alike {
+        return refused(
+            "its runtime, labels, inputs or outputs differ from those of the base release".to_owned(),
+        );
+    }
+    Ok(())
+}
+
+fn hash_of(bytes: &[u8]) -> ContentHash {
+    ContentHash::new(*blake3::hash(bytes).as_bytes())
+}
+
+/// Where a file of the base release is stored.
+fn held(node: &NodeHandle, base: &Release, path: &str) -> Result<PathBuf, CommandError> {
+    node.runners.file_of(base, path).ok_or_else(|| {
+        let name = format!("{}@{}", base.name, base.version);
+        let message =
+            format!("the artifacts of {name} are not on this node; fetch them with `fieldmark pull {name}`");
+        CommandError::new("not-found", message)
+    })
+}
+
+/// Writes the package of the result. Unchanged files are links into the blob store, and are only read.
+fn lay_out(node: &NodeHandle, finished: &Finished, folder: &Path) -> Result<(), CommandError> {
+    let lesson = &finished.lesson;
+    let base = node.runners.release(lesson.base)?;
+    for artifact in &base.artifacts {
+        let (source, target) = (held(node, &base, &artifact.path)?, folder.join(&artifact.path));
+        if let Some(parent) = target.parent() {
+            fs::create_dir_all(parent).map_err(failed)?;
+        }
+        if artifact.path == MANIFEST_FILE {
+            fs::write(target, manifest(node, &base, finished)?).map_err(failed)?;
+        } else if artifact.path != trained_file(&base, lesson) {
+            place::share(&source, &target).map_err(failed)?;
+        } else if let Some(start) = lesson.head {
+            fs::write(target, trained_head(node, &base, lesson, start)?).map_err(failed)?;
+        } else {
+            write_archive(&source, &target, lesson)?;
+        }
+    }
+    Ok(())
+}
+
+/// The base's manifest with the result's version and parent; everything else stays as it is.
+fn manifest(node: &NodeHandle, base: &Release, finished: &Finished) -> Result<String, CommandError> {
+    let text = fs::read_to_string(held(node, base, MANIFEST_FILE)?).map_err(failed)?;
+    let mut document: DocumentMut = text.parse().map_err(failed)?;
+    let model = document.get_mut("model").and_then(Item::as_table_like_mut);
+    let model = model
+        .ok_or_else(|| CommandError::new("invalid", "the base release's manifest has no [model] section"))?;
+    model.insert("version", value(finished.version.as_str()));
+    model.insert("parent", value(finished.lesson.base.to_string()));
+    Ok(document.to_string())
+}
+
+/// The head file that follows from the released rounds.
+fn trained_head(
+    node: &NodeHandle,
+    base: &Release,
+    lesson: &Lesson,
+    start: Start,
+) -> Result<Vec<u8>, CommandError> {
+    let Head { projection, linear } = features::read_head(base, node.runners.file_of(base, HEAD_FILE))?;
+    let parameters = head::length(linear.dimension(), linear.outputs());
+    if u32::try_from(parameters) != Ok(lesson.length) {
+        let message = format!(
+            "the campaign trains {} parameters, but the head of its base release has {parameters}",
+            lesson.length
+        );
+        return Err(CommandError::new("invalid", message));
+    }
+    let linear = features::replay(lesson, start, &linear).result();
+    Ok(fieldmark_package::head::encode(&Head { projection, linear }))
+}
+
+/// Copies a TorchScript archive, and writes the weights that follow from the released rounds into the copy.
+fn write_archive(base: &Path, target: &Path, lesson: &Lesson) -> Result<(), CommandError> {
+    place::copy(base, target).map_err(failed)?;
+    let mut file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .open(target)
+        .map_err(failed)?;
+    let places = Weights::find(&mut file, &lesson.parameters).map_err(failed)?;
+    let mut training = Training::new(lesson.recipe, &places.read(&mut file).map_err(failed)?);
+    for released in &lesson.released {
+        training.step(released);
+    }
+    places.write(&mut file, &training.result()).map_err(failed)
+}
