@@ -11,6 +11,10 @@ use fieldmark_protocol::machine::{Read, StoreError};
 use crate::catalogue::{self, ReleaseView};
 use crate::tasks::{self, ChallengeView, TaskView};
 
+mod identity;
+
+pub use identity::{Series, SeriesKind};
+
 /// Most windows of a series that are read: the newest.
 pub const WINDOWS_READ_MAX: usize = 2048;
 
@@ -108,7 +112,7 @@ pub fn related(store: &dyn Read, own: &Window) -> Result<Vec<Window>, StoreError
 }
 
 /// Groups challenges into series. Two windows of one author are linked if one names the other as previous, or if both tasks
-/// recur under one name.
+/// recur on one schedule.
 fn group(store: &dyn Read, challenges: Vec<ChallengeView>) -> Result<Vec<Vec<Window>>, StoreError> {
     let mut windows = BTreeMap::new();
     for challenge in challenges {
@@ -121,12 +125,7 @@ fn group(store: &dyn Read, challenges: Vec<ChallengeView>) -> Result<Vec<Vec<Win
     for (id, Window { challenge, task }) in &windows {
         let previous = challenge.challenge.previous.and_then(|id| windows.get(&id));
         let previous = previous.filter(|other| other.challenge.author == challenge.author);
-        let name = task
-            .task
-            .recurrence
-            .as_ref()
-            .map(|_| (task.author, &task.task.name));
-        let sibling = name.and_then(|name| recurring.insert(name, *id));
+        let sibling = identity::schedule(task).and_then(|schedule| recurring.insert(schedule, *id));
         for other in previous
             .map(|other| other.challenge.id)
             .into_iter()
@@ -202,7 +201,13 @@ mod tests {
         };
         for id in [first, second, third] {
             assert_eq!(found(&id), [first, second, third]);
+            let series = Series::of(&store, &id).unwrap().unwrap();
+            assert_eq!((series.id, series.kind), (first, SeriesKind::Challenge));
+            for task in series.tasks(&store).unwrap() {
+                assert_eq!(Series::of(&store, &task.id).unwrap().as_ref(), Some(&series));
+            }
         }
+        assert_eq!(Series::of(&store, &alone).unwrap().unwrap().id, alone);
         assert_eq!(found(&alone), [alone]);
     }
 }

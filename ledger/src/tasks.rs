@@ -136,7 +136,7 @@ pub fn challenges_of(store: &dyn Read, task: &RecordId) -> Result<Vec<ChallengeV
     Ok(found)
 }
 
-fn challenge_views(
+pub(crate) fn challenge_views(
     store: &dyn Read,
     index: Index,
     parts: &[&[u8]],
