@@ -9,19 +9,16 @@ use std::collections::BTreeMap;
 
 pub use fieldmark_api::campaigns::CampaignSpec;
 use fieldmark_ledger::campaigns as ledger;
-use fieldmark_ledger::payload::Body;
 use fieldmark_ledger::tasks::{self, TaskView};
+use fieldmark_protocol::RecordId;
 use fieldmark_protocol::aggregation::BatchId;
 use fieldmark_protocol::campaign::Campaign;
 use fieldmark_protocol::machine::StoreError;
-use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::SKEW_MS;
-use fieldmark_protocol::{Kind, Record, RecordId};
 
 use crate::io::Event;
 use crate::kernel::context::{CommandResult, Context};
 use crate::registry::blobs::Blobs;
-use crate::registry::inventory;
 use crate::series::contributor::Contributor;
 
 mod compose;
@@ -47,11 +44,9 @@ pub use course::{
 pub use draft::{Trained, comparison_metric, draft, preview};
 pub use enrolment::{Charged, Enrolment, charges, enrolment, spent};
 pub(crate) use enrolment::{epsilon_max, pays, refusal, unable};
+pub(crate) use lead::next_step;
 pub use summary::{CampaignStep, CampaignSummary, NamedRelease, Origin, Participant, origin, summary};
 pub use verdict::{verdict, worse_than_parent};
-
-/// Wait before the author's node tries again what it could not publish.
-const PUBLISH_RETRY_MS: u64 = 60_000;
 
 /// What a user asks for.
 #[derive(Debug, Clone, PartialEq)]
@@ -64,19 +59,11 @@ pub enum Request {
     Check(Enrolment),
     /// Take part in a campaign no longer.
     Leave { campaign: RecordId },
-    /// End a campaign of this identity.
-    Stop {
-        campaign: RecordId,
-        /// Why, for people.
-        reason: String,
-    },
 }
 
-/// The machine of both sides.
+/// The contributor's state machine.
 #[derive(Debug, Default)]
 pub(crate) struct Campaigns {
-    /// Campaigns of this identity that go on, with the time to look at them again.
-    led: BTreeMap<RecordId, u64>,
     /// Steps to take part in, with the time of it.
     due: BTreeMap<BatchId, u64>,
 }
@@ -85,32 +72,11 @@ impl Campaigns {
     /// Takes up what the ledger and the enrolments know.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>) -> Result<(), StoreError> {
         for view in ledger::campaigns(&ctx.view)? {
-            if view.author == ctx.identity() {
-                self.led.insert(view.id, ctx.now);
-            }
             if enrolment(&ctx.view, &view.id)?.is_some()
                 && let Some(last) = ledger::steps(&ctx.view, &view)?.last()
             {
                 self.task(ctx, last)?;
             }
-        }
-        Ok(())
-    }
-
-    /// Looks at a record that took its place in the ledger.
-    pub(crate) fn stored(&mut self, ctx: &Context<'_>, record: &Record) -> Result<(), StoreError> {
-        match record.header().kind {
-            Kind::Campaign if record.header().author == ctx.identity() => {
-                self.led.insert(record.id(), ctx.now);
-            }
-            Kind::Participation => {
-                if let Some(Body::Participation(word)) = Body::of(record) {
-                    self.look_again(ctx, &word.campaign);
-                }
-            }
-            // Somebody who takes part may only now be allowed to.
-            Kind::Endorsement => self.led.values_mut().for_each(|at| *at = ctx.now),
-            _ => {}
         }
         Ok(())
     }
@@ -125,26 +91,7 @@ impl Campaigns {
             let opens_at_ms = view.task.opens_at_ms.saturating_sub(SKEW_MS);
             self.due.insert(view.batch(), opens_at_ms);
         }
-        self.look_again(ctx, &training.campaign);
         Ok(())
-    }
-
-    /// A batch moved on.
-    pub(crate) fn moved(&mut self, ctx: &Context<'_>, batch: BatchId) -> Result<(), StoreError> {
-        if self.led.is_empty() {
-            return Ok(());
-        }
-        let training = tasks::task(&ctx.view, &batch.task)?.and_then(|view| view.task.training);
-        if let Some(training) = training {
-            self.look_again(ctx, &training.campaign);
-        }
-        Ok(())
-    }
-
-    fn look_again(&mut self, ctx: &Context<'_>, campaign: &RecordId) {
-        if let Some(at) = self.led.get_mut(campaign) {
-            *at = ctx.now;
-        }
     }
 
     /// Does what is due.
@@ -154,13 +101,6 @@ impl Campaigns {
         contributor: &mut Contributor,
         blobs: &mut Blobs,
     ) -> Result<(), StoreError> {
-        let led: Vec<RecordId> = ready(&self.led, ctx.now);
-        for id in led {
-            match lead::lead(ctx, &id)? {
-                Some(at) => self.led.insert(id, at),
-                None => self.led.remove(&id),
-            };
-        }
         let due: Vec<BatchId> = ready(&self.due, ctx.now);
         for batch in due {
             self.due.remove(&batch);
@@ -170,37 +110,7 @@ impl Campaigns {
     }
 
     pub(crate) fn deadline(&self) -> u64 {
-        let all = self.led.values().chain(self.due.values());
-        all.copied().min().unwrap_or(u64::MAX)
-    }
-
-    /// The release that came of a campaign was made, or cannot be.
-    pub(crate) fn improved(
-        &mut self,
-        ctx: &mut Context<'_>,
-        campaign: RecordId,
-        result: Result<Box<Release>, String>,
-    ) -> Result<(), StoreError> {
-        let published = match result {
-            Ok(release) => inventory::publish(ctx, &release)?.map_err(|error| error.message),
-            Err(detail) => Err(detail),
-        };
-        match published {
-            Ok(_) => self.look_again(ctx, &campaign),
-            Err(detail) => {
-                if let Some(at) = self.led.get_mut(&campaign) {
-                    *at = ctx.now.saturating_add(PUBLISH_RETRY_MS);
-                }
-                ctx.event(Event::Unsigned {
-                    kind: Kind::Release.name().to_owned(),
-                    detail: format!(
-                        "the result of campaign {} is not published yet: {detail}",
-                        campaign.short()
-                    ),
-                });
-            }
-        }
-        Ok(())
+        self.due.values().copied().min().unwrap_or(u64::MAX)
     }
 
     /// Does what a user asks for.
@@ -211,7 +121,6 @@ impl Campaigns {
             Request::Check(wish) => enrolment::check(ctx, &wish),
             // A report that is under way goes on.
             Request::Leave { campaign } => enrolment::leave(ctx, &campaign),
-            Request::Stop { campaign, reason } => lead::stop(ctx, &campaign, &reason),
         }
     }
 

@@ -16,12 +16,11 @@ pub use fieldmark_api::feedback::Enrolment;
 use fieldmark_ledger::catalogue;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::aggregation::BatchId;
-use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::machine::{Batch, Column, Read, StoreError};
 pub use fieldmark_protocol::task::FIELD_SLICE;
 use fieldmark_protocol::task::{SKEW_MS, Task};
-use fieldmark_protocol::{Kind, PublicKey, RecordId, ServedId};
+use fieldmark_protocol::{PublicKey, RecordId, ServedId};
 
 use crate::io::{CommandError, Dataset, DatasetSketch, Event, Reply, SourceBudget};
 use crate::kernel::audit::{self, Action, Entry};
@@ -30,15 +29,14 @@ use crate::registry::blobs::Blobs;
 use crate::series::contributor::{self, Contributor};
 use crate::served::entry::{self, Windows};
 use crate::served::{self, view};
-use crate::specs::challenges::edges;
-use crate::{aggregation::params, kernel::author, privacy::budgets, privacy::datasets};
+use crate::{aggregation::params, privacy::budgets, privacy::datasets};
 
 mod following;
 mod forecast;
 pub mod offers;
 mod series;
 
-pub(crate) use following::agreed;
+pub(crate) use following::{agreed, with_new_releases};
 pub use forecast::forecast;
 pub(crate) use series::Series;
 pub use series::{SERIES_BYTES_MAX, covers_until_ms, is_in, reports_at_ms};
@@ -101,11 +99,9 @@ pub fn members(store: &dyn Read, batch: BatchId) -> Result<Option<Vec<ServedId>>
     served::read(store, &served::key(MEMBERS, &[&batch.key()]))
 }
 
-/// The machine of both sides.
+/// The contributor's state machine.
 #[derive(Debug, Default)]
 pub(crate) struct Feedback {
-    /// The last window of each series that this node's identity opened, by name.
-    opened: BTreeMap<String, TaskView>,
     /// Windows to take part in, with the time of it.
     due: BTreeMap<BatchId, u64>,
     /// Series that this node reports to, in the order of their datasets.
@@ -146,16 +142,6 @@ impl Feedback {
         if view.task.recurrence.is_none() {
             return Ok(());
         }
-        let name = &view.task.name;
-        if view.author == ctx.identity() {
-            let later = self
-                .opened
-                .get(name)
-                .is_none_or(|held| held.task.window < view.task.window);
-            if later {
-                self.opened.insert(name.clone(), view.clone());
-            }
-        }
         let Some(enrolment) = enrolment(&ctx.view, view)? else {
             return Ok(());
         };
@@ -173,18 +159,13 @@ impl Feedback {
         Ok(())
     }
 
-    /// Opens windows whose time has come, and takes part in those that are due.
+    /// Takes part in the windows that are due.
     pub(crate) fn tick(
         &mut self,
         ctx: &mut Context<'_>,
         contributor: &mut Contributor,
         blobs: &mut Blobs,
     ) -> Result<(), StoreError> {
-        for view in self.opened.values().cloned().collect::<Vec<_>>() {
-            if next_opens_at_ms(&view.task).is_some_and(|at| at <= ctx.now) {
-                self.open_next(ctx, &view)?;
-            }
-        }
         let due = |(_, at): &(&BatchId, &u64)| **at <= ctx.now && !self.is_behind;
         let ready: Vec<BatchId> = self.due.iter().filter(due).map(|(batch, _)| *batch).collect();
         for batch in ready {
@@ -197,60 +178,9 @@ impl Feedback {
         Ok(())
     }
 
-    /// Signs the next window of a series. A window whose time passed while the node was down is skipped:
-    /// its number is not given again.
-    fn open_next(&mut self, ctx: &mut Context<'_>, last: &TaskView) -> Result<(), StoreError> {
-        let Some(recurrence) = last.task.recurrence else {
-            return Ok(());
-        };
-        let passed = ctx.now.saturating_sub(last.task.opens_at_ms);
-        let steps = passed.checked_div(recurrence.period_ms).unwrap_or(1).max(1);
-        let window = last.task.window.saturating_add(steps);
-        // Beyond the last number the series is over.
-        let shift = steps.saturating_mul(recurrence.period_ms);
-        let mut next = Task {
-            window,
-            opens_at_ms: last.task.opens_at_ms.saturating_add(shift),
-            closes_at_ms: last.task.closes_at_ms.saturating_add(shift),
-            ..last.task.clone()
-        };
-        if recurrence.follows_releases {
-            next = following::with_new_releases(&ctx.view, next)?;
-        }
-        let challenge = tasks::challenges(&ctx.view)?
-            .into_iter()
-            .find(|c| c.challenge.task == last.id);
-        let (Some(challenge), Ok(())) = (challenge, next.check()) else {
-            self.opened.remove(&last.task.name);
-            return Ok(());
-        };
-        if edges::bins(&next.statistics.extra).is_some() {
-            let windows = fieldmark_ledger::series::windows(&ctx.view, &challenge.id)?;
-            edges::refine(&ctx.view, &windows, &mut next.statistics)?;
-        }
-        let previous = Some(challenge.id);
-        let mut challenge = Challenge {
-            previous,
-            ..challenge.challenge
-        };
-        challenge.name = format!("{}-w{window}", last.task.name);
-        if let Err(error) = author::create_challenge(ctx, &next, &challenge)? {
-            self.opened.remove(&last.task.name);
-            ctx.event(Event::Unsigned {
-                kind: Kind::Challenge.name().to_owned(),
-                detail: error.message,
-            });
-        }
-        Ok(())
-    }
-
     pub(crate) fn deadline(&self) -> u64 {
-        let opens = self
-            .opened
-            .values()
-            .filter_map(|view| next_opens_at_ms(&view.task));
         let joins = self.due.values().copied().filter(|_| !self.is_behind);
-        opens.chain(joins).min().unwrap_or(u64::MAX).min(self.drop_at_ms)
+        joins.min().unwrap_or(u64::MAX).min(self.drop_at_ms)
     }
 
     /// Stops reporting to the series of a task, and withdraws any report that has not left. Its budget stays as it is.
@@ -469,13 +399,6 @@ fn stand_in(view: &TaskView, name: &str) -> Dataset {
         slices: view.task.statistics.slices.clone(),
         ..Dataset::default()
     }
-}
-
-/// When the next window of a series opens, if there is one.
-fn next_opens_at_ms(task: &Task) -> Option<u64> {
-    let recurrence = task.recurrence?;
-    let more = task.window.saturating_add(1) < u64::from(recurrence.windows);
-    more.then(|| task.opens_at_ms.saturating_add(recurrence.period_ms))
 }
 
 /// Makes the members of a window final, in one durable write, and joins with them.

@@ -34,7 +34,7 @@ fn views(store: &dyn Read, ids: &[RecordId]) -> Result<Vec<ReleaseView>, StoreEr
 
 /// The task with the new releases of its models. Each such model keeps its previously newest release beside them, so that the
 /// two are compared on the same requests. The task stays as it is if it cannot hold them.
-pub(super) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, StoreError> {
+pub(crate) fn with_new_releases(store: &dyn Read, task: Task) -> Result<Task, StoreError> {
     let entered = views(store, &task.statistics.releases)?;
     let mut releases = task.statistics.releases.clone();
     for model in entered.iter().map(ReleaseView::model).collect::<BTreeSet<_>>() {

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use fieldmark_fl::schema::Schema;
-use fieldmark_protocol::SecretKey;
 use fieldmark_protocol::challenge::{Challenge, Slice};
 use fieldmark_protocol::task::{EXCHANGE_VERSION, Recurrence};
 use fieldmark_protocol::trust::TrustPolicy;
+use fieldmark_protocol::{Kind, SecretKey};
 
 use super::*;
 use crate::aggregation::params;
