@@ -4,4 +4,6 @@ pub mod audit;
 pub mod author;
 pub mod context;
 pub mod limits;
+pub(crate) mod machine;
 pub mod rpc;
+pub(crate) mod table;
