@@ -2,13 +2,9 @@
 //!
 //! Shells translate between these and libp2p, quinn, RocksDB and runners, and decide nothing.
 
-use std::collections::BTreeSet;
-
 use crate::series::feedback;
 use fieldmark_api::challenges::{Mode, ScoredSums};
 pub use fieldmark_api::datasets::Dataset;
-use fieldmark_api::feedback::ErasedRequests;
-pub use fieldmark_api::node::Event;
 use fieldmark_fl::budget::{CellSketch, RecordSketch};
 pub use fieldmark_ledger::frontier::Holdings;
 use fieldmark_protocol::aggregation::BatchId;
@@ -16,34 +12,26 @@ use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::endorsement::Endorsement;
 use fieldmark_protocol::id::ContentHash;
 use fieldmark_protocol::issue::Issue;
-use fieldmark_protocol::machine::{Batch, Damage, Topic};
+use fieldmark_protocol::machine::{Damage, Topic};
 use fieldmark_protocol::release::Release;
 use fieldmark_protocol::task::Task;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId, ServedId};
-pub use fieldmark_results::CommandError;
-use fieldmark_results::traffic::{FeedbackOutcome, Recorded};
+use fieldmark_results::traffic::Recorded;
 
-use crate::compute::{Job, JobResult};
-use crate::registry::blobs::Provider;
+use crate::compute::JobResult;
 use crate::series::campaigns;
-use crate::series::contributor::{Contribution, Preview};
+use crate::series::contributor::Preview;
 use crate::served::labels::{Given, Prefix};
-use crate::served::prediction::{NewRequest, Prediction};
+use crate::served::prediction::NewRequest;
 use crate::subscriptions::subscription::Channel;
 
 mod phase;
 
+pub use crate::kernel::output::{
+    CommandError, CommandId, Event, InboundId, JobId, Output, Reply, RequestId, Verdict,
+};
 pub use phase::phase_name;
-
-/// Names a request this node sent, until its response.
-pub type RequestId = u64;
-/// Names a request a peer sent, until it is answered.
-pub type InboundId = u64;
-/// Names work handed to a shell, until its result.
-pub type JobId = u64;
-/// Names a command of the local user, until its reply.
-pub type CommandId = u64;
 
 /// Something that happened.
 #[derive(Debug, Clone)]
@@ -122,104 +110,6 @@ impl Input {
         let here = matches!(self, Self::Start | Self::Listening { .. } | Self::Command { .. });
         here.then(|| self.clone())
     }
-}
-
-/// Something to be done.
-#[derive(Debug)]
-#[non_exhaustive]
-pub enum Output {
-    /// Write this before anything that follows leaves.
-    Persist(Batch),
-    /// Ask a peer; its response comes back as [`Input::Response`].
-    Send {
-        peer: PublicKey,
-        /// To tell the response by.
-        request: RequestId,
-        data: Vec<u8>,
-    },
-    /// Answer a peer.
-    Respond {
-        inbound: InboundId,
-        data: Vec<u8>,
-    },
-    Broadcast {
-        topic: Topic,
-        data: Vec<u8>,
-    },
-    /// Judge a gossip message.
-    Verdict {
-        message: [u8; 32],
-        /// Whether it is passed on, and whether its sender is to blame.
-        verdict: Verdict,
-    },
-    /// Change the score that this node gives a peer: 0 for one that floods nobody, less for one that does.
-    Score {
-        peer: PublicKey,
-        /// Its new value.
-        score: i32,
-    },
-    /// Connect to a node that is not connected: one dial with all of its addresses.
-    Reach {
-        /// Its node key.
-        peer: PublicKey,
-        /// Where it says it is reached: libp2p multiaddresses, none without a transport.
-        multiaddrs: Vec<String>,
-    },
-    /// Look for a node that is needed and whose addresses are unknown or do not answer, and connect to it.
-    Find {
-        /// Its node key.
-        peer: PublicKey,
-    },
-    /// Close every connection to a peer.
-    Disconnect {
-        /// Its node key.
-        peer: PublicKey,
-    },
-    Compute {
-        /// To tell the result by.
-        job: JobId,
-        work: Box<Job>,
-    },
-    /// Call again at this time; replaces the call asked for before.
-    Timer {
-        /// Milliseconds since 1970.
-        at_ms: u64,
-    },
-    /// The result of a job is not needed any more: end it if that is possible.
-    Cancel {
-        job: JobId,
-    },
-    /// Further providers for a running [`Job::Fetch`].
-    Providers {
-        job: JobId,
-        providers: Vec<Provider>,
-    },
-    /// Answer the local user.
-    Reply {
-        id: CommandId,
-        /// What came of it.
-        result: Result<Reply, CommandError>,
-    },
-    /// Tell whoever watches the node.
-    Event(Event),
-    /// What the node holds has changed in number; the first one comes with the start.
-    Holdings(Holdings),
-    /// How far this machine's clock is from those of the peers.
-    Clock {
-        /// By how many milliseconds it is ahead; negative: behind; nothing where no peer tells its own.
-        ahead_ms: Option<i64>,
-    },
-}
-
-/// What becomes of a gossip message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
-    /// Pass it on.
-    Accept,
-    /// Do not pass it on; nobody is to blame.
-    Ignore,
-    /// Do not pass it on; its sender should have known better.
-    Reject,
 }
 
 /// What the local user can ask of a node.
@@ -410,69 +300,6 @@ pub struct DatasetSketch {
     pub records: RecordSketch,
     /// Of ids and values, by which records are found whose rows were changed.
     pub cells: CellSketch,
-}
-
-/// What came of a command.
-#[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
-pub enum Reply {
-    /// These records were signed.
-    Recorded(Vec<RecordId>),
-    /// The dataset is known.
-    DatasetAdded {
-        /// Whether its source was known before, so that its budget goes on.
-        known_source: bool,
-        /// What its owner should know about the source, in words.
-        warnings: Vec<String>,
-    },
-    /// The organisation's budget is set.
-    Limited,
-    /// The charge was given back.
-    Refunded,
-    /// The subscription stands.
-    Subscribed {
-        subscription: ContentHash,
-        /// Whether it stood before.
-        known: bool,
-    },
-    /// Predictions were kept under these ids; none when the owner keeps none.
-    Served(Vec<ServedId>),
-    /// The prediction as it is kept now.
-    Labelled(Box<Prediction>),
-    /// Predictions were deleted.
-    Forgotten {
-        count: u64,
-        /// Whether the same command would delete more.
-        has_more: bool,
-    },
-    /// What became of labels and ratings.
-    Feedback(Box<FeedbackOutcome>),
-    /// Requests were erased.
-    Erased(ErasedRequests),
-    /// The node reports to a series.
-    Enrolled {
-        enrolment: Box<feedback::Enrolment>,
-        /// When the window opens that covers the present.
-        opens_at_ms: u64,
-    },
-    /// The node takes part.
-    Joined,
-    /// The node took part before.
-    JoinedBefore(Box<Contribution>),
-    /// What joining would come to.
-    Previewed(Box<Preview>),
-    /// The blobs that releases of this node need; the others may go.
-    Kept(BTreeSet<ContentHash>),
-    /// Every artifact is here.
-    Pulled {
-        /// Bytes of the release.
-        bytes: u64,
-    },
-    /// No download of the release is under way any more.
-    PullCancelled,
-    /// Node keys of the connected peers that hold the release whole, sorted. Peers of before this question existed
-    /// cannot say so and are not among them.
-    Holders(Vec<PublicKey>),
 }
 
 /// The promise of a data source's budget. It is fixed when the source is made; what is stated for a source that is

@@ -5,5 +5,6 @@ pub mod author;
 pub mod context;
 pub mod limits;
 pub(crate) mod machine;
+pub mod output;
 pub mod rpc;
 pub(crate) mod table;

@@ -112,7 +112,7 @@ pub(crate) fn set_aside(ctx: &mut Context<'_>, damage: &Damage) -> Result<bool, 
     {
         return sign_again(ctx, signer, &record).map(|()| true);
     }
-    let (writes, meaning) = match recovery::repair(&ctx.view, damage)? {
+    let (writes, meaning) = match mend::repair(&ctx.view, damage)? {
         Some(writes) => (writes, ledger_meaning(damage.column)),
         None => own_state(ctx, damage)?,
     };

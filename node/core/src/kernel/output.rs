@@ -1,0 +1,221 @@
+//! What the state machines ask the shells to do, and their replies to commands.
+
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use fieldmark_api::feedback::ErasedRequests;
+pub use fieldmark_api::node::Event;
+use fieldmark_ledger::frontier::Holdings;
+use fieldmark_protocol::id::ContentHash;
+use fieldmark_protocol::machine::{Batch, Topic};
+use fieldmark_protocol::{PublicKey, RecordId, ServedId};
+pub use fieldmark_results::CommandError;
+use fieldmark_results::traffic::FeedbackOutcome;
+
+use crate::compute::Job;
+use crate::registry::blobs::Provider;
+
+/// Names a request this node sent, until its response.
+pub type RequestId = u64;
+/// Names a request a peer sent, until it is answered.
+pub type InboundId = u64;
+/// Names work handed to a shell, until its result.
+pub type JobId = u64;
+/// Names a command of the local user, until its reply.
+pub type CommandId = u64;
+
+/// Something to be done.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// Write this before anything that follows leaves.
+    Persist(Batch),
+    /// Ask a peer; its response comes back as an input.
+    Send {
+        peer: PublicKey,
+        /// To tell the response by.
+        request: RequestId,
+        data: Vec<u8>,
+    },
+    /// Answer a peer.
+    Respond {
+        inbound: InboundId,
+        data: Vec<u8>,
+    },
+    Broadcast {
+        topic: Topic,
+        data: Vec<u8>,
+    },
+    /// Judge a gossip message.
+    Verdict {
+        message: [u8; 32],
+        /// Whether it is passed on, and whether its sender is to blame.
+        verdict: Verdict,
+    },
+    /// Change the score that this node gives a peer: 0 for one that floods nobody, less for one that does.
+    Score {
+        peer: PublicKey,
+        /// Its new value.
+        score: i32,
+    },
+    /// Connect to a node that is not connected: one dial with all of its addresses.
+    Reach {
+        /// Its node key.
+        peer: PublicKey,
+        /// Where it says it is reached: libp2p multiaddresses, none without a transport.
+        multiaddrs: Vec<String>,
+    },
+    /// Look for a node that is needed and whose addresses are unknown or do not answer, and connect to it.
+    Find {
+        /// Its node key.
+        peer: PublicKey,
+    },
+    /// Close every connection to a peer.
+    Disconnect {
+        /// Its node key.
+        peer: PublicKey,
+    },
+    Compute {
+        /// To tell the result by.
+        job: JobId,
+        work: Box<Job>,
+    },
+    /// Call again at this time; replaces the call asked for before.
+    Timer {
+        /// Milliseconds since 1970.
+        at_ms: u64,
+    },
+    /// The result of a job is not needed any more: end it if that is possible.
+    Cancel {
+        job: JobId,
+    },
+    /// Further providers for a running download.
+    Providers {
+        job: JobId,
+        providers: Vec<Provider>,
+    },
+    /// Answer the local user.
+    Reply {
+        id: CommandId,
+        /// What came of it.
+        result: Result<Reply, CommandError>,
+    },
+    /// Tell whoever watches the node.
+    Event(Event),
+    /// What the node holds has changed in number; the first one comes with the start.
+    Holdings(Holdings),
+    /// How far this machine's clock is from those of the peers.
+    Clock {
+        /// By how many milliseconds it is ahead; negative: behind; nothing where no peer tells its own.
+        ahead_ms: Option<i64>,
+    },
+}
+
+/// What becomes of a gossip message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// Pass it on.
+    Accept,
+    /// Do not pass it on; nobody is to blame.
+    Ignore,
+    /// Do not pass it on; its sender should have known better.
+    Reject,
+}
+
+/// What came of a command.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub enum Reply {
+    /// A value of the type that the command documents; see [`Reply::value`].
+    Value(Payload),
+    /// These records were signed.
+    Recorded(Vec<RecordId>),
+    /// The dataset is known.
+    DatasetAdded {
+        /// Whether its source was known before, so that its budget goes on.
+        known_source: bool,
+        /// What its owner should know about the source, in words.
+        warnings: Vec<String>,
+    },
+    /// The organisation's budget is set.
+    Limited,
+    /// The charge was given back.
+    Refunded,
+    /// The subscription stands.
+    Subscribed {
+        subscription: ContentHash,
+        /// Whether it stood before.
+        known: bool,
+    },
+    /// Predictions were kept under these ids; none when the owner keeps none.
+    Served(Vec<ServedId>),
+    /// The prediction as it is kept now.
+    Labelled(Box<crate::served::Prediction>),
+    /// Predictions were deleted.
+    Forgotten {
+        count: u64,
+        /// Whether the same command would delete more.
+        has_more: bool,
+    },
+    /// What became of labels and ratings.
+    Feedback(Box<FeedbackOutcome>),
+    /// Requests were erased.
+    Erased(ErasedRequests),
+    /// The node reports to a series.
+    Enrolled {
+        enrolment: Box<crate::series::feedback::Enrolment>,
+        /// When the window opens that covers the present.
+        opens_at_ms: u64,
+    },
+    /// The node takes part.
+    Joined,
+    /// The node took part before.
+    JoinedBefore(Box<crate::series::contributor::Contribution>),
+    /// What joining would come to.
+    Previewed(Box<crate::series::contributor::Preview>),
+    /// The blobs that releases of this node need; the others may go.
+    Kept(BTreeSet<ContentHash>),
+    /// Every artifact is here.
+    Pulled {
+        /// Bytes of the release.
+        bytes: u64,
+    },
+    /// No download of the release is under way any more.
+    PullCancelled,
+    /// Node keys of the connected peers that hold the release whole, sorted. Peers of before this question existed
+    /// cannot say so and are not among them.
+    Holders(Vec<PublicKey>),
+}
+
+impl Reply {
+    /// A reply with a value whose type belongs to a higher layer.
+    pub(crate) fn of(value: impl Any + Send + Sync) -> Self {
+        Self::Value(Payload::new(value))
+    }
+
+    /// The value of the reply, if it is a `T`.
+    #[must_use]
+    pub fn value<T: Any + Clone>(&self) -> Option<T> {
+        match self {
+            Self::Value(payload) => payload.0.downcast_ref().cloned(),
+            _ => None,
+        }
+    }
+}
+
+/// A value that the kernel passes on without knowing its type. It is equal only to its own clones.
+#[derive(Debug, Clone)]
+pub struct Payload(Arc<dyn Any + Send + Sync>);
+
+impl Payload {
+    pub(crate) fn new(value: impl Any + Send + Sync) -> Self {
+        Self(Arc::new(value))
+    }
+}
+
+impl PartialEq for Payload {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
