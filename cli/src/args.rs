@@ -197,7 +197,7 @@ pub(crate) enum Command {
     Issue(issues::Issue),
     /// Endorse another identity, or revoke an endorsement
     #[command(
-        after_help = "Examples:\n  fieldmark endorse 4f2a… --days 90\n  fieldmark endorse 4f2a… --revoke"
+        after_help = "Examples:\n  fieldmark endorse acme --days 90\n  fieldmark endorse 4f2a… --revoke"
     )]
     Endorse(Endorse),
     /// Differential privacy calculator: compute ε, calibrate noise, interpret (ε, δ)
@@ -283,12 +283,12 @@ pub(crate) enum TrustAction {
 
 #[derive(Debug, Args)]
 pub(crate) struct TrustAdd {
-    /// Identities in hex or their fingerprints, or aggregator names with --challenge
+    /// Names, fingerprints or keys
     #[arg(required = true, value_name = "IDENTITY")]
     pub(crate) identities: Vec<String>,
     /// Resolve names against this challenge's committee
     ///
-    /// Names are not unique, so a name identifies an aggregator only within a challenge.
+    /// By default, a name is accepted only if no other known identity has a similar one.
     #[arg(long, value_name = "CHALLENGE")]
     pub(crate) challenge: Option<String>,
     /// Trust the identities as authors of Python models
@@ -306,21 +306,15 @@ pub(crate) struct TrustAdd {
 
 #[derive(Debug, Args)]
 pub(crate) struct TrustRemove {
-    #[command(flatten)]
-    pub(crate) identities: Identities,
+    /// Names, fingerprints or keys
+    #[arg(required = true, value_name = "IDENTITY")]
+    pub(crate) identities: Vec<String>,
     /// Remove the identities from the trusted authors of Python models
     #[arg(long)]
     pub(crate) author: bool,
     /// Remove the identities from the authors whose releases run in trusted mode
     #[arg(long, conflicts_with = "author")]
     pub(crate) models_by: bool,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Identities {
-    /// Identities in hex, as printed by `fieldmark init` and `fieldmark status`
-    #[arg(required = true, value_name = "IDENTITY")]
-    pub(crate) identities: Vec<String>,
 }
 
 #[derive(Debug, Args)]
@@ -406,7 +400,7 @@ pub(crate) struct BudgetRefund {
 
 #[derive(Debug, Args)]
 pub(crate) struct Endorse {
-    /// Identity to endorse, in hex, or its fingerprint
+    /// Name, fingerprint or key of the identity to endorse
     #[arg(value_name = "IDENTITY")]
     pub(crate) identity: String,
     /// Role to endorse the identity for

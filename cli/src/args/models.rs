@@ -135,7 +135,7 @@ pub(crate) struct Publish {
     pub(crate) access: Option<fieldmark_protocol::release::Access>,
     /// Identity whose nodes may also serve a restricted release; repeatable [default: as the previous version]
     #[arg(long = "mirror", value_name = "IDENTITY")]
-    pub(crate) mirrors: Vec<fieldmark_protocol::PublicKey>,
+    pub(crate) mirrors: Vec<String>,
     /// Do not keep the mirrors of the previous version
     #[arg(long, conflicts_with = "mirrors")]
     pub(crate) no_mirrors: bool,

@@ -4,11 +4,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context as _;
 use fieldmark_api::identities::{Endorse as Ask, Endorsed};
-use fieldmark_protocol::PublicKey;
 
 use crate::args::{Endorse, Global};
 use crate::client::Client;
-use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 /// `endorse`
@@ -23,12 +21,7 @@ pub(crate) fn endorse(global: &Global, args: &Endorse, out: &Output) -> anyhow::
             u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
         }
     };
-    let identity: PublicKey = super::publishers::expand(global, &args.identity)?
-        .parse()
-        .map_err(|error| {
-            let message = format!("{error}; an identity is 64 hex digits, as printed by `fieldmark init`");
-            Failure::new(Exit::Failed, "invalid", message)
-        })?;
+    let identity = super::publishers::resolve(global, &args.identity, out)?;
     let body = Ask {
         identity,
         role: Some(args.role.clone()),

@@ -11,7 +11,7 @@ use fieldmark_protocol::trust::TrustPolicy;
 use serde_json::json;
 
 use super::audit::events;
-use super::invite::quoted;
+use super::publishers::resolve;
 use crate::args::{Global, Init, RoleArg, Trust, TrustAction, TrustAdd};
 use crate::client::{Client, data_dir, encoded};
 use crate::failure::{Exit, Failure};
@@ -72,11 +72,13 @@ pub(crate) fn trust(global: &Global, args: &Trust, out: &Output) -> anyhow::Resu
     let mut policy = home.trust.clone();
     match &args.action {
         TrustAction::Add(args) => {
-            let identities = named(global, args)?;
-            chosen(&mut policy, args.author, args.models_by).extend(identities);
+            for text in &args.identities {
+                chosen(&mut policy, args.author, args.models_by).insert(named(global, args, text, out)?);
+            }
         }
         TrustAction::Remove(args) => {
-            for key in keys(&expanded(global, &args.identities.identities)?)? {
+            for text in &args.identities {
+                let key = resolve(global, text, out)?;
                 if !chosen(&mut policy, args.author, args.models_by).remove(&key) {
                     return Err(Failure::not_found(format!(
                         "{key} is not trusted; see `fieldmark trust list`"
@@ -124,43 +126,16 @@ fn list(policy: &TrustPolicy, out: &Output) -> anyhow::Result<()> {
     })
 }
 
-/// The texts, with keys in place of fingerprints.
-fn expanded(global: &Global, texts: &[String]) -> anyhow::Result<Vec<String>> {
-    texts
-        .iter()
-        .map(|text| super::publishers::expand(global, text))
-        .collect()
-}
-
-/// The identities that `trust add` means: in full, by fingerprint, or by the names that a challenge's committee has.
-fn named(global: &Global, args: &TrustAdd) -> anyhow::Result<Vec<PublicKey>> {
-    let identities = expanded(global, &args.identities)?;
-    let in_full = |text: &String| text.parse::<PublicKey>().ok();
-    let Some(name) = identities.iter().find(|text| in_full(text).is_none()) else {
-        return Ok(identities.iter().filter_map(in_full).collect());
-    };
-    if args.author || args.models_by {
-        let message = format!(
-            "'{name}' is not an identity (64 hex digits). Names are not unique: run `fieldmark show MODEL` to see the \
-             identity of a model's author"
-        );
-        return Err(Failure::usage(message).into());
+/// An identity that `trust add` means. With `--challenge`, an aggregator's name is looked up in that committee.
+fn named(global: &Global, args: &TrustAdd, text: &str, out: &Output) -> anyhow::Result<PublicKey> {
+    match &args.challenge {
+        Some(challenge) if !(args.author || args.models_by || PublicKey::is_fingerprint(text)) => {
+            let path = format!("challenges/{}", encoded(challenge));
+            let found = Client::connect(global)?.get::<ChallengeDetail>(&path)?;
+            Ok(seat_called(text, &found.committee, challenge)?)
+        }
+        _ => resolve(global, text, out),
     }
-    let Some(challenge) = &args.challenge else {
-        let message = format!(
-            "'{name}' is not an identity (64 hex digits). Names are not unique, so specify the challenge that lists it: \
-             `fieldmark trust add {} --challenge CHALLENGE`",
-            quoted(name)
-        );
-        return Err(Failure::usage(message).into());
-    };
-    let path = format!("challenges/{}", encoded(challenge));
-    let found = Client::connect(global)?.get::<ChallengeDetail>(&path)?;
-    let meant = identities.iter().map(|text| match in_full(text) {
-        Some(identity) => Ok(identity),
-        None => seat_called(text, &found.committee, challenge),
-    });
-    Ok(meant.collect::<Result<_, _>>()?)
 }
 
 /// The one aggregator of a committee with this name.

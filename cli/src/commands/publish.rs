@@ -76,12 +76,14 @@ fn prepare(
     let warnings = package.map(|package| [package.advice(), package.placeholders()].concat());
     let warnings = warnings.unwrap_or_default();
     warnings.iter().for_each(|line| out.warning(line));
+    let resolve = |mirror: &String| super::publishers::resolve(global, mirror, out);
+    let mirrors: Vec<PublicKey> = args.mirrors.iter().map(resolve).collect::<Result<_, _>>()?;
     let request = Publish {
         package: folder,
         confirm_redistribution: args.confirm_redistribution,
         allow_private_data: args.allow_private_data,
         access: args.access,
-        mirrors: (args.no_mirrors || !args.mirrors.is_empty()).then(|| args.mirrors.clone()),
+        mirrors: (args.no_mirrors || !mirrors.is_empty()).then_some(mirrors),
     };
     Ok((client, request, warnings))
 }

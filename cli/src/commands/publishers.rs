@@ -1,26 +1,45 @@
-//! Identities in commands: fingerprints as arguments, notes about namesakes, and `show --publisher`.
+//! Identities in commands: names and fingerprints as arguments, notes about namesakes, and `show --publisher`.
 
 use std::collections::BTreeSet;
 
+use anyhow::Context as _;
 use fieldmark_api::marketplace::{IdentityLookup, Publisher, PublisherOverview, Publishers};
 use fieldmark_protocol::PublicKey;
 
 use super::search;
 use crate::args::Global;
 use crate::client::{Client, encoded};
+use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
 
 /// Most identities that are looked up for one command's notes.
 const NOTED_MAX: usize = 1024;
 
-/// The key that a fingerprint stands for, according to the running node. Any other text is returned unchanged.
-pub(super) fn expand(global: &Global, text: &str) -> anyhow::Result<String> {
-    if !PublicKey::is_fingerprint(text) || text.len() == 64 {
-        return Ok(text.to_owned());
+/// The identity that a key, fingerprint or name means. Only a whole key works without a running node.
+///
+/// Anyone can choose any name, so a name is refused if another known identity has a similar one, and the match is always printed.
+pub(super) fn resolve(global: &Global, reference: &str, out: &Output) -> anyhow::Result<PublicKey> {
+    if let Ok(key) = reference.parse() {
+        return Ok(key);
     }
-    let found = Client::connect(global)?.get::<PublisherOverview>(&format!("publishers/{text}"))?;
-    Ok(found.publisher.identity.to_string())
+    let client = Client::connect(global).with_context(|| {
+        format!("'{reference}' is not a whole identity (64 hex digits), so the node must look it up")
+    })?;
+    let found = client.get::<PublisherOverview>(&format!("publishers/{}", encoded(reference)))?;
+    if !PublicKey::is_fingerprint(reference) {
+        let matches = std::iter::once(&found.publisher).chain(&found.namesakes);
+        let matches = Vec::from_iter(matches.map(|one| text::plain(&one.describe(text::when)))).join("\n  ");
+        if found.publisher.name_is_shared {
+            let message =
+                format!("several identities have a name like '{reference}'; use a fingerprint:\n  {matches}");
+            return Err(Failure::new(Exit::Failed, "ambiguous", message).into());
+        }
+        out.warning(&format!(
+            "anyone can choose a name, so confirm this fingerprint with its owner: {matches}"
+        ));
+    }
+    Ok(found.publisher.identity)
 }
 
 /// Prints what distinguishes those of these identities whose name is shared. The output is complete without it.

@@ -233,17 +233,15 @@ fn looking_before_joining(acme: &Participant, id: &str) -> Result<()> {
     Ok(())
 }
 
-/// Anybody can take a name, so a challenge says who is meant.
+/// A name works if it is unique on the node, or in a challenge's committee.
 fn naming_whom_to_trust(oak: &Participant, north: &Participant) -> Result<()> {
     let shown = said(oak, &["challenge", "show", CHALLENGE])?;
     let line = format!("fieldmark trust add {} {}", north.identity, oak.identity);
     ensure!(shown.contains(&line), "no `{line}` in\n{shown}");
-    refused(
-        oak,
-        &["trust", "add", "north"],
-        USAGE,
-        "fieldmark trust add north --challenge",
-    )?;
+    for (verb, is_trusted) in [("add", true), ("remove", false)] {
+        let policy = oak.ask(&["trust", verb, "north"])?.to_string();
+        ensure!(policy.contains(&north.identity) == is_trusted, "{policy}");
+    }
     let named = |name| ["trust", "add", name, "--challenge", CHALLENGE];
     refused(oak, &named("south"), NOT_FOUND, "north, oak")?;
     let trusted = oak.ask(&named("north"))?;

@@ -195,6 +195,11 @@ fn namesakes_are_distinguished(network: &Consortium, buyer: &Participant, lab: &
         &refused,
         &["several identities are called 'lab'", &trusted, &stranger],
     )?;
+    for line in ["trust add lab", "endorse lab"] {
+        let refused = printed(acme, line)?;
+        assert_eq!(refused.code, Some(1));
+        mentions(&refused, &[&trusted, &stranger])?;
+    }
     mentions(&printed(acme, "issue list keywords")?, &[&stranger])?;
     for line in [
         "challenge list",

@@ -149,7 +149,7 @@ pub(super) const RULES: &[Rule] = &[
     rule("subscribe", &["--history"], "to a new subscription", |run| !run.is(Fact::Registered)),
     rule("audit", &["--head"], "with --verify", |run| run.has("--verify")),
     rule("trust add", &["--challenge"],
-        "to aggregators that are given by name", |run| !run.values("IDENTITY").all(PublicKey::is_fingerprint)),
+        "to aggregators that are given by name", |run| !run.has("--author --models-by") && !run.values("IDENTITY").all(PublicKey::is_fingerprint)),
     rule("identity revoke", &["--reason"], "with a NODE_KEY", |run| run.has("NODE_KEY")),
     rule("node run", &["--hub-token"], "with --hub", |run| run.has("--hub")),
     rule("demo, completions, man", &["--json --progress"], "to commands with JSON results", |_| false),

@@ -383,30 +383,17 @@ pub fn eligibility(
     })
 }
 
-/// The identity that a key or published name means.
+/// The identity that a key, fingerprint or published name means.
 pub(crate) fn identity_of(store: &dyn Read, text: &str) -> Result<PublicKey, SpecError> {
-    if let Ok(key) = text.parse::<PublicKey>() {
-        return Ok(key);
-    }
-    let mut found = Vec::new();
-    for key in identity::identities(store)? {
-        if identity::name(store, &key)?.as_deref() == Some(text) {
-            found.push(key);
-        }
-    }
-    match found.as_slice() {
-        [] => Err(SpecError::NoNode {
-            text: text.to_owned(),
-        }),
-        [one] => Ok(*one),
-        several => {
-            let found = several.iter().map(PublicKey::to_string).collect();
-            Err(SpecError::Several {
-                text: text.to_owned(),
-                found,
-            })
-        }
-    }
+    identity::resolve(store, text).map_err(|error| match error {
+        ResolveError::NoIdentity { text } => SpecError::NoNode { text },
+        ResolveError::SeveralIdentities { text, identities } => SpecError::Several {
+            text,
+            found: identities.iter().map(PublicKey::to_string).collect(),
+        },
+        ResolveError::Store(error) => error.into(),
+        error => error.into(),
+    })
 }
 
 /// The seat that a node key, an identity or a published name means.
