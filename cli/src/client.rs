@@ -340,7 +340,7 @@ fn refused(status: StatusCode, text: &str) -> Failure {
     match serde_json::from_str::<FailureAnswer>(text) {
         Ok(FailureAnswer { error, mistakes }) => Failure {
             mistakes,
-            ..Failure::new(Exit::of_code(&error.code), &error.code, error.message)
+            ..error.into()
         },
         Err(_) => Failure::new(Exit::Failed, "failed", format!("the node returned {status}")),
     }

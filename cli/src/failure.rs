@@ -3,6 +3,7 @@
 use std::io;
 
 use fieldmark_api::challenges::Mistake;
+use fieldmark_api::failure::Refusal;
 use fieldmark_node::home::HomeError;
 use fieldmark_node_core::io::CommandError;
 use fieldmark_package::PackageError;
@@ -77,6 +78,13 @@ impl Failure {
 
     pub(crate) fn not_found(message: impl Into<String>) -> Self {
         Self::new(Exit::NotFound, "not-found", message)
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        let message = crate::advice::advised(&refusal.message, refusal.remedy.as_deref());
+        Self::new(Exit::of_code(&refusal.code), &refusal.code, message)
     }
 }
 

@@ -7,6 +7,7 @@
 //! `output::Output`; every error says what, where, why and what to do, and has a documented exit code
 //! (`failure::Exit`).
 
+mod advice;
 mod answer;
 mod args;
 mod client;

@@ -248,7 +248,8 @@ pub(crate) fn causes(error: &anyhow::Error) -> String {
             text = format!("{text}: {cause}");
         }
     }
-    text
+    let refused = error.downcast_ref::<fieldmark_results::CommandError>();
+    crate::advice::advised(&text, refused.and_then(|refused| refused.remedy.as_deref()))
 }
 
 #[cfg(test)]

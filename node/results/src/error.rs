@@ -1,13 +1,18 @@
 //! The error of a command, with a stable code for programs.
 
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
 /// Why a command failed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[error("{message}")]
 pub struct CommandError {
     /// A stable word for programs: `not-found`, `refused`, `budget`, `invalid`, `conflict`.
     pub code: &'static str,
-    /// What, where, why, and what to do.
+    /// What, where and why.
     pub message: String,
+    /// What the caller can do about it.
+    pub remedy: Option<Box<Remedy>>,
 }
 
 impl CommandError {
@@ -17,7 +22,15 @@ impl CommandError {
         Self {
             code,
             message: message.into(),
+            remedy: None,
         }
+    }
+
+    /// Adds what the caller can do about the error.
+    #[must_use]
+    pub fn with(mut self, remedy: Remedy) -> Self {
+        self.remedy = Some(Box::new(remedy));
+        self
     }
 
     /// An error in how a command was called.
@@ -31,4 +44,53 @@ impl CommandError {
     pub fn not_found(message: impl Into<String>) -> Self {
         Self::new("not-found", message)
     }
+}
+
+/// What resolves a refusal. Each client words it with its own commands and options, and ignores unknown kinds.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum Remedy {
+    // Look something up.
+    SeeAccessRequests,
+    SeeBudgets,
+    SeeCustomers { model: String },
+    SeeFeedbackWindows,
+    SeeIsolation,
+    SeeNodes,
+    SeeReleases,
+    SeeSubmissions { challenge: String },
+
+    // Repeat the request with another setting.
+    AddModel,
+    ChooseAccess,
+    ConfirmRaise,
+    ConfirmRedistribution,
+    Force,
+    GiveReason,
+    IsolatedMode,
+    KeepSource { source: String },
+    OmitBudget,
+    OmitOrder,
+    RaiseBudget { epsilon: Option<String> },
+    RestrictAccess,
+    SupplyScores,
+    TrustedMode,
+    TrustPrompt,
+
+    // Make another request. `series` is `challenge`, `feedback` or `campaign`.
+    AddDataset,
+    Join { series: String },
+    Leave { series: String },
+    MapColumns,
+    NamePairColumns,
+    Pull { model: String },
+    RecoverLog,
+    RemoveOrReport,
+    RequestAccess { model: String },
+    RequestChallengeAccess { model: String, challenge: String },
+    RestoreIdentity,
+    RevokeGrant { model: String, customer: String },
+    SetTarget { target: String },
+    TrustAggregator,
+    TrustAuthor { author: String },
 }

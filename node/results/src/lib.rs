@@ -13,7 +13,7 @@ mod profile;
 pub mod traffic;
 mod trial;
 
-pub use error::CommandError;
+pub use error::{CommandError, Remedy};
 pub use evaluation::{Answering, Baseline, Compared, Evaluated, LocalScores, Overall};
 pub use metrics::{Curves, IMBALANCED_MAJORITY, MetricInfo, MetricOptions, MetricSummary, MetricValue};
 pub use prediction::{LabelProbability, OutputTensor, Prediction};

@@ -1,4 +1,4 @@
-//! Failures as HTTP answers: `{"error": {"code", "message"}}`. Codes are stable words, messages are for
+//! Failures as HTTP answers: `{"error": {"code", "message", "remedy"}}`. Codes are stable words, messages are for
 //! people. Every error of a layer below becomes a status here, and nowhere else.
 
 use std::collections::BTreeMap;
@@ -16,6 +16,7 @@ use fieldmark_node_core::views::board::BoardError;
 use fieldmark_node_data::DataError;
 use fieldmark_package::PackageError;
 use fieldmark_protocol::machine::{Damage, StoreError};
+use fieldmark_results::Remedy;
 use fieldmark_tensors::values::ValueError;
 use utoipa::openapi::{ContentBuilder, Ref, RefOr, ResponseBuilder};
 use utoipa::{IntoResponses, ToSchema as _};
@@ -31,6 +32,8 @@ pub struct Failure {
     pub code: &'static str,
     /// What, where, why, and what to do.
     pub message: String,
+    /// What the caller can do about it.
+    pub(crate) remedy: Option<Box<Remedy>>,
     /// What must be changed in what was sent, where the node looked for all of it.
     mistakes: Box<[Mistake]>,
     /// The stored value that could not be read, if that is why.
@@ -46,6 +49,7 @@ impl Failure {
             status,
             code,
             message: message.into(),
+            remedy: None,
             mistakes: Box::default(),
             damage: None,
             identities: Box::default(),
@@ -78,6 +82,7 @@ impl IntoResponse for Failure {
         let error = Refusal {
             code: self.code.to_owned(),
             message: self.message,
+            remedy: self.remedy,
         };
         let mistakes = self.mistakes.into_vec();
         (self.status, axum::Json(FailureAnswer { error, mistakes })).into_response()
@@ -107,7 +112,10 @@ impl From<CommandError> for Failure {
             "stopping" => StatusCode::SERVICE_UNAVAILABLE,
             _ => StatusCode::UNPROCESSABLE_ENTITY,
         };
-        Self::new(status, error.code, error.message)
+        Self {
+            remedy: error.remedy,
+            ..Self::new(status, error.code, error.message)
+        }
     }
 }
 

@@ -207,7 +207,7 @@ impl<'a> Joining<'a> {
         shown: &[String],
     ) -> anyhow::Result<(ScoredSums, Vec<String>)> {
         if let Some(refused) = self.preview(&dataset.name)?.into_read().refused {
-            return Err(Failure::new(Exit::of_code(&refused.code), &refused.code, refused.message).into());
+            return Err(Failure::from(refused).into());
         }
         if !self.args.trust_models && self.args.scores.is_empty() {
             self.out.note("using trusted mode, because you trust the authors of these models (see `fieldmark trust list`)");

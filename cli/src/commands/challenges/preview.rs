@@ -51,10 +51,7 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
     if matches!(named, Named::File(..)) && !is_uncertified {
         found.refused = contributor::supports(&joining.task, joining.mode)
             .err()
-            .map(|error| Refusal {
-                code: error.code.to_owned(),
-                message: error.message,
-            });
+            .map(Refusal::from);
     }
     if joining.mode == Mode::Trusted {
         found.isolation = joining.own_isolation()?;
@@ -65,6 +62,9 @@ pub(super) fn preview(joining: &Joining<'_>, named: &Named) -> anyhow::Result<()
         .is_none()
         .then(|| estimate(joining, dataset, &mut found))
         .flatten();
+    if let Some(refused) = &mut found.refused {
+        refused.message = crate::advice::advised(&refused.message, refused.remedy.as_deref());
+    }
     if let Some(fields) = value.as_object_mut() {
         fields.insert("isolation".to_owned(), json!(found.isolation));
         fields.insert("mismatches".to_owned(), json!(mismatches));
@@ -108,6 +108,7 @@ fn mismatches(joining: &Joining<'_>, named: &Named, found: &mut JoinPreview) -> 
         found.refused.get_or_insert_with(|| Refusal {
             code: "refused".to_owned(),
             message: error.clone(),
+            remedy: None,
         });
     }
     mismatches
@@ -135,6 +136,7 @@ fn estimate(
         found.refused = (!timed.fits).then(|| Refusal {
             code: "refused".to_owned(),
             message: "isolated mode does not fit the window on this machine; if you trust the models, use --trust-models".to_owned(),
+            remedy: None,
         });
         return Some((json!(timed), run_time::text(&timed)));
     }
@@ -148,7 +150,11 @@ fn estimate(
     let began = Instant::now();
     let scored = joining.score(dataset, limit).inspect_err(|error| {
         let (code, message) = (classify(error).1.to_owned(), causes(error));
-        found.refused = Some(Refusal { code, message });
+        found.refused = Some(Refusal {
+            code,
+            message,
+            remedy: None,
+        });
     });
     let (scored, notes) = scored.ok()?;
     let timed = limit

@@ -23,7 +23,7 @@ pub(super) fn on_node(client: &Client, ask: &Ask, out: &Output) -> anyhow::Resul
             Ok(Writing::Piece(piece)) => printer.print(&piece)?,
             Ok(Writing::Answer(answer)) => whole = Some(answer),
             Ok(Writing::Error(error)) => {
-                return Err(Failure::new(Exit::of_code(&error.code), &error.code, error.message).into());
+                return Err(Failure::from(error).into());
             }
             // Later releases may tell more.
             Err(_) => {}

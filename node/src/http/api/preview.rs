@@ -77,10 +77,7 @@ fn shown(
     preview: Preview,
 ) -> Result<JoinPreview, Failure> {
     let task = &found.task.task;
-    let refusal = |CommandError { code, message }| Refusal {
-        code: code.to_owned(),
-        message,
-    };
+
     let models = task.statistics.releases.iter().map(|id| model(store, id));
     let models = models.chain(task.statistics.extra.external.iter().map(external).map(Ok));
     Ok(JoinPreview {
@@ -91,7 +88,7 @@ fn shown(
         mode: Mode::default(),
         isolation: None,
         warnings: Vec::new(),
-        refused: preview.refusal.map(refusal),
+        refused: preview.refusal.map(Refusal::from),
         leaves: leaves(task)?,
         committee: committee(store, task, trust)?,
         reveals: reveals(task)?,

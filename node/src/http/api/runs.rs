@@ -152,6 +152,7 @@ impl Asked {
             Writing::Error(Refusal {
                 code: failure.code.to_owned(),
                 message: failure.message,
+                remedy: failure.remedy,
             })
         };
         let _ = events.send(answer.map_or_else(refused, Writing::Answer)).await;
