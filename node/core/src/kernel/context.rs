@@ -14,6 +14,7 @@ use fieldmark_protocol::machine::{Batch, Column, Read, StoreError, Topic};
 use fieldmark_protocol::report::Metadata;
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, Record, RecordId, SecretKey};
+use fieldmark_results::Remedy;
 use prost::Message;
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
@@ -75,6 +76,15 @@ pub(crate) type CommandResult = Result<Result<Reply, CommandError>, StoreError>;
 /// Refuses a command with a stable word and a message.
 pub(crate) fn refuse(code: &'static str, message: impl Into<String>) -> CommandResult {
     Ok(Err(CommandError::new(code, message)))
+}
+
+/// A refusal with what the caller can do about it.
+pub(crate) fn refuse_with<T>(
+    code: &'static str,
+    message: impl Into<String>,
+    remedy: Remedy,
+) -> Result<Result<T, CommandError>, StoreError> {
+    Ok(Err(CommandError::new(code, message).with(remedy)))
 }
 
 /// Why a request was sent.
