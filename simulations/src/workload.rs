@@ -284,11 +284,9 @@ impl Workload {
                     })),
                 }
             }),
-            (Action::Stop, _) => self.posed.map(|posed| {
-                Command::Campaign(Request::Stop {
-                    campaign: posed.challenge,
-                    reason: "enough".to_owned(),
-                })
+            (Action::Stop, _) => self.posed.map(|posed| Command::Stop {
+                series: posed.challenge,
+                reason: "enough".to_owned(),
             }),
             _ => None,
         })

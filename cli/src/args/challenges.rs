@@ -50,7 +50,7 @@ pub(crate) enum ChallengeAction {
     /// Show proof that this node's report was received and counted
     #[command(after_help = "Example:\n  fieldmark challenge receipt digits-in-the-field")]
     Receipt(ChallengeReference),
-    /// Register a challenge's next window with the same settings, adding or removing models
+    /// Register a challenge's next window, optionally with other models or participants
     #[command(
         after_help = "Example:\n  fieldmark challenge next digits-in-the-field --add digits-vit --withdraw digits-logistic"
     )]
@@ -267,6 +267,18 @@ pub(crate) struct Next {
     /// Model to leave out from this window on (repeatable)
     #[arg(long, value_name = "MODEL")]
     pub(crate) withdraw: Vec<String>,
+    /// Aggregators from this window on, leader first
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) committee: Vec<String>,
+    /// Companies that may contribute from this window on
+    #[arg(long, value_name = "A,B", value_delimiter = ',')]
+    pub(crate) eligible: Vec<String>,
+    /// Admit the companies that these identities endorsed, from this window on
+    #[arg(long, value_name = "A,B", value_delimiter = ',', conflicts_with = "eligible")]
+    pub(crate) endorsed_by: Vec<String>,
+    /// Maximum number of records in a report from this window on
+    #[arg(long, value_name = "N", value_parser = crate::text::record_count)]
+    pub(crate) records_max: Option<u32>,
     /// Window length [default: same as the previous window]
     #[arg(long, value_name = "SECONDS")]
     pub(crate) window_seconds: Option<u64>,

@@ -339,6 +339,10 @@ fn next(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
     let ask = NextWindow {
         add: args.add.clone(),
         withdraw: args.withdraw.clone(),
+        committee: args.committee.clone(),
+        eligible: args.eligible.clone(),
+        endorsed_by: args.endorsed_by.clone(),
+        records_max: args.records_max,
         window_seconds: args.window_seconds,
         public_rows: args
             .public_rows

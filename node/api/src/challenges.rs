@@ -371,6 +371,18 @@ pub struct NextWindow {
     /// Models to leave out.
     #[serde(default)]
     pub withdraw: Vec<String>,
+    /// New aggregators, leader first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub committee: Vec<String>,
+    /// New list of the identities that may contribute.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub eligible: Vec<String>,
+    /// New endorsers: identities that they endorsed may contribute.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub endorsed_by: Vec<String>,
+    /// New maximum number of records in a report.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records_max: Option<u32>,
     /// Window length in seconds. Default: same as the previous window.
     #[serde(default)]
     pub window_seconds: Option<u64>,

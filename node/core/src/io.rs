@@ -129,6 +129,8 @@ pub enum Command {
         /// Why, for people.
         detail: String,
     },
+    /// Stop a series of this identity, given any of its records. The reason is public.
+    Stop { series: RecordId, reason: String },
     /// Cosign the result of a challenge as a witness.
     Cosign { challenge: RecordId },
     /// Bind a challenge's name to the operator under whom this node's user first used it.

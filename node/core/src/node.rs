@@ -25,6 +25,7 @@ use crate::kernel::audit::{Audit, Cause};
 use crate::kernel::author::{self, Introduction};
 use crate::kernel::context::{CommandResult, Context, Keys, Loopback, Policy, Purpose, Shared, Work};
 use crate::kernel::limits::Traffic;
+use crate::kernel::machine::Machine as _;
 use crate::kernel::rpc::{self, RefusalCode};
 use crate::recovery;
 use crate::registry::access::{self, Grants};
@@ -39,6 +40,7 @@ use crate::series::campaigns::Campaigns;
 use crate::series::consent::Consents;
 use crate::series::contributor::{self, Contributor};
 use crate::series::feedback::Feedback;
+use crate::series::scheduler::{self, Scheduler};
 use crate::series::witness;
 use crate::served::{self, NewRequest, labels, traffic};
 use crate::specs::challenges::submissions;
@@ -88,6 +90,7 @@ struct Machines {
     feedback: Feedback,
     consents: Consents,
     campaigns: Campaigns,
+    scheduler: Scheduler,
     grants: Grants,
 }
 
@@ -200,6 +203,7 @@ impl Machines {
         self.subscriptions.start(ctx)?;
         self.feedback.start(ctx)?;
         self.campaigns.start(ctx)?;
+        self.scheduler.start(ctx)?;
         Grants::start(ctx)?;
         self.contributor.start(ctx, &mut self.blobs)
     }
@@ -375,7 +379,7 @@ impl Machines {
             }
             (Work::Noise(batch), JobResult::Noised(result)) => self.reveal.noised(ctx, batch, result),
             (Work::Improve(campaign), JobResult::Improved(result)) => {
-                self.campaigns.improved(ctx, campaign, result)
+                self.scheduler.improved(ctx, campaign, result)
             }
             _ => Ok(()),
         }
@@ -425,6 +429,7 @@ impl Machines {
             Command::Tidy { at_once } => self.tidy(ctx, at_once)?,
             Command::CreateChallenge { task, challenge } => author::create_challenge(ctx, &task, &challenge)?,
             Command::Abort { batch, detail } => author::abort(ctx, batch, &detail)?,
+            Command::Stop { series, reason } => scheduler::stop(ctx, &series, reason)?,
             Command::Cosign { challenge } => witness::cosign(ctx, challenge)?,
             Command::BindName { name, operator } => Ok(witness::bind_name(ctx, &name, &operator)),
             Command::Submission(request) => submissions::request(ctx, request)?,
@@ -533,7 +538,7 @@ impl Machines {
         while let Some(record) = ctx.fresh.pop_front() {
             first_seen::stored(ctx, &record.header().author)?;
             self.sync.stored(ctx, &record)?;
-            self.campaigns.stored(ctx, &record)?;
+            self.scheduler.stored(ctx, &record)?;
             self.shares.stored(ctx, &record)?;
             self.grants.stored(&record);
             self.consents.stored(&record);
@@ -559,7 +564,7 @@ impl Machines {
             self.leader.ended(&batch);
         }
         self.shares.moved(ctx, &batch.task)?;
-        self.campaigns.moved(ctx, batch)?;
+        self.scheduler.moved(ctx, batch)?;
         self.contributor.advance(ctx, &mut self.blobs, batch)
     }
 
@@ -580,9 +585,10 @@ impl Machines {
         self.blobs.tick(ctx)?;
         self.leader.tick(ctx)?;
         for batch in self.shares.tick(ctx)? {
-            self.campaigns.moved(ctx, batch)?;
+            self.scheduler.moved(ctx, batch)?;
         }
         self.subscriptions.tick(ctx)?;
+        self.scheduler.tick(ctx)?;
         self.feedback.tick(ctx, &mut self.contributor, &mut self.blobs)?;
         self.consents.tick(ctx, &mut self.contributor, &mut self.blobs)?;
         self.campaigns.tick(ctx, &mut self.contributor, &mut self.blobs)?;
@@ -611,6 +617,7 @@ impl Machines {
             self.feedback.deadline(),
             self.consents.deadline(),
             self.campaigns.deadline(),
+            self.scheduler.deadline(ctx),
             self.grants.deadline(ctx),
         ];
         each.into_iter().min().unwrap_or(u64::MAX)

@@ -4,4 +4,5 @@ pub mod campaigns;
 pub mod consent;
 pub mod contributor;
 pub mod feedback;
+pub mod scheduler;
 pub(crate) mod witness;

@@ -42,6 +42,7 @@ pub mod submissions;
 mod window;
 
 pub(crate) use measures::target_range;
+pub(crate) use next::amend;
 pub use next::{Next, NextError, next};
 pub use plan::PlanOptions;
 pub use plan::statistics;

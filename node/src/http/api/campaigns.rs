@@ -225,10 +225,10 @@ pub(crate) async fn stop(
     Json(stop): Json<StopCampaign>,
 ) -> Result<Json<StoppedCampaign>, Failure> {
     let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
-    let command = Command::Campaign(Request::Stop {
-        campaign,
+    let command = Command::Stop {
+        series: campaign,
         reason: stop.reason,
-    });
+    };
     let record = super::models::recorded(handle.command(command).await?)?;
     Ok(Json(StoppedCampaign {
         campaign,

@@ -3,14 +3,15 @@
 use axum::extract::State;
 use fieldmark_api::challenges::{NextWindow, RegisteredWindow};
 use fieldmark_node_core::io::Command;
-use fieldmark_node_core::specs::challenges::{self as compose, Next};
+use fieldmark_node_core::series::scheduler;
+use fieldmark_node_core::specs::challenges::Next;
 
 use super::challenges::{self, now_ms};
 use super::extract::{Json, Path};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
 
-/// Registers the next window of a challenge with the same settings. It adds the accepted submissions and any models named.
+/// Registers the next window of a challenge or feedback series, with the requested changes and the accepted submissions.
 #[utoipa::path(
     post, path = "/challenges/{reference}/next", responses((status = OK, body = RegisteredWindow), Failure)
 )]
@@ -28,7 +29,13 @@ pub(crate) async fn next(
         submitted,
         waiting,
     } = super::read(&handle, move |store| {
-        Ok(compose::next(store, &reference, &operator, &ask, now_ms())?)
+        Ok(scheduler::next_window(
+            store,
+            &reference,
+            &operator,
+            &ask,
+            now_ms(),
+        )?)
     })
     .await?;
     crate::private_eval::check_outputs(&handle, &task).map_err(|error| {

@@ -1,9 +1,8 @@
-//! The author of a campaign: signs it, holds one step after the other, and ends it.
+//! The author of a campaign: signs it, and tells the scheduler its next step.
 
 use fieldmark_ledger::batch::{self as ledger_batch, Phase};
 use fieldmark_ledger::campaigns::{self as ledger, CampaignView};
 use fieldmark_ledger::catalogue;
-use fieldmark_ledger::payload::Withdrawal;
 use fieldmark_ledger::tasks::TaskView;
 use fieldmark_protocol::campaign::{Campaign, TaskPosition};
 use fieldmark_protocol::challenge::{Challenge, Slice};
@@ -12,13 +11,13 @@ use fieldmark_protocol::task::SKEW_MS;
 use fieldmark_protocol::{Kind, RecordId};
 
 use super::cost::mismatch;
-use super::{Cost, PUBLISH_RETRY_MS, Stage, course, finished, progress};
+use super::{Cost, course, finished};
 use crate::aggregation::committee::CertifiedCommittee;
 use crate::compute::Job;
-use crate::io::Event;
 use crate::kernel::author::{self, Signer};
 use crate::kernel::context::{CommandResult, Context, Work, refuse};
 use crate::registry::access::earned::challenges::untrainable;
+use crate::series::scheduler::Step;
 use crate::{aggregation::reveal, aggregation::shares};
 
 /// Signs a campaign.
@@ -63,49 +62,10 @@ pub(super) fn create(ctx: &mut Context<'_>, campaign: &Campaign) -> CommandResul
     Ok(author::recorded(signed))
 }
 
-/// Ends a campaign of this identity. The batch that is under way is aborted if no share of it is public.
-pub(super) fn stop(ctx: &mut Context<'_>, campaign: &RecordId, reason: &str) -> CommandResult {
-    let Some(view) = ledger::campaign(&ctx.view, campaign)? else {
-        return refuse(
-            "not-found",
-            format!("campaign {} not found on this node", campaign.short()),
-        );
-    };
-    if view.author != ctx.identity() {
-        return refuse(
-            "refused",
-            "only its author can stop a campaign; to stop contributing, run `fieldmark campaign leave CAMPAIGN`",
-        );
-    }
-    if view.stopped.is_some() {
-        return refuse("conflict", "the campaign is already stopped");
-    }
-    if progress(&ctx.view, &view)?.stage == Stage::Finished {
-        return refuse("conflict", "the campaign is already finished");
-    }
-    let word = Withdrawal {
-        release: *campaign,
-        reason: reason.to_owned(),
-    };
-    if let Err(error) = Withdrawal::decode(&word.encode()) {
-        return refuse("invalid", error.to_string());
-    }
-    let signed = author::append(ctx, Signer::Identity, Kind::Withdrawal, word.encode())?;
-    if signed.is_ok()
-        && let Some(last) = ledger::steps(&ctx.view, &view)?.last()
-    {
-        // One that has ended stays as it is.
-        let _ended = author::abort(ctx, last.batch(), "the campaign was stopped")?;
-    }
-    Ok(author::recorded(signed))
-}
-
-/// Signs the next step of a campaign of this identity, if it is time. Answers with the time to look again; nothing once the
-/// campaign is over.
-pub(super) fn lead(ctx: &mut Context<'_>, id: &RecordId) -> Result<Option<u64>, StoreError> {
-    let view = ledger::campaign(&ctx.view, id)?;
-    let Some(view) = view.filter(|view| view.stopped.is_none()) else {
-        return Ok(None);
+/// The next step of a campaign of this identity.
+pub(crate) fn next_step(ctx: &mut Context<'_>, id: &RecordId) -> Result<Step, StoreError> {
+    let Some(view) = ledger::campaign(&ctx.view, id)? else {
+        return Ok(Step::Done);
     };
     let round = &view.campaign.round;
     let members = course::members(&ctx.view, &view, ctx.now)?;
@@ -123,10 +83,10 @@ pub(super) fn lead(ctx: &mut Context<'_>, id: &RecordId) -> Result<Option<u64>, 
         let all = joined >= round.reports_expected.max(round.min_batch);
         let waited = ctx.now >= view.campaign.gathers_until_ms;
         return if all || (waited && enough) {
-            open(ctx, &view, &position)
+            Ok(open(&view, &position))
         } else {
             // Whoever joins is a reason to look again.
-            Ok(Some(if waited {
+            Ok(Step::Wait(if waited {
                 u64::MAX
             } else {
                 view.campaign.gathers_until_ms
@@ -138,18 +98,18 @@ pub(super) fn lead(ctx: &mut Context<'_>, id: &RecordId) -> Result<Option<u64>, 
     if is_over && last.task.has_share_blobs() && reveal::round_sum(&ctx.view, &last.task, &batch)?.is_none() {
         // A blob that arrives, or is found withheld once the round is due, is a reason to look again.
         if shares::is_awaited(&ctx.view, last)? {
-            return Ok(Some(u64::MAX));
+            return Ok(Step::Wait(u64::MAX));
         }
     } else if is_over {
         return match last.task.round() {
-            None => Ok(None),
+            None => Ok(Step::Done),
             Some(round) if round.number.saturating_add(1) < round.rounds => {
                 let position = TaskPosition {
                     number: round.number.saturating_add(1),
                     previous: Some(last.id),
                     ..position
                 };
-                open(ctx, &view, &position)
+                Ok(open(&view, &position))
             }
             Some(_) => conclude(ctx, &view, (&steps, last.id), (&position, false)),
         };
@@ -163,7 +123,7 @@ fn repeat(
     view: &CampaignView,
     (steps, last, phase): (&[TaskView], &TaskView, Phase),
     position: TaskPosition,
-) -> Result<Option<u64>, StoreError> {
+) -> Result<Step, StoreError> {
     let ended = matches!(phase, Phase::Aborted | Phase::Disagreement);
     let again_at_ms = if ended {
         last.task.closes_at_ms
@@ -171,11 +131,11 @@ fn repeat(
         last.task.due_at_ms().saturating_add(SKEW_MS)
     };
     if ctx.now < again_at_ms {
-        return Ok(Some(again_at_ms));
+        return Ok(Step::Wait(again_at_ms));
     }
     // Whoever joins is a reason to look again.
     if position.reports_expected < view.campaign.round.min_batch {
-        return Ok(Some(u64::MAX));
+        return Ok(Step::Wait(u64::MAX));
     }
     match last.task.round() {
         Some(round) => {
@@ -184,27 +144,20 @@ fn repeat(
                 previous: round.previous,
                 ..position
             };
-            open(ctx, view, &position)
+            Ok(open(view, &position))
         }
         None => {
             let last_round = steps.iter().rev().find(|step| step.task.round().is_some());
             match last_round.map(|step| step.id) {
                 Some(last_round) => conclude(ctx, view, (steps, last_round), (&position, true)),
-                None => Ok(None),
+                None => Ok(Step::Done),
             }
         }
     }
 }
 
-/// Signs the task of a round.
-fn open(
-    ctx: &mut Context<'_>,
-    view: &CampaignView,
-    position: &TaskPosition,
-) -> Result<Option<u64>, StoreError> {
-    let task = view.campaign.task(position);
-    author::say(ctx, Signer::Identity, Kind::Task, task.encode())?;
-    Ok(Some(task.closes_at_ms))
+fn open(view: &CampaignView, position: &TaskPosition) -> Step {
+    Step::Sign(Box::new((view.campaign.task(position), None)))
 }
 
 /// Has the release made that came of a campaign, then opens its comparison with the base, perhaps `again`.
@@ -213,30 +166,21 @@ fn conclude(
     view: &CampaignView,
     (steps, last): (&[TaskView], RecordId),
     (position, again): (&TaskPosition, bool),
-) -> Result<Option<u64>, StoreError> {
+) -> Result<Step, StoreError> {
     let Some(result) = course::result(&ctx.view, view, steps, last)? else {
         if !ctx.working_on(Work::Improve(view.id))
             && let Some(finished) = finished(&ctx.view, view, last)?
         {
             ctx.compute(Job::Improve(Box::new(finished)), Work::Improve(view.id));
         }
-        return Ok(Some(u64::MAX));
+        return Ok(Step::Wait(u64::MAX));
     };
     let task = view.campaign.compared(position, result);
     let mut challenge = comparison(view, &task.name);
     if again {
         challenge.name = format!("{}-{}", task.name, position.window);
     }
-    match author::create_challenge(ctx, &task, &challenge)? {
-        Ok(_) => Ok(Some(task.closes_at_ms)),
-        Err(error) => {
-            ctx.event(Event::Unsigned {
-                kind: Kind::Challenge.name().to_owned(),
-                detail: error.message,
-            });
-            Ok(Some(ctx.now.saturating_add(PUBLISH_RETRY_MS)))
-        }
-    }
+    Ok(Step::Sign(Box::new((task, Some(challenge)))))
 }
 
 /// The challenge that shows what a campaign came to.

@@ -320,6 +320,15 @@ impl Draft<'_> {
             let Some(task) = tasks::task(store, &known.challenge.task)? else {
                 continue;
             };
+            // Released nodes tell an operator's feedback series apart by name alone.
+            if task.task.recurrence.is_some() && self.feedback.is_some() {
+                let message = format!(
+                    "you already created a feedback series '{}', and its name cannot be reused; choose a different \
+                     name, and stop the earlier series if it is still running",
+                    self.name
+                );
+                return Ok(Some(Mistake::new("name", message)));
+            }
             let phase = batch::batch(store, task.batch())?.phase;
             let stage = lifecycle::stage(&task.task, phase, now_ms);
             if stage.goes_on() {

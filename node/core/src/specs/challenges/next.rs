@@ -10,10 +10,10 @@ use fieldmark_ledger::series::{self, Window};
 use fieldmark_ledger::tasks;
 use fieldmark_protocol::challenge::Challenge;
 use fieldmark_protocol::machine::{Read, StoreError};
-use fieldmark_protocol::task::{ExternalModel, Extra, RELEASES_MAX, Statistics, Task};
+use fieldmark_protocol::task::{Eligibility, ExternalModel, Extra, RELEASES_MAX, Statistics, Task};
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::{edges, submissions};
+use super::{SpecError, aggregator, edges, eligibility, submissions};
 use crate::aggregation::params::{self, promise, schema_params};
 
 /// Why there is no next window.
@@ -35,8 +35,22 @@ pub enum NextError {
         operator: PublicKey,
     },
     /// The next windows open by themselves.
-    #[error("'{0}' is a feedback window: its operator's node opens the next windows automatically")]
+    #[error(
+        "'{0}' is a feedback window: its operator's node opens the next windows automatically; only their participants, committee and records_max can be changed"
+    )]
     Recurs(String),
+    /// The series was stopped, or its last window is signed.
+    #[error("'{0}' was stopped or has had its last window; create a new series")]
+    Ended(String),
+    /// An aggregator or participant is unknown or ambiguous.
+    #[error(transparent)]
+    Spec(#[from] SpecError),
+    /// Participants were both listed and left to endorsers.
+    #[error("eligible and endorsed_by are mutually exclusive; set only one of them")]
+    Exclusive,
+    /// The window could never have a result.
+    #[error("a result needs at least {needed} reports, but the window would get at most {possible}")]
+    TooFew { possible: u32, needed: u64 },
     /// A late model is in the previous window.
     #[error("--add {0}: the model is already in the challenge")]
     Entered(String),
@@ -138,6 +152,7 @@ fn compose(
         window,
         ..before.clone()
     };
+    amend(store, &mut task, &ask)?;
     let (submitted, waiting) = enter(store, before, &mut task, submissions::rows(store, windows)?)?;
     if task.statistics.models().is_empty() {
         return Err(NextError::Empty);
@@ -156,6 +171,38 @@ fn compose(
         submitted,
         waiting,
     })
+}
+
+/// Applies the requested committee, participants and record limit. Their bounds are checked when the task is signed.
+pub(crate) fn amend(store: &dyn Read, task: &mut Task, changes: &NextWindow) -> Result<(), NextError> {
+    if !changes.committee.is_empty() {
+        let members = changes.committee.iter().map(|text| aggregator(store, text));
+        task.committee = members.collect::<Result<_, _>>()?;
+    }
+    let listed = |task: &Task| match &task.eligibility {
+        Eligibility::List(keys) => u32::try_from(keys.len()).ok(),
+        _ => None,
+    };
+    let participants = match (changes.eligible.as_slice(), changes.endorsed_by.as_slice()) {
+        ([], []) => None,
+        (names, []) => Some((Some(names), None)),
+        ([], endorsers) => Some((None, Some(endorsers))),
+        _ => return Err(NextError::Exclusive),
+    };
+    if let Some(participants) = participants {
+        task.eligibility = eligibility(store, participants)?;
+        // Closing at the previous count would shut out those who were added.
+        if task.reports_expected > 0 {
+            task.reports_expected = listed(task).unwrap_or(0);
+        }
+    }
+    let needed = task.reports_needed();
+    if let Some(possible) = listed(task).filter(|count| u64::from(*count) < needed) {
+        return Err(NextError::TooFew { possible, needed });
+    }
+    // The sensitivity, and so the noise, does not depend on it.
+    task.statistics.records_max = changes.records_max.unwrap_or(task.statistics.records_max);
+    Ok(())
 }
 
 /// Adds the accepted submissions that fit, the operator's explicit choices first. Returns those added and those that have to wait.

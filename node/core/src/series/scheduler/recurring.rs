@@ -1,0 +1,81 @@
+//! The next window of a feedback series.
+
+use fieldmark_api::challenges::NextWindow;
+use fieldmark_ledger::series::{self, Series, Window};
+use fieldmark_protocol::RecordId;
+use fieldmark_protocol::challenge::Challenge;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Task;
+
+use super::Step;
+use crate::series::feedback::with_new_releases;
+use crate::specs::challenges::{Next, NextError, amend, edges};
+
+/// Each window is signed when it opens.
+pub(super) fn next_step(store: &dyn Read, series: &RecordId, now_ms: u64) -> Result<Step, StoreError> {
+    Ok(match upcoming(store, series, now_ms)? {
+        Some((task, _)) if now_ms < task.opens_at_ms => Step::Wait(task.opens_at_ms),
+        Some((task, challenge)) => Step::Sign(Box::new((task, Some(challenge)))),
+        None => Step::Done,
+    })
+}
+
+/// The next window with new terms, which the windows after it inherit.
+pub(super) fn amended(
+    store: &dyn Read,
+    series: Series,
+    changes: &NextWindow,
+    now_ms: u64,
+) -> Result<Next, NextError> {
+    let Some((before, challenge)) = upcoming(store, &series.id, now_ms)? else {
+        return Err(NextError::Ended(series.name));
+    };
+    let mut task = before.clone();
+    amend(store, &mut task, changes)?;
+    let keeps_models = changes.add.is_empty() && changes.withdraw.is_empty();
+    if task == before || !keeps_models || changes.window_seconds.is_some() {
+        return Err(NextError::Recurs(series.name));
+    }
+    Ok(Next {
+        task,
+        challenge,
+        left: Vec::new(),
+        submitted: Vec::new(),
+        waiting: Vec::new(),
+    })
+}
+
+/// The window after the last signed one, if any. Windows whose period passed while the node was down are skipped.
+fn upcoming(
+    store: &dyn Read,
+    series: &RecordId,
+    now_ms: u64,
+) -> Result<Option<(Task, Challenge)>, StoreError> {
+    let windows = series::windows(store, series)?;
+    let Some(Window { challenge, task }) = windows.last() else {
+        return Ok(None);
+    };
+    let mut task = task.task.clone();
+    let Some(recurrence) = task.recurrence else {
+        return Ok(None);
+    };
+    let elapsed_ms = now_ms.saturating_sub(task.opens_at_ms);
+    let periods = elapsed_ms.checked_div(recurrence.period_ms).unwrap_or(1).max(1);
+    let shift_ms = periods.saturating_mul(recurrence.period_ms);
+    task.window = task.window.saturating_add(periods);
+    task.opens_at_ms = task.opens_at_ms.saturating_add(shift_ms);
+    task.closes_at_ms = task.closes_at_ms.saturating_add(shift_ms);
+    if task.window >= u64::from(recurrence.windows) {
+        return Ok(None);
+    }
+    if recurrence.follows_releases {
+        task = with_new_releases(store, task)?;
+    }
+    edges::refine(store, &windows, &mut task.statistics)?;
+    let challenge = Challenge {
+        name: format!("{}-w{}", task.name, task.window),
+        previous: Some(challenge.id),
+        ..challenge.challenge.clone()
+    };
+    Ok(Some((task, challenge)))
+}
