@@ -32,6 +32,7 @@ pub(crate) mod node;
 pub(crate) mod packages;
 mod passphrase;
 pub(crate) mod policy;
+mod preview;
 pub(crate) mod privacy;
 pub(crate) mod ps;
 pub(crate) mod publish;

@@ -3,6 +3,12 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// A cost or an amount spent, as every command and page shows it: rounded up to two decimals, ignoring floating-point error.
+#[must_use]
+pub fn format_epsilon(epsilon: f64) -> String {
+    format!("{:.2}", (epsilon * (100.0 - 1e-10)).ceil() / 100.0)
+}
+
 /// Privacy budgets by data source, and the organisation's budget if one is set.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Budgets {

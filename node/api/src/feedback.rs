@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::challenges::{Mode, RunTime};
+use crate::challenges::{JoinPreview, Mode, RunTime};
 
 /// The order in which predictions are labelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
@@ -305,6 +305,8 @@ pub struct EnrolledRelease {
     pub run_time: Option<RunTime>,
     /// When the first window that this node reports to opens, in Unix milliseconds.
     pub first_window_at_ms: Option<u64>,
+    /// The terms of the series, and what others can learn.
+    pub preview: Option<JoinPreview>,
     /// What the owner should know.
     #[serde(default)]
     pub warnings: Vec<String>,

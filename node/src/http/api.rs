@@ -144,6 +144,7 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(challenges::abort))
         .routes(routes!(challenges::speed))
         .routes(routes!(preview::preview))
+        .routes(routes!(preview::campaign))
         .routes(routes!(receipts::receipt))
         .routes(routes!(next::next))
         .routes(routes!(submissions::list, submissions::submit))

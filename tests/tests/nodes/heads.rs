@@ -170,6 +170,20 @@ fn finished(network: &Consortium, company: &str) -> Result<Value> {
     Ok(shown)
 }
 
+/// The preview, the campaign and the budget state the same ε.
+fn check_one_epsilon(network: &Consortium, company: &str) -> Result<()> {
+    let total = number(&finished(network, company)?, "/epsilon_total")?;
+    let dry_run = format!("campaign join {CAMPAIGN} --dataset own --epsilon-max 12 --dry-run");
+    for (line, pointer) in [
+        (dry_run.as_str(), "/preview/reveals/epsilon"),
+        ("budget own", "/budgets/0/epsilon_composed"),
+    ] {
+        let shown = network.ask(company, line)?;
+        ensure!((number(&shown, pointer)? - total).abs() < 1e-3, "{shown}");
+    }
+    Ok(())
+}
+
 /// Starts a node for somebody who has no part in the campaign.
 fn newcomer(network: &Consortium, programs: &Programs) -> Result<(Participant, Node)> {
     let user = Participant::init(programs, &network.path("nodes"), "newcomer", &["contributor"])?;
@@ -199,6 +213,7 @@ fn a_head_is_trained_in_both_modes_and_its_result_is_an_ordinary_release() -> Re
     for (company, mode) in [(ISOLATED, "isolated"), (TRUSTED, "trusted")] {
         check_participation(&network, company, mode)?;
     }
+    check_one_epsilon(&network, TRUSTED)?;
     verified_by_a_newcomer(&network)?;
     refitted(&network, TRUSTED)?;
     refitted(&network, ISOLATED)?;

@@ -96,17 +96,21 @@ const ASKED: [(&str, &str); 5] = [
     ("subscriptions", "subscriptions"),
 ];
 
+const PARTICIPATION: &str = "The aggregators see who contributed, and everyone sees how many did. Reports are encrypted, but the other contributors \
+     together can subtract theirs from a result and learn one company's totals, up to the noise.";
+
 /// Sentences for people inside JSON, as released versions wrote them and as they read now.
-const REWORDED: [(&str, &str); 3] = [
+const REWORDED: [(&str, &str); 4] = [
     (
         "Privacy holds while one aggregator of the committee is honest; correctness needs all of them: one that lies can \
          shift a cell undetectably.",
         "Privacy holds as long as one aggregator of the committee is honest. Correctness requires all of them to be honest: \
          a dishonest aggregator can change a score without being detected.",
     ),
+    ("Who took part is visible; what was sent is not.", PARTICIPATION),
     (
-        "Who took part is visible; what was sent is not.",
         "The aggregators see who contributed, and everyone sees how many did. Nobody sees a report.",
+        PARTICIPATION,
     ),
     (
         "Anyone may contribute, so the minimum batch protects nobody.",

@@ -16,7 +16,7 @@ use crate::args::Global;
 use crate::args::campaigns::Join;
 use crate::client::{Client, data_dir};
 use crate::commands::contract::{self, Check};
-use crate::commands::host;
+use crate::commands::{host, preview};
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::text;
@@ -145,7 +145,7 @@ impl<'a> Joining<'a> {
         self.client.post(&path, &body)
     }
 
-    /// Lists every mismatch, and whether the node would join.
+    /// Prints the preview, every mismatch, and whether the node would join.
     fn dry_run(&self, mode: Mode) -> anyhow::Result<()> {
         let (task, dataset) = (
             signed(&self.campaign)?.round,
@@ -158,20 +158,22 @@ impl<'a> Joining<'a> {
             .and_then(|()| self.unknown_labels())
             .and_then(|_| self.post(mode, true));
         let refused = outcome.as_ref().err().map(crate::output::causes);
-        self.out.result(
-            &json!({ "mode": mode, "refused": refused, "mismatches": found }),
-            || {
-                let verdict = refused.as_ref().map_or_else(
-                    || "would succeed.".to_owned(),
-                    |why| format!("would be rejected: {why}"),
-                );
-                format!(
-                    "Nothing was sent or charged. Joining '{}' {verdict}\n{}",
-                    task.name,
-                    found.lines().join("\n")
-                )
-            },
-        )
+        let campaign = &self.campaign.summary;
+        let path = format!("campaigns/{}", campaign.id);
+        let terms = match preview::fetch(&self.client, &path, &dataset.name, mode) {
+            // The refusal explains why the campaign's guarantee would not hold.
+            Err(_) if refused.is_some() => None,
+            terms => Some(terms?),
+        };
+        let value = json!({ "mode": mode, "refused": refused, "mismatches": found, "preview": terms });
+        self.out.result(&value, || {
+            let scope = text::plural(campaign.rounds as usize, "round")
+                + " and the comparison; repeated rounds cost more, up to --budget";
+            let mut parts = vec![preview::verdict(&task.name, refused.as_deref())];
+            parts.extend(terms.map(|terms| preview::describe(&terms, &scope)));
+            parts.push(found.lines().join("\n"));
+            parts.join("\n\n")
+        })
     }
 
     /// Prints how the labels are mapped, and checks the dataset against the contract. Returns the warnings.

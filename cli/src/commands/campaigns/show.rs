@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use fieldmark_api::campaigns::{
-    CampaignDetail, CampaignStep, CampaignSummary, Campaigns, NamedRelease, OwnPart, Participant,
-    ScheduledRound, StepKind, Verdict, WORSE_LABEL, worse_warning,
+    CampaignDetail, CampaignStep, CampaignSummary, Campaigns, NamedRelease, OwnPart, ScheduledRound,
+    StepKind, Verdict, WORSE_LABEL, worse_warning,
 };
 
 use crate::answer::Answer;
@@ -12,6 +12,7 @@ use crate::args::Global;
 use crate::args::campaigns::Show;
 use crate::client::{Client, encoded};
 use crate::commands::challenges::own_text;
+use crate::commands::preview::{eligible, names};
 use crate::commands::publishers::note_namesakes;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -19,8 +20,6 @@ use crate::text;
 
 /// How often `--wait` polls the node.
 const POLL: Duration = Duration::from_millis(500);
-/// Most eligible identities that are named.
-const ELIGIBLE_MAX: usize = 10;
 
 /// `campaign list`
 pub(super) fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
@@ -302,25 +301,6 @@ fn training(campaign: &CampaignSummary) -> String {
     }
 }
 
-fn names(all: &[Participant]) -> String {
-    let name = |one: &Participant| text::named(one.name.as_deref(), &one.identity);
-    all.iter().map(name).collect::<Vec<_>>().join(", ")
-}
-
-fn eligible(campaign: &CampaignSummary) -> String {
-    let all = &campaign.eligible;
-    let first = names(all.get(..ELIGIBLE_MAX).unwrap_or(all));
-    let named = match all.len().saturating_sub(ELIGIBLE_MAX) {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    };
-    match campaign.eligibility.as_str() {
-        "open" => "anyone (open campaign): one party can join under many identities".to_owned(),
-        "endorsed-by" => format!("companies endorsed by {named}"),
-        _ => named,
-    }
-}
-
 /// The privacy cost, and who takes part.
 fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     let privacy = format!(
@@ -352,7 +332,7 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
             "released",
             format!("ε = {:.3} in the rounds", campaign.epsilon_released),
         ),
-        ("eligible", eligible(campaign)),
+        ("eligible", eligible(&campaign.eligibility, &campaign.eligible)),
         ("companies", companies),
         ("influence", influence),
         ("committee", names(&campaign.committee)),

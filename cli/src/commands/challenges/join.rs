@@ -192,12 +192,8 @@ impl<'a> Joining<'a> {
 
     /// What the node says of joining with a dataset.
     pub(super) fn preview(&self, dataset: &str) -> anyhow::Result<Answer<JoinPreview>> {
-        let (reference, mode) = (encoded(&self.args.challenge.reference), self.mode.name());
-        let path = format!(
-            "challenges/{reference}/preview?dataset={}&mode={mode}",
-            encoded(dataset)
-        );
-        self.client.get(&path)
+        let path = format!("challenges/{}", encoded(&self.args.challenge.reference));
+        crate::commands::preview::fetch(&self.client, &path, dataset, self.mode)
     }
 
     /// Scores the records in trusted mode, once the node has said that it would take them. Also returns the warnings it printed.

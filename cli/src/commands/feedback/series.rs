@@ -15,8 +15,8 @@ use serde_json::json;
 use crate::args::Global;
 use crate::args::feedback::{JoinWindows, RequestSeries};
 use crate::client::{Client, encoded};
-use crate::commands::challenges::{pose, preview, run_time};
-use crate::commands::{pull, spec_files};
+use crate::commands::challenges::{pose, run_time};
+use crate::commands::{preview, pull, spec_files};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text;
@@ -42,6 +42,21 @@ pub(in crate::commands) fn join_command(name: &str, forecast: &Forecast, has_rat
 
 /// What to expect of a series.
 pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTime>) -> String {
+    let cost = format!(
+        "Privacy cost: ε = {} for {}.",
+        epsilon(forecast),
+        cost_scope(forecast)
+    );
+    let mut lines = vec![precision(forecast), cost];
+    lines.extend(run_time.map(run_time::text));
+    lines.join("\n")
+}
+
+fn cost_scope(forecast: &Forecast) -> String {
+    text::plural(forecast.windows as usize, "window") + ", charged once, because a request enters only one"
+}
+
+fn precision(forecast: &Forecast) -> String {
     let assumed = format!(
         "with {} reports of {} {} each",
         forecast.reports,
@@ -64,20 +79,12 @@ pub(in crate::commands) fn outlook(forecast: &Forecast, run_time: Option<&RunTim
     } else {
         ""
     };
-    let lines = [
-        format!("Expected interval {assumed}: {interval}.{more}"),
-        format!(
-            "To show scores, a window needs at least {} {} in all reports together.",
-            forecast.records_needed,
-            forecast.requests()
-        ),
-        format!(
-            "Privacy cost: ε = {}, charged once, because a request enters only one window. That pays for {}.",
-            epsilon(forecast),
-            text::plural(forecast.windows as usize, "window")
-        ),
-    ];
-    Vec::from_iter(lines.into_iter().chain(run_time.map(run_time::text))).join("\n")
+    format!(
+        "Expected interval {assumed}: {interval}.{more}\n\
+         To show scores, a window needs at least {} {} in all reports together.",
+        forecast.records_needed,
+        forecast.requests()
+    )
 }
 
 /// `feedback join`
@@ -155,13 +162,9 @@ fn untrusted(series: &str, committee: &[ChallengeSeat]) -> String {
 const BY_NAME: &str = "Other labels, and labels given as class indices, count as unlabelled. Map them with the --label-map option of \
      `feedback import` or `serve --feedback`.";
 
-/// How the cost of a series relates to `--epsilon` and to the output of `budget`.
-const BUDGET: &str = "--epsilon is the limit of the budget for these requests, not their cost. After the first report, `fieldmark \
-     budget` can show more under \"ε spent\" than the cost above, up to that limit, because it uses a looser bound that is valid at any time.";
-
 fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> String {
     let heading = match args.dry_run {
-        true => format!("Dry run of joining '{name}': nothing was stored or charged."),
+        true => preview::verdict(name, None),
         false => format!(
             "Joined '{name}': requests served from now on are sampled for its windows. Track them with `fieldmark feedback windows`."
         ),
@@ -174,28 +177,26 @@ fn joined_text(name: &str, args: &JoinWindows, enrolled: &EnrolledRelease) -> St
     };
     let fields = text::fields(&[
         ("mode", mode.to_owned()),
-        (
-            "isolation",
-            crate::commands::isolation::describe(enrolled.isolation),
-        ),
         ("traffic", text::joined(&enrolled.traffic)),
         (
             "first window",
             enrolled.first_window_at_ms.map(text::when).unwrap_or_default(),
         ),
     ]);
+    let forecast = enrolled.forecast.as_ref();
+    let scope = forecast.map_or_else(|| "all windows".to_owned(), cost_scope);
     let is_untimed = enrolled.mode == Mode::Isolated && enrolled.run_time.is_none() && args.dry_run;
     let parts = [
         Some(format!("{heading}\n{fields}")),
         enrolled
-            .forecast
+            .preview
             .as_ref()
-            .map(|forecast| outlook(forecast, enrolled.run_time.as_ref())),
-        Some(BUDGET.to_owned()),
+            .map(|terms| preview::describe(terms, &scope)),
+        forecast.map(precision),
+        enrolled.run_time.as_ref().map(run_time::text),
         is_untimed.then(|| {
             "To estimate the run time too, download the series' models with `fieldmark pull`.".to_owned()
         }),
-        (enrolled.mode == Mode::Trusted).then(|| preview::TRUSTED.to_owned()),
     ];
     Vec::from_iter(parts.into_iter().flatten()).join("\n\n")
 }

@@ -1,4 +1,4 @@
-//! What joining a challenge would come to: what leaves, to whom, what it can reveal, and what it costs.
+//! What joining a series would come to: what leaves, to whom, what it can reveal, and what it costs.
 
 use fieldmark_protocol::{PublicKey, RecordId};
 use fieldmark_results::isolation::IsolationLevel;
@@ -7,6 +7,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::Mode;
 use crate::budgets::Price;
+use crate::campaigns::Participant;
 use crate::failure::Refusal;
 
 /// Request to preview joining a challenge.
@@ -19,16 +20,16 @@ pub struct PreviewWith {
     pub mode: Mode,
 }
 
-/// Preview of what joining a challenge would do.
+/// Preview of joining a challenge, a feedback series or a campaign.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct JoinPreview {
-    /// ID of the Challenge record.
+    /// ID of the Challenge or Campaign record.
     pub challenge: RecordId,
-    /// ID of the Task record.
+    /// ID of the Task record, or of the Campaign record.
     pub task: RecordId,
     /// Challenge name.
     pub name: String,
-    /// Name of the dataset.
+    /// Name of the dataset; empty for a feedback series.
     pub dataset: String,
     /// How the records would be scored.
     #[serde(default)]
@@ -39,15 +40,24 @@ pub struct JoinPreview {
     /// Warnings about the dataset, for its owner only.
     #[serde(default)]
     pub warnings: Vec<String>,
-    /// Why the node would refuse to join; absent if it would join.
+    /// Why the node would refuse to join a challenge. The other kinds report that in the dry run of their join request.
     pub refused: Option<Refusal>,
     /// The report that would leave this node.
     pub leaves: ReportSize,
     /// The aggregators that would receive a share of the report.
     pub committee: Vec<PreviewedSeat>,
+    /// Who may take part: `open` (anyone), `list` or `endorsed-by`.
+    #[serde(default)]
+    pub eligibility: String,
+    /// The listed participants, or the identities whose endorsement is required.
+    #[serde(default)]
+    pub eligible: Vec<Participant>,
+    /// Fewest reports in a published sum.
+    #[serde(default)]
+    pub min_batch: u32,
     /// Bounds on what the report can reveal.
     pub reveals: Revealed,
-    /// Human-readable statements of what others can see about participation.
+    /// Human-readable statements of what others can learn about the company as a whole.
     pub shows: Vec<String>,
     /// The models that would run on the data.
     pub models: Vec<PreviewedModel>,
@@ -95,7 +105,7 @@ pub struct PreviewedSeat {
 /// Upper bound on what everything observable about the report can reveal about one record.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 pub struct Revealed {
-    /// ε of the task.
+    /// ε of the task, or of all steps of a campaign.
     pub epsilon: f64,
     /// δ of the (ε, δ) guarantee.
     pub delta: f64,

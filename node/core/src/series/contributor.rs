@@ -45,7 +45,7 @@ pub use admission::{counts, describes, fitting, has_column, measurable, supports
 pub use inclusion::{Included, Proof, proof};
 pub(crate) use inclusion::{report_id, report_proof, verified as verified_inclusion};
 pub(crate) use preview::preview;
-pub use preview::{Preview, Price};
+pub use preview::{Preview, Price, prices};
 pub use schedule::{Schedule, available_ms, free_at};
 
 use inclusion::Asking;

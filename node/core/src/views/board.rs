@@ -435,7 +435,8 @@ fn expectation(task: &Task, schema: &Schema) -> Expectation {
 const CAVEATS: [&str; 2] = [
     "Privacy holds as long as one aggregator of the committee is honest. Correctness requires all of them to be honest: \
      a dishonest aggregator can change a score without being detected.",
-    "The aggregators see who contributed, and everyone sees how many did. Nobody sees a report.",
+    "The aggregators see who contributed, and everyone sees how many did. Reports are encrypted, but the other contributors \
+     together can subtract theirs from a result and learn one company's totals, up to the noise.",
 ];
 
 fn notices(inputs: &ledger_board::BoardInputs, policy: &TrustPolicy, seats: &[Seat]) -> Vec<String> {

@@ -16,7 +16,7 @@ pub(super) fn section(board: &Board) -> Markup {
                     p { (promise(board)) }
                     p {
                         "Each report is split into " (board.committee.len()) " encrypted shares. No reader and no single \
-                        aggregator can see a contributor's report."
+                        aggregator can decrypt a contributor's report."
                     }
                 }
                 div {
@@ -26,7 +26,8 @@ pub(super) fn section(board: &Board) -> Markup {
                         li { "The number of reports." }
                         li {
                             "A contributor's dataset as a whole. The guarantee covers one " (super::unit(board))
-                            " and weakens for groups of records."
+                            " and weakens for groups of records. The other contributors together can subtract their reports \
+                            from a result and learn one company's totals, up to the noise."
                         }
                         li { "Latency, energy and memory, which are measured on public inputs." }
                     }

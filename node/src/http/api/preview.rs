@@ -1,25 +1,25 @@
-//! What joining a challenge would come to: what leaves, to whom, what it can reveal, and what it costs. Joins and
-//! charges nothing.
+//! The preview of joining a challenge, a feedback series or a campaign. Joins and charges nothing.
 
 use axum::extract::State;
+use fieldmark_api::campaigns::Participant;
 use fieldmark_api::challenges::{
     JoinPreview, Mode, PreviewWith, PreviewedModel, PreviewedSeat, ReportPart, ReportSize, Revealed,
-    StatisticRow,
 };
 use fieldmark_api::failure::Refusal;
 use fieldmark_fl::privacy::Delta;
 use fieldmark_fl::privacy::meaning::Meaning;
+use fieldmark_ledger::series::Series;
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::params;
 use fieldmark_node_core::io::{Command, CommandError, Reply};
-use fieldmark_node_core::series::contributor::{self, Preview};
+use fieldmark_node_core::series::{campaigns, contributor};
 use fieldmark_node_core::specs::challenges::statistics;
 use fieldmark_protocol::machine::Read;
 use fieldmark_protocol::task::{Eligibility, ExternalModel, Statistic, Task};
 use fieldmark_protocol::trust::TrustPolicy;
 use fieldmark_protocol::{PublicKey, RecordId};
 
-use super::challenges::{Found, find_to_join};
+use super::challenges::find_to_join;
 use super::extract::{Json, Path, Query};
 use crate::services::failure::Failure;
 use crate::services::handle::NodeHandle;
@@ -38,7 +38,6 @@ pub(crate) async fn preview(
     let key_error = super::committee::await_certificates(&handle, &found.task.task).await?;
     // The owner may have changed whom it trusts since the node started.
     handle.refresh_trust().await?;
-    let trust = handle.home.trust_now()?;
     let command = Command::Preview {
         task: found.task.id,
         dataset: dataset.clone(),
@@ -50,12 +49,16 @@ pub(crate) async fn preview(
     // It voids the guarantee that the preview describes, so no other refusal may hide it.
     preview.refusal = key_error.map(CommandError::from).or(preview.refusal);
     let node = handle.clone();
-    super::read(&handle, move |store| {
+    super::read(&handle, move |_| {
         let task = &found.task.task;
         let data = super::joining::file_of(&node, task, &dataset)?;
         Ok(Json(JoinPreview {
-            mode,
-            isolation: Some(node.runners.config().sandbox.level()),
+            challenge: found.challenge.id,
+            name: found.challenge.challenge.name.clone(),
+            dataset,
+            refused: preview.refusal.map(Refusal::from),
+            costs: preview.price,
+            organisation: preview.organisation,
             warnings: data.map_or_else(Vec::new, |data| {
                 [
                     crate::private_eval::warnings(&node, task, &data),
@@ -63,39 +66,77 @@ pub(crate) async fn preview(
                 ]
                 .concat()
             }),
-            ..shown(store, &found, dataset, &trust, *preview)?
+            ..terms(&node, found.task.id, task, mode)?
         }))
     })
     .await
 }
 
-fn shown(
-    store: &dyn Read,
-    found: &Found,
-    dataset: String,
-    trust: &TrustPolicy,
-    preview: Preview,
-) -> Result<JoinPreview, Failure> {
-    let task = &found.task.task;
+/// Previews the terms and the cost of a whole campaign. The dry run of its join request checks whether the node would join.
+#[utoipa::path(
+    get, path = "/campaigns/{reference}/preview", params(PreviewWith), responses((status = OK, body = JoinPreview), Failure)
+)]
+pub(crate) async fn campaign(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Query(PreviewWith { dataset, mode }): Query<PreviewWith>,
+) -> Result<Json<JoinPreview>, Failure> {
+    let view = super::read(&handle, move |store| super::campaigns::find(store, &reference)).await?;
+    if let Some(error) = super::committee::await_certificates(&handle, &view.campaign.round).await? {
+        return Err(CommandError::from(error).into());
+    }
+    let node = handle.clone();
+    super::read(&handle, move |store| {
+        let (campaign, round) = (&view.campaign, &view.campaign.round);
+        let rho = campaigns::Cost::of(campaign).map_err(|e| invalid(&e))?.total();
+        let (costs, organisation) = contributor::prices(store, (view.id, round), &dataset, rho)?.unzip();
+        Ok(Json(JoinPreview {
+            dataset,
+            reveals: reveals(round, campaigns::epsilon(campaign, rho))?,
+            costs,
+            organisation: organisation.flatten(),
+            ..terms(&node, view.id, round, mode)?
+        }))
+    })
+    .await
+}
 
+/// The part of a preview that depends on no dataset. `id` is the record that holds the task.
+pub(super) fn terms(
+    node: &NodeHandle,
+    id: RecordId,
+    task: &Task,
+    mode: Mode,
+) -> Result<JoinPreview, Failure> {
+    let store: &dyn Read = &node.store;
+    let mut eligible = Vec::new();
+    if let Eligibility::List(keys) | Eligibility::EndorsedBy(keys) = &task.eligibility {
+        for &identity in keys {
+            let name = identity::name(store, &identity)?;
+            eligible.push(Participant { identity, name });
+        }
+    }
     let models = task.statistics.releases.iter().map(|id| model(store, id));
     let models = models.chain(task.statistics.extra.external.iter().map(external).map(Ok));
     Ok(JoinPreview {
-        challenge: found.challenge.id,
-        task: found.task.id,
-        name: found.challenge.challenge.name.clone(),
-        dataset,
-        mode: Mode::default(),
-        isolation: None,
+        challenge: Series::of(store, &id)?.map_or(id, |series| series.id),
+        task: id,
+        name: task.name.clone(),
+        dataset: String::new(),
+        mode,
+        isolation: Some(node.runners.config().sandbox.level()),
         warnings: Vec::new(),
-        refused: preview.refusal.map(Refusal::from),
+        refused: None,
         leaves: leaves(task)?,
-        committee: committee(store, task, trust)?,
-        reveals: reveals(task)?,
-        shows: shows(task),
+        committee: committee(store, task, &node.home.trust_now()?)?,
+        eligibility: task.eligibility.name().to_owned(),
+        eligible,
+        min_batch: task.min_batch,
+        reveals: reveals(task, task.privacy.epsilon())?,
+        shows: disclosures(&task.eligibility, task.min_batch, task.round().is_some()),
         models: models.collect::<Result<_, _>>()?,
-        costs: preview.price,
-        organisation: preview.organisation,
+        costs: None,
+        organisation: None,
     })
 }
 
@@ -105,18 +146,19 @@ fn invalid(error: &dyn std::fmt::Display) -> Failure {
 
 fn leaves(task: &Task) -> Result<ReportSize, Failure> {
     let vdaf = params::shape(task).vdaf().map_err(|e| invalid(&e))?;
-    let schema = vdaf
-        .schema()
-        .ok_or_else(|| invalid(&"the task has no statistics"))?;
-    let part = |row: StatisticRow| ReportPart {
-        numbers: row.entries,
-        words: words(&row.name).to_owned(),
-        name: row.name,
+    let part = |name: &str, numbers: usize| ReportPart {
+        name: name.to_owned(),
+        numbers,
+        words: words(name).to_owned(),
     };
+    let rows = vdaf.schema().into_iter().flat_map(statistics);
+    let mut parts = Vec::from_iter(rows.map(|row| part(&row.name, row.entries)));
+    let length = task.round().map_or(0, |round| round.length as usize);
+    parts.extend((length > 0).then(|| part("update", length)));
     Ok(ReportSize {
-        numbers: schema.len(),
+        numbers: vdaf.schema().map_or(length, |schema| schema.len()),
         bytes: vdaf.report_bytes_max(),
-        parts: statistics(schema).into_iter().map(part).collect(),
+        parts,
     })
 }
 
@@ -127,6 +169,7 @@ fn words(name: &str) -> &'static str {
         ("paired", _) => "score variance across records, and differences between models",
         ("calibration", _) => "mean confidence of each model",
         ("metric", _) => "the sums of the ranking metric, such as confusion counts or score histograms",
+        ("update", _) => "clipped gradients or features; the comparison sends scores instead",
         ("views", _) => "record count per slice",
         (_, Some(Statistic::Confusion)) => "confusion matrix: counts by true and predicted class",
         (_, Some(Statistic::CalibrationBins)) => "accuracy by confidence bin",
@@ -160,8 +203,8 @@ fn committee(store: &dyn Read, task: &Task, trust: &TrustPolicy) -> Result<Vec<P
         .collect()
 }
 
-fn reveals(task: &Task) -> Result<Revealed, Failure> {
-    let (epsilon, delta) = (task.privacy.epsilon(), task.privacy.delta());
+fn reveals(task: &Task, epsilon: f64) -> Result<Revealed, Failure> {
+    let delta = task.privacy.delta();
     let meaning = Meaning::of(epsilon, Delta::new(delta).map_err(|e| invalid(&e))?);
     Ok(Revealed {
         epsilon,
@@ -172,20 +215,40 @@ fn reveals(task: &Task) -> Result<Revealed, Failure> {
     })
 }
 
-fn shows(task: &Task) -> Vec<String> {
-    let others = match &task.eligibility {
-        Eligibility::List(_) => "The list of eligible contributors and the number that took part are public.",
-        Eligibility::EndorsedBy(_) => "The endorsed identities and the number that took part are public.",
+/// What others can learn about a contributor as a whole, which the per-record guarantee does not cover.
+fn disclosures(eligibility: &Eligibility, min_batch: u32, is_campaign: bool) -> Vec<String> {
+    let (totals, participation) = match is_campaign {
+        true => ("your mean gradients or features, and scores", "Everyone sees"),
+        false => ("your record count and each model's score", "The aggregators see"),
+    };
+    let subtraction = match min_batch {
+        0 | 1 => "A result may consist of your report alone: anyone can then".to_owned(),
+        2 => {
+            "A result may have only 2 contributors: the other can then subtract its own report and".to_owned()
+        }
+        count => format!(
+            "A result may have only {count} contributors: the others together can subtract their reports and"
+        ),
+    };
+    let others = match eligibility {
+        Eligibility::List(_) => {
+            "The eligible identities are public. Check that they are independent parties."
+        }
+        Eligibility::EndorsedBy(_) => {
+            "The endorsed identities are public. An endorser can admit identities of its own."
+        }
         _ => {
-            "The number of contributors is public. Anyone may take part, so all other reports could come from a single party."
+            "Anyone may take part, so all other reports could come from a single party, however many there are."
         }
     };
-    let all = [
-        "The aggregators see that you took part, and when.",
-        others,
-        "Nodes that supply the models see that you fetched them.",
-    ];
-    all.map(str::to_owned).into()
+    vec![
+        format!("ε protects single records, not your totals, such as {totals}."),
+        format!("{subtraction} read your totals, up to the noise."),
+        others.to_owned(),
+        "Comparing results with and without your report also gives an estimate of your totals.".to_owned(),
+        format!("{participation} that you took part, and when. The number of contributors is public."),
+        "Nodes that supply the models see that you fetched them.".to_owned(),
+    ]
 }
 
 fn external(model: &ExternalModel) -> PreviewedModel {
@@ -217,8 +280,29 @@ mod tests {
     use super::*;
 
     #[test]
+    fn disclosures_name_who_can_isolate_a_report() {
+        let keys = || [PublicKey::new([1; 32])].into();
+        for (eligibility, min_batch, is_campaign, expected) in [
+            (Eligibility::List(keys()), 1, false, "your report alone"),
+            (Eligibility::List(keys()), 2, false, "subtract its own report"),
+            (
+                Eligibility::List(keys()),
+                3,
+                true,
+                "Everyone sees that you took part",
+            ),
+            (Eligibility::EndorsedBy(keys()), 3, false, "identities of its own"),
+            (Eligibility::Open, 50, false, "only 50 contributors"),
+        ] {
+            let text = disclosures(&eligibility, min_batch, is_campaign).join(" ");
+            assert!(text.contains(expected), "{text}");
+            assert_eq!(text.contains("single party"), eligibility == Eligibility::Open);
+        }
+    }
+
+    #[test]
     fn every_statistic_is_told_in_words_of_its_own() {
-        let own = ["scores", "paired", "calibration", "views"];
+        let own = ["scores", "paired", "calibration", "views", "update"];
         let names = own.into_iter().chain(Statistic::ALL.map(Statistic::name));
         let told: std::collections::BTreeSet<&str> = names.map(words).collect();
         assert!(!told.contains(""));

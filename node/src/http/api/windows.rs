@@ -76,13 +76,15 @@ pub(crate) async fn enrol(
         let message = format!("{why}. Nothing was charged; to join anyway, pass --force");
         return Err(CommandError::new("refused", message).into());
     }
+    let preview = super::preview::terms(&handle, view.id, &view.task, enrolment.mode)?;
     if !asked.dry_run {
         joining.is_dry_run = false;
         enrol(joining).await?;
     }
     Ok(Json(EnrolledRelease {
         enrolled: view.id,
-        isolation: Some(handle.runners.config().sandbox.level()),
+        isolation: preview.isolation,
+        preview: Some(preview),
         mode: enrolment.mode,
         traffic: enrolment.traffic,
         forecast,

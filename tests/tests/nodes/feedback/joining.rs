@@ -73,7 +73,17 @@ fn one_command_opens_a_series_that_pull_and_serve_mention() -> Result<()> {
     serve_mentions(&network, &[hint, "30 days"])?;
 
     for (option, enrolments) in [("--dry-run", 0), ("", 1)] {
-        printed(acme, &format!("{hint} --epsilon 8 {option}"))?;
+        let preview = printed(acme, &format!("{hint} --epsilon 8 {option}"))?;
+        mentions(
+            &preview,
+            &[
+                "Who aggregates",
+                "take part: anyone",
+                "subtract its own report",
+                "charged once",
+            ],
+        )?;
+        mentions(&preview, &Vec::from_iter(committee.split(',')))?;
         let windows = acme.ask(&["feedback", "windows"])?;
         ensure!(
             list(&windows, "/series")?.len() == enrolments,

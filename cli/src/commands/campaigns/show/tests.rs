@@ -52,7 +52,7 @@ fn a_head_campaign_shows_its_schedule_a_withheld_share_and_progress() {
     let shown = lines(&show_text(&found));
     for expected in [
         "trains a head with 650 parameters, on frozen features",
-        "eligible anyone (open campaign): one party can join under many identities",
+        "eligible anyone; one party can join under many identities",
         "your data dataset 'tickets' in isolated mode: ε = 3.000 spent, limit 6.0",
         "your report round 2: charged; isolated mode; 40 of 200 records evaluated",
         "1 class sums released, repeated 5 0.200 0.060",

@@ -6,7 +6,9 @@ use fieldmark_fl::budget::{ChargeState, Filter};
 use fieldmark_fl::privacy::Rho;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_protocol::RecordId;
-use fieldmark_protocol::machine::StoreError;
+use fieldmark_protocol::aggregation::BatchId;
+use fieldmark_protocol::machine::{Read, StoreError};
+use fieldmark_protocol::task::Task;
 
 use super::admission::admissible;
 use super::{State, charge_id, contributions};
@@ -44,7 +46,10 @@ pub(crate) fn preview(ctx: &Context<'_>, task: RecordId, dataset: &str, mode: Mo
         let message = format!("task {} not found on this node", task.short());
         return Ok(Err(CommandError::new("not-found", message)));
     };
-    let (price, organisation) = prices(ctx, &view, dataset)?.unzip();
+    let (price, organisation) = match params::check(&view.task) {
+        Ok(rho) => prices(&ctx.view, (view.id, &view.task), dataset, rho)?.unzip(),
+        Err(_) => (None, None),
+    };
     let preview = Preview {
         refusal: refusal(ctx, &view, dataset, mode)?,
         price,
@@ -73,39 +78,44 @@ fn refusal(
     Ok(admissible(ctx, view, dataset, mode)?.err())
 }
 
-/// What the task costs of the data source's budget, and of the organisation's.
-fn prices(
-    ctx: &Context<'_>,
-    view: &TaskView,
+/// What a charge of `rho` for a task costs of the data source's budget, and of the organisation's.
+///
+/// # Errors
+/// [`StoreError`] when the store fails.
+pub fn prices(
+    store: &dyn Read,
+    (id, task): (RecordId, &Task),
     dataset: &str,
+    rho: Rho,
 ) -> Result<Option<(Price, Option<Price>)>, StoreError> {
-    let Some(data) = datasets::dataset(&ctx.view, dataset)? else {
+    let Some(data) = datasets::dataset(store, dataset)? else {
         return Ok(None);
     };
-    let Ok(Some(filter)) = budgets::closed(budgets::filter(&ctx.view, &data.source))? else {
+    let Ok(Some(filter)) = budgets::closed(budgets::filter(store, &data.source))? else {
         return Ok(None);
     };
-    let Ok(rho) = params::check(&view.task) else {
-        return Ok(None);
+    let batch = BatchId {
+        task: id,
+        window: task.window,
     };
-    let held = filter.charge(&charge_id(view.batch()));
+    let held = filter.charge(&charge_id(batch));
     let cost = match held.filter(|charge| charge.state != ChargeState::Refunded) {
         Some(_) => Ok(Rho::ZERO),
-        None => filter.cost_under(params::relation(&view.task), rho),
+        None => filter.cost_under(params::relation(task), rho),
     };
     let Ok(cost) = cost else {
         return Ok(None);
     };
     let price = price_of(&data.source, &filter, cost);
-    Ok(Some((price, of_organisation(ctx, &filter, cost)?)))
+    Ok(Some((price, of_organisation(store, &filter, cost)?)))
 }
 
 /// What a charge of a source costs of the organisation's budget.
-fn of_organisation(ctx: &Context<'_>, source: &Filter, cost: Rho) -> Result<Option<Price>, StoreError> {
-    let Ok(Some(promise)) = budgets::closed(budgets::organisation_promise(&ctx.view))? else {
+fn of_organisation(store: &dyn Read, source: &Filter, cost: Rho) -> Result<Option<Price>, StoreError> {
+    let Ok(Some(promise)) = budgets::closed(budgets::organisation_promise(store))? else {
         return Ok(None);
     };
-    let Ok(sources) = budgets::closed(budgets::filters(&ctx.view))? else {
+    let Ok(sources) = budgets::closed(budgets::filters(store))? else {
         return Ok(None);
     };
     let price = budgets::over_sources(&promise, &sources).and_then(|whole| {
