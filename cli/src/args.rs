@@ -355,6 +355,9 @@ pub(crate) struct Budget {
     pub(crate) action: Option<BudgetAction>,
     /// Dataset or data source [default: all]
     pub(crate) dataset: Option<String>,
+    /// Also show the other bounds on ε, and the charges by state
+    #[arg(long)]
+    pub(crate) verbose: bool,
 }
 
 #[derive(Debug, Subcommand)]

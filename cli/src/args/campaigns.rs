@@ -87,6 +87,9 @@ pub(crate) struct Show {
     /// Show progress until the campaign is finished or stopped
     #[arg(long)]
     pub(crate) wait: bool,
+    /// Also show the ε of the rounds and of the comparison, and each charge
+    #[arg(long)]
+    pub(crate) verbose: bool,
 }
 
 #[derive(Debug, Args)]

@@ -1,6 +1,7 @@
 //! `budget`
 
-use fieldmark_api::budgets::{BudgetView, Budgets, LimitBudget, RefundCharge};
+use fieldmark_api::budgets::{BudgetView, Budgets, LimitBudget, RefundCharge, format_epsilon};
+use fieldmark_fl::privacy::{Delta, Epsilon, rho_limit};
 use serde_json::json;
 
 use crate::args::{Budget, BudgetAction, BudgetLimit, BudgetRefund, Global};
@@ -17,14 +18,14 @@ pub(crate) fn budget(global: &Global, args: &Budget, out: &Output) -> anyhow::Re
     match &args.action {
         Some(BudgetAction::Limit(limit)) => set_limit(global, limit, out),
         Some(BudgetAction::Refund(refund)) => give_back(global, refund, out),
-        None => show(global, args.dataset.as_deref(), out),
+        None => show(global, args, out),
     }
 }
 
-fn show(global: &Global, name: Option<&str>, out: &Output) -> anyhow::Result<()> {
+fn show(global: &Global, args: &Budget, out: &Output) -> anyhow::Result<()> {
     let found = Client::connect(global)?.get::<Budgets>("budgets")?;
-    let Some(name) = name else {
-        return out.result(&found, || table(&found));
+    let Some(name) = args.dataset.as_deref() else {
+        return out.result(&found, || table(&found, args.verbose));
     };
     let mut found = found.into_read();
     found
@@ -34,7 +35,7 @@ fn show(global: &Global, name: Option<&str>, out: &Output) -> anyhow::Result<()>
         let message = format!("dataset or source '{name}' not found; list them with `fieldmark data list`");
         return Err(Failure::not_found(message).into());
     }
-    out.result(&json!(found), || table(&found))
+    out.result(&json!(found), || table(&found, args.verbose))
 }
 
 fn set_limit(global: &Global, limit: &BudgetLimit, out: &Output) -> anyhow::Result<()> {
@@ -49,7 +50,7 @@ fn set_limit(global: &Global, limit: &BudgetLimit, out: &Output) -> anyhow::Resu
             "the organisation's privacy budget is ε = {} at δ = {:e}, across all data sources\n{}",
             limit.epsilon,
             limit.delta,
-            table(&found)
+            table(&found, false)
         )
     })
 }
@@ -64,49 +65,53 @@ fn give_back(global: &Global, refund: &BudgetRefund, out: &Output) -> anyhow::Re
         format!(
             "refunded the charge for '{}'\n{}",
             refund.challenge,
-            table(&found)
+            table(&found, false)
         )
     })
 }
 
-/// What adds up and what does not.
-const PARTS: &str = "ε declared: the sum of the ε values of all challenges and campaigns joined. ε spent: an upper bound on \
-     their combined privacy loss, valid at any point in time. After a few charges this bound can exceed ε declared; after \
-     many it is much lower. Used, reserved, committed, refunded and remaining are additive fractions of the total budget; \
-     --json reports them as ρ (rho), the parameter of zero-concentrated differential privacy.";
+/// What was spent of a limit, and what is left. That is a fraction of ρ, because ε does not add up.
+pub(super) fn account(spent: f64, limit: f64, delta: f64) -> String {
+    let rho = |epsilon| Some(rho_limit(Epsilon::new(epsilon).ok()?, Delta::new(delta).ok()?).value());
+    let used = rho(limit).map(|whole| rho(spent.min(limit)).unwrap_or(0.0) / whole);
+    let left = used.map(|used| format!(", {:.1}% left", 100.0 * (1.0 - used)));
+    let (spent, left) = (format_epsilon(spent), left.unwrap_or_default());
+    format!("ε = {spent} spent{left} of a limit of ε = {limit}")
+}
+
+const COLUMNS: [&str; 6] = ["source", "datasets", "ε spent", "left", "ε limit", "δ"];
+const VERBOSE_COLUMNS: [&str; 7] = [
+    "ε odometer",
+    "ε sum",
+    "reserved",
+    "committed",
+    "refunded",
+    "charges",
+    "accounting",
+];
+const LEGEND: &str =
+    "ε does not add up, so what is left is a fraction of the budget. --verbose shows other bounds.";
+const VERBOSE_LEGEND: &str = "ε spent: all charges together, if they did not depend on earlier results. ε odometer: a bound that \
+     holds even if they did, as the limit does. ε sum: the sum of each charge's own ε. Percentages are additive fractions \
+     of the budget; --json reports them as ρ (rho), the parameter of zero-concentrated differential privacy.";
 
 /// Why a budget can be above its limit.
 const ABOVE: &str = "The limit was exceeded: a batch was released after its charge had been refunded, so it was charged again.";
 
-/// Budgets by source and the organisation's. What is spent is told by the odometer.
-fn table(found: &Budgets) -> String {
-    let budgets = || found.budgets.iter().chain(&found.organisation);
-    let rows: Vec<Vec<String>> = budgets().map(row).collect();
-    let table = text::table(
-        &[
-            "source",
-            "datasets",
-            "ε declared",
-            "ε spent",
-            "ε limit",
-            "δ",
-            "used",
-            "reserved",
-            "committed",
-            "refunded",
-            "remaining",
-            "charges",
-            "accounting",
-        ],
-        &rows,
-    );
-    let above = budgets().any(|budget| budget.epsilon_spent > budget.epsilon_limit);
-    let above = if above {
-        format!("\n{ABOVE}")
-    } else {
-        String::new()
+/// Budgets by source and the organisation's.
+fn table(found: &Budgets, is_verbose: bool) -> String {
+    let (header, legend) = match is_verbose {
+        true => ([&COLUMNS[..], &VERBOSE_COLUMNS[..]].concat(), VERBOSE_LEGEND),
+        false => (COLUMNS.to_vec(), LEGEND),
     };
-    format!("{table}\n{PARTS}{above}")
+    let budgets = || found.budgets.iter().chain(&found.organisation);
+    let mut rows: Vec<Vec<String>> = budgets().map(row).collect();
+    rows.iter_mut().for_each(|row| row.truncate(header.len()));
+    let table = text::table(&header, &rows);
+    match budgets().any(|budget| budget.epsilon_spent > budget.epsilon_limit) {
+        true => format!("{table}\n{legend}\n{ABOVE}"),
+        false => format!("{table}\n{legend}"),
+    }
 }
 
 fn row(budget: &BudgetView) -> Vec<String> {
@@ -119,15 +124,16 @@ fn row(budget: &BudgetView) -> Vec<String> {
     vec![
         source.to_owned(),
         text::joined(&budget.datasets),
-        format!("{:.2}", budget.epsilon_stated),
-        format!("{:.4}", budget.epsilon_spent),
-        format!("{:.4}", budget.epsilon_limit),
+        // A node of an earlier version sends only the odometer.
+        format_epsilon(budget.epsilon_composed.unwrap_or(budget.epsilon_spent)),
+        part(budget.rho_remaining),
+        budget.epsilon_limit.to_string(),
         format!("{:e}", budget.delta),
-        format!("{:.1}%", 100.0 * budget.part_used),
+        format_epsilon(budget.epsilon_spent),
+        format_epsilon(budget.epsilon_stated),
         part(budget.rho_reserved),
         part(budget.rho_committed),
         part(budget.rho_refunded),
-        part(budget.rho_remaining),
         budget.charges.to_string(),
         budget.accounting.trim_start_matches("filter in ").to_owned(),
     ]
@@ -138,10 +144,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn an_account_runs_from_everything_left_to_nothing() {
+        assert_eq!(
+            account(0.0, 4.0, 1e-6),
+            "ε = 0.00 spent, 100.0% left of a limit of ε = 4"
+        );
+        assert_eq!(
+            account(4.001, 4.0, 1e-6),
+            "ε = 4.01 spent, 0.0% left of a limit of ε = 4"
+        );
+    }
+
+    #[test]
     fn the_table_names_the_organisation_and_shows_sums_by_state() {
         let budget = |source: &str| BudgetView {
             source: source.to_owned(),
             datasets: vec!["july".to_owned()],
+            epsilon_composed: Some(1.1),
             epsilon_stated: 1.2,
             epsilon_spent: 1.5,
             epsilon_limit: 4.0,
@@ -155,19 +174,31 @@ mod tests {
             charges: 3,
             accounting: "filter in zCDP".to_owned(),
         };
+        let brief = table(
+            &Budgets {
+                budgets: vec![budget("ward")],
+                organisation: None,
+            },
+            false,
+        );
+        let cells = Vec::from_iter(brief.lines().nth(1).unwrap().split_whitespace());
+        assert_eq!(cells, ["ward", "july", "1.10", "25.0%", "4", "1e-6"]);
         let table = |budgets, organisation| {
-            table(&Budgets {
-                budgets,
-                organisation,
-            })
+            table(
+                &Budgets {
+                    budgets,
+                    organisation,
+                },
+                true,
+            )
         };
         let shown = table(vec![budget("ward")], Some(budget("")));
         for part in [
             "ward",
             ORGANISATION,
             "1.20",
-            "1.5000",
-            "75.0%",
+            "1.50",
+            "1.10",
             "50.0%",
             "25.0%",
             "0.0%",

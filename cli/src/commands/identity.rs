@@ -203,7 +203,7 @@ fn after_restoring(backup: &Backup, data: &str) -> String {
     };
     let spent = |spent: &Spent| {
         let source = text::plain(&spent.source);
-        format!("\n  {source}: ε {:.2} of {}", spent.epsilon, spent.limit)
+        format!("\n  {source}: at most ε {:.2} of {}", spent.epsilon, spent.limit)
     };
     let known: String = backup.spent.iter().map(spent).collect();
     let known = match known.as_str() {

@@ -48,6 +48,8 @@ struct HalfWidths {
 #[derive(Debug, Serialize, Deserialize)]
 struct Budget {
     source: String,
+    epsilon_composed: f64,
+    part_used: f64,
     epsilon_stated: f64,
     epsilon_spent: f64,
     epsilon_limit: f64,
@@ -128,17 +130,12 @@ impl fmt::Display for Figures {
         writeln!(f, "expected  {expected}")?;
         writeln!(f, "observed  {obtained} at most")?;
         for (name, budgets) in &self.budgets {
-            for Budget {
-                source,
-                epsilon_stated,
-                epsilon_spent,
-                epsilon_limit,
-                delta,
-            } in budgets
-            {
+            for budget in budgets {
+                let (source, spent, limit) = (&budget.source, budget.epsilon_composed, budget.epsilon_limit);
+                let left = 100.0 * (1.0 - budget.part_used);
                 writeln!(
                     f,
-                    "budget    {name}/{source}: ε {epsilon_spent:.2} of {epsilon_limit:.2} spent (δ {delta:e}); the challenge declared {epsilon_stated:.2}"
+                    "budget    {name}/{source}: ε = {spent:.2} spent, {left:.1}% left of a limit of ε = {limit}"
                 )?;
             }
         }

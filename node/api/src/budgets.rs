@@ -25,6 +25,8 @@ pub struct BudgetView {
     pub source: String,
     /// Datasets that belong to the source.
     pub datasets: Vec<String>,
+    /// ε of all charges together, including reserved ones, if they did not depend on earlier results. Commands show it as spent.
+    pub epsilon_composed: Option<f64>,
     /// ε spent so far according to the privacy odometer, including reserved charges. Valid at any time.
     pub epsilon_spent: f64,
     /// Sum of the ε values that the tasks stated. With many charges, this overstates their combined privacy loss.

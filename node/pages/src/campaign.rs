@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::campaigns::{Outcome, StepKind, Verdict};
 use fieldmark_node_core::series::campaigns::{CampaignStep, CampaignSummary, NamedRelease, Participant};
 use fieldmark_node_core::views::board::Board;
@@ -60,7 +61,7 @@ fn entry(campaign: &CampaignSummary) -> Markup {
                 "improves " (release(campaign.base.as_ref()))
                 " · " (campaign.released) " of " (text::plural(campaign.rounds.into(), "round"))
                 " · " (companies(campaign))
-                " · " span.nobreak { "ε = " (format!("{:.2}", campaign.epsilon_total)) }
+                " · " span.nobreak { "ε = " (format_epsilon(campaign.epsilon_total)) }
             }
         }
     }
@@ -204,15 +205,11 @@ fn standing(campaign: &CampaignSummary) -> Markup {
 }
 
 fn figures(campaign: &CampaignSummary) -> Markup {
-    let epsilon = |value: f64| format!("{value:.2}");
     html! {
         dl.figures {
             div { dt { "Rounds" } dd { (campaign.released) " of " (campaign.rounds) } }
             div { dt { "Companies" } dd { (campaign.participants.len()) } }
-            div {
-                dt { "Privacy budget spent (ε)" }
-                dd { (epsilon(campaign.epsilon_released)) span.interval { " of " (epsilon(campaign.epsilon)) } }
-            }
+            div { dt { "Total privacy cost (ε)" } dd { (format_epsilon(campaign.epsilon_total)) } }
             @if let Some(metric) = &campaign.ranking { div { dt { "Metric" } dd { (metric.label) } } }
             @if let Some([before, after]) = campaign.rehearsed {
                 div {
@@ -353,8 +350,9 @@ fn privacy(campaign: &CampaignSummary) -> Markup {
             ul {
                 li {
                     "The privacy loss over all rounds is at most ε = " (campaign.epsilon) " at δ = " (text::power(campaign.delta))
-                    " per source record. The comparison adds ε = " (campaign.epsilon_comparison) ", for a total of "
-                    (format!("{:.2}", campaign.epsilon_total)) ". This also holds against the model's author, provided that one \
+                    " per source record, and the rounds released so far have spent " (format_epsilon(campaign.epsilon_released))
+                    ". The comparison adds ε = " (campaign.epsilon_comparison) ", for a total of "
+                    (format_epsilon(campaign.epsilon_total)) ". This also holds against the model's author, provided that one \
                     aggregator is honest. It protects records, not companies: patterns shared by many of a company's records \
                     can be revealed."
                 }

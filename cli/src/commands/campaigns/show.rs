@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use fieldmark_api::budgets::format_epsilon;
 use fieldmark_api::campaigns::{
     CampaignDetail, CampaignStep, CampaignSummary, Campaigns, NamedRelease, OwnPart, ScheduledRound,
     StepKind, Verdict, WORSE_LABEL, worse_warning,
@@ -11,6 +12,7 @@ use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::campaigns::Show;
 use crate::client::{Client, encoded};
+use crate::commands::budgets::account;
 use crate::commands::challenges::own_text;
 use crate::commands::preview::{eligible, names};
 use crate::commands::publishers::note_namesakes;
@@ -48,7 +50,7 @@ fn list_text(campaigns: &[CampaignSummary]) -> String {
             base.unwrap_or_default(),
             format!("{} of {}", campaign.released, campaign.rounds),
             format!("{}{open}", campaign.participants.len()),
-            format!("{:.2}", ceiling(campaign.epsilon_total)),
+            format_epsilon(campaign.epsilon_total),
             campaign.id.short(),
         ]
     };
@@ -79,7 +81,7 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
     if args.wait && !found.summary.has_ended() {
         found = wait(&client, &found.summary, out)?;
     }
-    out.result(&found, || show_text(&found))?;
+    out.result(&found, || show_text(&found, args.verbose))?;
     let campaign = &found.summary;
     if let Some(difference) = campaign.worse_than_parent() {
         out.warning(&worse_warning("the result", difference));
@@ -148,12 +150,12 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
     })
 }
 
-fn show_text(found: &CampaignDetail) -> String {
+fn show_text(found: &CampaignDetail, is_verbose: bool) -> String {
     let campaign = &found.summary;
     let started = campaign.steps.iter().map(|step| row(found, step));
     let upcoming = campaign.upcoming().map(|round| upcoming_row(campaign, round));
-    let rows: Vec<Vec<String>> = started.chain(upcoming).collect();
-    let header = [
+    let mut rows: Vec<Vec<String>> = started.chain(upcoming).collect();
+    let mut header = vec![
         "round",
         "releases",
         "aggregation phase",
@@ -161,9 +163,21 @@ fn show_text(found: &CampaignDetail) -> String {
         "step norm",
         "noise norm",
         "bound",
-        "your charge",
     ];
     let mut parts = vec![summary(found)];
+    if is_verbose {
+        header.push("your charge");
+        let [rounds, released, comparison] = [
+            campaign.epsilon,
+            campaign.epsilon_released,
+            campaign.epsilon_comparison,
+        ]
+        .map(format_epsilon);
+        parts.push(format!(
+            "The rounds alone cost ε = {rounds} ({released} released), and the comparison {comparison}."
+        ));
+    }
+    rows.iter_mut().for_each(|row| row.truncate(header.len()));
     parts.extend(
         campaign
             .contract
@@ -235,7 +249,7 @@ pub(super) fn summary(campaign: &CampaignDetail) -> String {
         .own
         .iter()
         .flat_map(|own| own_part(&campaign.summary, own));
-    let rows = [course(&campaign.summary), terms(&campaign.summary), own.collect()];
+    let rows = [course(&campaign.summary), own.collect(), terms(&campaign.summary)];
     text::fields(&rows.concat())
 }
 
@@ -304,10 +318,8 @@ fn training(campaign: &CampaignSummary) -> String {
 /// The privacy cost, and who takes part.
 fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     let privacy = format!(
-        "ε = {} for all rounds and {} for the comparison, {:.2} in total, at δ = {} per source record",
-        text::decimal(campaign.epsilon),
-        text::decimal(campaign.epsilon_comparison),
-        ceiling(campaign.epsilon_total),
+        "ε = {} in total, at δ = {} per source record",
+        format_epsilon(campaign.epsilon_total),
         text::decimal(campaign.delta)
     );
     let companies = format!(
@@ -327,11 +339,7 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
     });
     let comparison = campaign.comparison.map(|id| id.to_string());
     vec![
-        ("privacy", privacy),
-        (
-            "released",
-            format!("ε = {:.3} in the rounds", campaign.epsilon_released),
-        ),
+        ("privacy cost", privacy),
         ("eligible", eligible(&campaign.eligibility, &campaign.eligible)),
         ("companies", companies),
         ("influence", influence),
@@ -351,13 +359,8 @@ fn terms(campaign: &CampaignSummary) -> Vec<(&'static str, String)> {
 
 /// This node's dataset, and its report for the current step.
 fn own_part(campaign: &CampaignSummary, own: &OwnPart) -> [(&'static str, String); 2] {
-    let data = format!(
-        "dataset '{}' in {} mode: ε = {:.3} spent, limit {}",
-        own.dataset,
-        own.mode.name(),
-        own.epsilon_spent,
-        text::decimal(own.epsilon_max)
-    );
+    let account = account(own.epsilon_spent, own.epsilon_max, campaign.delta);
+    let data = format!("dataset '{}' in {} mode: {account}", own.dataset, own.mode.name());
     let current = campaign.steps.last().filter(|_| !campaign.has_ended());
     let report = current
         .zip(own.report.as_ref())

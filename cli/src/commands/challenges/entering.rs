@@ -94,10 +94,10 @@ pub(super) fn consent_text(consent: &StandingConsent) -> String {
             ),
         ),
         (
-            "used",
+            "spent",
             format!(
-                "ε = {:.3} in {}",
-                (consent.epsilon_spent * 1e3).ceil() / 1e3,
+                "ε = {} in {}",
+                fieldmark_api::budgets::format_epsilon(consent.epsilon_spent),
                 windows(consent.windows_joined)
             ),
         ),

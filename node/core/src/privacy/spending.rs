@@ -9,9 +9,14 @@ use crate::privacy::datasets::datasets;
 
 fn view(source: String, datasets: Vec<String>, filter: &Filter) -> BudgetView {
     let total = |state| filter.total(state).value();
+    let composed = match filter.spent().units() {
+        0 => 0.0,
+        _ => filter.accounting().epsilon(filter.spent(), filter.delta()),
+    };
     BudgetView {
         source,
         datasets,
+        epsilon_composed: Some(composed),
         epsilon_spent: filter.odometer(),
         epsilon_stated: filter.stated(),
         epsilon_limit: filter.epsilon().value(),

@@ -49,11 +49,12 @@ fn a_head_campaign_shows_its_schedule_a_withheld_share_and_progress() {
         ],
         "own": { "dataset": "tickets", "epsilon_max": 6.0, "epsilon_spent": 3.0, "charges": [], "report": report },
     }));
-    let shown = lines(&show_text(&found));
+    let shown = lines(&show_text(&found, false));
     for expected in [
         "trains a head with 650 parameters, on frozen features",
         "eligible anyone; one party can join under many identities",
-        "your data dataset 'tickets' in isolated mode: ε = 3.000 spent, limit 6.0",
+        "your data dataset 'tickets' in isolated mode: ε = 3.00 spent, 71.0% left of a limit of ε = 6",
+        "privacy cost ε = 4.57 in total, at δ = 1e-6 per source record",
         "your report round 2: charged; isolated mode; 40 of 200 records evaluated",
         "1 class sums released, repeated 5 0.200 0.060",
         "1 class sums released 5 0.300 0.200 0.060",
@@ -66,6 +67,8 @@ fn a_head_campaign_shows_its_schedule_a_withheld_share_and_progress() {
             "{expected} in {shown:#?}"
         );
     }
+    assert_eq!(shown.iter().filter(|line| line.contains('ε')).count(), 2);
+    assert!(show_text(&found, true).contains("ε = 4.00 (3.00 released), and the comparison 2.00"));
     assert_eq!(activity(&found), "round 2: 40 of 200 records");
     assert!(list_text(&[found.summary]).contains("0 (open)"));
 }
@@ -90,7 +93,7 @@ fn a_worse_result_is_marked_and_a_head_is_refitted_next() {
 #[test]
 fn the_response_of_a_released_node_is_still_shown() {
     let found = campaign(&json!({ "stage": "gathering" }));
-    let shown = show_text(&found);
+    let shown = show_text(&found, false);
     assert!(shown.contains("fc.weight (650 parameters)"), "{shown}");
     assert!(
         !shown.contains("eligible") && !shown.contains("verdict"),

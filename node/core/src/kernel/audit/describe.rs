@@ -259,14 +259,23 @@ fn charge(
     let name = task
         .as_ref()
         .map_or_else(|| "an unknown task".to_owned(), task_name);
-    let mut entry = Entry::new(action, format!("{verb} for {name}")).or_cause(user.cloned());
+    let is_free = charge.rho.units() == 0;
+    let what = match is_free {
+        true => format!(
+            "no {} for {name}, which an earlier window paid for",
+            action.name()
+        ),
+        false => format!("{verb} for {name}"),
+    };
+    let mut entry = Entry::new(action, what).or_cause(user.cloned());
     entry.fields.rho = Some(charge.rho.value());
     let Some(contribution) = contribution else {
         return Ok(Some(entry));
     };
     let is_first_charge = action == Action::Charge && charge.state != ChargeState::ChargedAgain;
     let cause = is_first_charge.then(|| origin(&contribution, task.as_ref()));
-    Ok(Some(about(entry, &contribution, task.as_ref()).or_cause(cause)))
+    let entry = about(entry, &contribution, task.as_ref()).or_cause(cause);
+    Ok(Some(if is_free { entry.privacy(0.0, 0.0) } else { entry }))
 }
 
 /// An event that a command reports. Changes to the settings files have their own entries.

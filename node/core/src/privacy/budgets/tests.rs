@@ -197,6 +197,12 @@ fn views_tell_the_odometer_and_the_sums_by_state() {
     let alone = epsilon_of(Rho::from_units(1_000_000_000), lab.delta());
     assert!((views[0].epsilon_stated - 2.0 * alone).abs() < 1e-12);
     assert!((views[0].part_used * views[0].rho_limit - 2e-3).abs() < 1e-12);
+    assert!(
+        views[0]
+            .epsilon_composed
+            .is_some_and(|both| alone < both && both < 2.0 * alone)
+    );
+    assert_eq!(views[1].epsilon_composed, Some(0.0));
     assert!(views[1].epsilon_spent.abs() < f64::EPSILON);
 }
 

@@ -97,6 +97,17 @@ fn a_series_is_charged_once_and_no_abort_refunds_what_a_later_window_relies_on()
     );
     let budgets = crate::privacy::spending::budgets(node.store()).unwrap();
     assert_eq!(budgets[0].rho_committed, cost);
+    let log = crate::kernel::audit::Reader::new(node.store(), 0).unwrap();
+    let charges = Vec::from_iter(
+        log.map(|read| read.unwrap().0)
+            .filter(|entry| entry.action == "charge"),
+    );
+    assert!(charges[0].what.starts_with("charged for window 0"), "{charges:?}");
+    assert!(
+        charges[1].what.starts_with("no charge for window 1"),
+        "{charges:?}"
+    );
+    assert_eq!(charges[1].epsilon, Some(0.0));
     node.command(Command::Abort {
         batch: first,
         detail: String::new(),
