@@ -15,6 +15,7 @@ pub(crate) mod metrics;
 pub(crate) mod models;
 pub(crate) mod network;
 pub(crate) mod scopes;
+pub(crate) mod series;
 pub(crate) mod serve;
 pub(crate) mod serving;
 pub(crate) mod simulate;
@@ -167,6 +168,9 @@ pub(crate) enum Command {
     Challenge(challenges::Challenge),
     /// Create and join federated training campaigns
     Campaign(campaigns::Campaign),
+    /// List everything that this node has agreed to report to
+    #[command(after_help = "Example:\n  fieldmark consents")]
+    Consents,
     /// Show a challenge's leaderboard
     #[command(
         after_help = "Examples:\n  fieldmark leaderboard digits-in-the-field --wait 60 --html board.html\n  fieldmark leaderboard digits-in-the-field --weights low-light:2,blur:0\n  fieldmark leaderboard digits-in-the-field --format parquet --out board.parquet\n  fieldmark leaderboard digits-in-the-field --latest --proof board.proof"

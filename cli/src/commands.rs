@@ -42,6 +42,7 @@ mod reach;
 pub(crate) mod reference;
 mod releases;
 pub(crate) mod search;
+pub(crate) mod series;
 mod servables;
 pub(crate) mod serve;
 pub(crate) mod simulate;

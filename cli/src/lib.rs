@@ -102,6 +102,7 @@ fn dispatch(cli: &Cli, out: &Output) -> anyhow::Result<()> {
         Command::Label(args) => commands::feedback::label(global, args, out),
         Command::Challenge(args) => commands::challenges::challenge(global, args, out),
         Command::Campaign(args) => commands::campaigns::campaign(global, args, out),
+        Command::Consents => commands::series::consents(global, out),
         Command::Leaderboard(args) => commands::leaderboard::leaderboard(global, args, out),
         Command::Verify(args) => commands::verify::verify(args, out),
         Command::Site(args) => commands::site::site(global, args, out),

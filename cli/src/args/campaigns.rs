@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::datasets::Reading;
 use super::models::RunnerArgs;
+use super::series::{Reference, Stop};
 use crate::text;
 
 #[derive(Debug, Args)]
@@ -45,8 +46,8 @@ pub(crate) enum CampaignAction {
     Show(Show),
     /// Contribute a dataset to every round, within its privacy budget
     #[command(
-        after_help = "Examples:\n  fieldmark campaign join bank-intents --dataset tickets --epsilon-max 6\n  \
-                      fieldmark campaign join bank-intents --dataset tickets --epsilon-max 6 --trust-models"
+        after_help = "Examples:\n  fieldmark campaign join bank-intents --dataset tickets --budget 6\n  \
+                      fieldmark campaign join bank-intents --dataset tickets --budget 6 --trust-models"
     )]
     Join(Box<Join>),
     /// Adapt a campaign's result to your own data, and measure the gain
@@ -58,7 +59,7 @@ pub(crate) enum CampaignAction {
                       fieldmark campaign refit bank-intents --dataset tickets --out ./our-intents"
     )]
     Refit(Box<Refit>),
-    /// Leave a campaign; reports already submitted are kept
+    /// Withdraw your consent, and stop the reports that have not been sent
     #[command(after_help = "Example:\n  fieldmark campaign leave digits-on-tills")]
     Leave(Reference),
     /// Stop one of your campaigns before its last round
@@ -71,13 +72,6 @@ pub(crate) enum CampaignAction {
     /// The release is recomputed from the base model and the ledger.
     #[command(after_help = "Example:\n  fieldmark campaign verify digits-on-tills")]
     Verify(Reference),
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Reference {
-    /// Campaign name or ID prefix
-    #[arg(value_name = "CAMPAIGN")]
-    pub(crate) reference: String,
 }
 
 #[derive(Debug, Args)]
@@ -112,8 +106,8 @@ pub(crate) struct Join {
     /// Registered dataset to contribute
     #[arg(long, value_name = "NAME")]
     pub(crate) dataset: String,
-    /// Maximum ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison
-    #[arg(long, value_name = "EPSILON", value_parser = text::finite)]
+    /// Limit on the ε (epsilon) per record, over all rounds (including repeated ones) and the final comparison
+    #[arg(long = "budget", alias = "epsilon-max", value_name = "EPSILON", value_parser = text::finite)]
     pub(crate) epsilon_max: f64,
     /// Check the dataset and the budget without joining
     #[arg(long)]
@@ -144,15 +138,6 @@ pub(crate) struct Refit {
     pub(crate) out: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) runner: RunnerArgs,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Stop {
-    #[command(flatten)]
-    pub(crate) campaign: Reference,
-    /// Reason for stopping (public)
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
 }
 
 #[derive(Debug, Args)]

@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use super::models::RunnerArgs;
+use super::series::{Reference, Stop};
 
 #[derive(Debug, Args)]
 pub(crate) struct Challenge {
@@ -34,22 +35,25 @@ pub(crate) enum ChallengeAction {
     List,
     /// Show a challenge
     #[command(after_help = "Example:\n  fieldmark challenge show digits-in-the-field")]
-    Show(ChallengeReference),
+    Show(Reference),
     /// Contribute a dataset to a challenge, within its privacy budget
     #[command(
         after_help = "Examples:\n  fieldmark challenge join digits-in-the-field --dataset ward-7 --dry-run\n  \
                       fieldmark challenge join digits-in-the-field --dataset ward-7\n  \
-                      fieldmark challenge join digits-in-the-field --dataset ward-7 --follow --epsilon-max 4\n  \
+                      fieldmark challenge join digits-in-the-field --dataset ward-7 --follow --budget 4\n  \
                       fieldmark challenge join support-tickets --dataset tickets.csv --trust-models\n  \
                       fieldmark challenge join support-calls --dataset calls.csv --scores scores.csv"
     )]
     Join(Box<Join>),
-    /// Withdraw from a challenge before the report is sent, at no cost, and stop following it
+    /// Withdraw your consent, and stop the reports that have not been sent
     #[command(after_help = "Example:\n  fieldmark challenge leave digits-in-the-field")]
-    Leave(ChallengeReference),
+    Leave(Reference),
+    /// Stop one of your challenges, and abort its unfinished windows
+    #[command(after_help = "Example:\n  fieldmark challenge stop digits-in-the-field --reason finished")]
+    Stop(Stop),
     /// Show proof that this node's report was received and counted
     #[command(after_help = "Example:\n  fieldmark challenge receipt digits-in-the-field")]
-    Receipt(ChallengeReference),
+    Receipt(Reference),
     /// Register a challenge's next window, optionally with other models or participants
     #[command(
         after_help = "Example:\n  fieldmark challenge next digits-in-the-field --add digits-vit --withdraw digits-logistic"
@@ -60,7 +64,7 @@ pub(crate) enum ChallengeAction {
     Submit(Entry),
     /// List the models submitted to a challenge
     #[command(after_help = "Example:\n  fieldmark challenge submissions digits-in-the-field")]
-    Submissions(ChallengeReference),
+    Submissions(Reference),
     /// Accept a submitted model for the next window
     #[command(after_help = "Example:\n  fieldmark challenge accept digits-in-the-field digits-vit")]
     Accept(Entry),
@@ -71,12 +75,12 @@ pub(crate) enum ChallengeAction {
     Refuse(Refuse),
     /// Cosign a challenge's result as a witness
     #[command(after_help = "Example:\n  fieldmark challenge cosign digits-in-the-field")]
-    Cosign(ChallengeReference),
-    /// Abort a challenge before any result is public
+    Cosign(Reference),
+    /// Abort one window before its result is public
     #[command(
         after_help = "Example:\n  fieldmark challenge abort digits-in-the-field --reason 'wrong slice'"
     )]
-    Abort(Abort),
+    Abort(Stop),
 }
 
 #[derive(Debug, Args)]
@@ -175,21 +179,17 @@ impl Assumptions {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct ChallengeReference {
-    /// Challenge name or ID prefix
-    #[arg(value_name = "CHALLENGE")]
-    pub(crate) reference: String,
-}
-
-#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("limit").args(["budget", "epsilon_max"]).multiple(true)))]
 pub(crate) struct Join {
     #[command(flatten)]
-    pub(crate) challenge: ChallengeReference,
+    pub(crate) challenge: Reference,
     /// Registered dataset to contribute, or a file to register
     #[arg(long, value_name = "NAME|PATH")]
     pub(crate) dataset: String,
-    /// Privacy budget (ε) of a file that is not registered yet [default: 4]
-    #[arg(long, value_name = "EPSILON")]
+    /// Limit on the ε (epsilon) per record, over all windows with --follow
+    ///
+    /// A file that is not registered yet also gets this privacy budget, or 4 by default.
+    #[arg(long, value_name = "EPSILON", value_parser = crate::text::finite)]
     pub(crate) budget: Option<f64>,
     /// Preview without joining or spending privacy budget
     ///
@@ -204,10 +204,10 @@ pub(crate) struct Join {
     /// Also join each later window when it opens, if its terms are the same
     ///
     /// Later windows may have other models. They are evaluated in isolated mode. `challenge leave` ends the consent.
-    #[arg(long, requires = "epsilon_max", conflicts_with_all = ["trust_models", "scores"])]
+    #[arg(long, requires = "limit", conflicts_with_all = ["trust_models", "scores"])]
     pub(crate) follow: bool,
-    /// With --follow: upper bound on the total ε (epsilon) of all windows per record
-    #[arg(long, value_name = "EPSILON", requires = "follow", conflicts_with_all = ["trust_models", "scores"], value_parser = crate::text::finite)]
+    /// With --follow: the limit over all windows, in place of --budget
+    #[arg(long, hide = true, value_name = "EPSILON", requires = "follow", conflicts_with_all = ["trust_models", "scores"], value_parser = crate::text::finite)]
     pub(crate) epsilon_max: Option<f64>,
     /// Score the records as `evaluate` does, with a GPU, batches and your own servers
     ///
@@ -260,7 +260,7 @@ pub(crate) struct Servers {
 #[derive(Debug, Args)]
 pub(crate) struct Next {
     #[command(flatten)]
-    pub(crate) challenge: ChallengeReference,
+    pub(crate) challenge: Reference,
     /// Model to add from this window on (repeatable)
     #[arg(long, value_name = "MODEL")]
     pub(crate) add: Vec<String>,
@@ -288,18 +288,9 @@ pub(crate) struct Next {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Abort {
-    #[command(flatten)]
-    pub(crate) challenge: ChallengeReference,
-    /// Reason for aborting (public)
-    #[arg(long, value_name = "TEXT")]
-    pub(crate) reason: String,
-}
-
-#[derive(Debug, Args)]
 pub(crate) struct Entry {
     #[command(flatten)]
-    pub(crate) challenge: ChallengeReference,
+    pub(crate) challenge: Reference,
     /// Model name, NAME@VERSION or release ID prefix
     #[arg(value_name = "MODEL")]
     pub(crate) model: String,

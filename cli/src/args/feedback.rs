@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use fieldmark_api::challenges::Span;
 
+use super::series::{Reference, Stop};
 use crate::text;
 
 #[derive(Debug, Args)]
@@ -47,7 +48,7 @@ pub(crate) enum FeedbackAction {
         after_help = "Examples:\n  fieldmark feedback label ticket-4711 refund\n  fieldmark feedback label chat-2 --correct"
     )]
     Give(Give),
-    /// Show accuracy, satisfaction, label coverage and drift, over time and by slice
+    /// Show a series, or the accuracy, satisfaction, label coverage and drift of served models
     #[command(
         after_help = "Examples:\n  fieldmark feedback show\n  fieldmark feedback show triage --html traffic.html"
     )]
@@ -55,24 +56,34 @@ pub(crate) enum FeedbackAction {
     /// Report a model's production results to a series, within a privacy budget
     #[command(
         after_help = "Examples:\n  fieldmark feedback join triage-in-use --dry-run\n  \
-                            fieldmark feedback join triage-in-use --epsilon 8"
+                            fieldmark feedback join triage-in-use --budget 8"
     )]
     Join(JoinWindows),
-    /// Stop reporting to a series
+    /// Withdraw your consent, and stop the reports that have not been sent
     #[command(after_help = "Example:\n  fieldmark feedback leave triage-in-use")]
-    Leave {
-        /// Name of the series
-        series: String,
-    },
+    Leave(Reference),
+    /// Stop one of your series, and abort its unfinished windows
+    #[command(after_help = "Example:\n  fieldmark feedback stop triage-in-use --reason finished")]
+    Stop(Stop),
+    /// List feedback series
+    #[command(after_help = "Example:\n  fieldmark feedback list")]
+    List,
     /// List the series this node reports to, and what became of each window
     #[command(after_help = "Example:\n  fieldmark feedback windows --json")]
     Windows,
-    /// Open a series that measures models on companies' production traffic
+    /// Forecast a series' precision and print its challenge file, without creating it
+    #[command(after_help = "Example:\n  fieldmark feedback plan triage --committee lab,university")]
+    Plan(Box<RequestSeries>),
+    /// Create a series that measures models on companies' production traffic
     #[command(
-        after_help = "Examples:\n  fieldmark feedback request triage --committee lab,university\n  \
-                            fieldmark feedback request triage rival --committee lab,university --slices en,de --label-delay 3d"
+        alias = "request",
+        after_help = "Examples:\n  fieldmark feedback create triage --committee lab,university\n  \
+                            fieldmark feedback create triage rival --committee lab,university --slices en,de --label-delay 3d"
     )]
-    Request(Box<RequestSeries>),
+    Create(Box<RequestSeries>),
+    /// Change the terms of a series from its next window on
+    #[command(after_help = "Example:\n  fieldmark feedback next triage-in-use --records-max 2000")]
+    Next(Box<super::challenges::Next>),
     /// Erase requests with their inputs, responses, labels and ratings
     #[command(after_help = "Example:\n  fieldmark feedback forget --id ticket-4711")]
     Forget(Forget),
@@ -121,7 +132,8 @@ pub(crate) struct Import {
 
 #[derive(Debug, Args)]
 pub(crate) struct Show {
-    /// Show only this model, as NAME or NAME@VERSION
+    /// A served model, as NAME or NAME@VERSION, or else a series [default: all served models]
+    #[arg(value_name = "NAME")]
     pub(crate) model: Option<String>,
     /// Also write the report, with plots, to a self-contained HTML file
     #[arg(long, value_name = "FILE")]
@@ -180,8 +192,8 @@ pub(crate) struct RequestSeries {
     /// Do not enter new releases of the models automatically
     #[arg(long)]
     pub(crate) no_follow: bool,
-    /// Print the challenge file instead of creating the series
-    #[arg(long)]
+    /// Same as `feedback plan`
+    #[arg(long, hide = true)]
     pub(crate) dry_run: bool,
 }
 
@@ -219,8 +231,8 @@ pub(crate) struct JoinWindows {
     /// Name of the series, or ID prefix of one of its windows
     #[arg(value_name = "SERIES")]
     pub(crate) reference: String,
-    /// ε (epsilon) of the privacy budget for all of the model's served predictions [default: 4]
-    #[arg(long, value_parser = text::finite)]
+    /// Limit on the ε (epsilon) per request, over all series on the model's traffic [default: 4]
+    #[arg(long = "budget", alias = "epsilon", value_parser = text::finite)]
     pub(crate) epsilon: Option<f64>,
     /// δ (delta) of that budget [default: 0.000001]
     #[arg(long, value_parser = text::finite)]

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-use super::challenges::ChallengeReference;
+use super::series::Reference;
 
 #[derive(Debug, Args)]
 pub(crate) struct Leaderboard {
     #[command(flatten)]
-    pub(crate) challenge: ChallengeReference,
+    pub(crate) challenge: Reference,
     /// Wait up to this long for the result
     #[arg(long, value_name = "SECONDS")]
     pub(crate) wait: Option<u64>,

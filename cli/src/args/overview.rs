@@ -35,6 +35,7 @@ pub(super) const GROUPS: &[(&str, &[&str])] = &[
             "site",
             "data",
             "budget",
+            "consents",
             "simulate",
         ],
     ),

@@ -238,3 +238,40 @@ fn examples_come_before_options() {
     }
     assert!(help("data views", "-h").contains("--max 16 \\\n    --severity-of"));
 }
+
+#[test]
+fn all_kinds_of_series_have_the_same_verbs() {
+    for kind in ["challenge", "feedback", "campaign"] {
+        let verbs = help(kind, "--help");
+        for verb in ["plan", "create", "list", "show", "join", "leave", "stop"] {
+            assert!(verbs.contains(&format!("\n  {verb} ")), "{kind} {verb}");
+        }
+        let join = help(&format!("{kind} join"), "--help");
+        assert!(join.contains("--budget") && !join.contains("--epsilon"), "{join}");
+        assert!(help(&format!("{kind} plan"), "--help").contains("--epsilon"));
+    }
+}
+
+#[test]
+fn earlier_spellings_of_series_commands_keep_their_meaning() {
+    let parsed = |line: &str| format!("{:?}", parse(&format!("fieldmark {line}")).unwrap());
+    for (line, old, new) in [
+        ("feedback request m --committee a,b", "request", "create"),
+        ("feedback join s --epsilon 8", "--epsilon", "--budget"),
+        (
+            "campaign join c --dataset d --epsilon-max 6",
+            "--epsilon-max",
+            "--budget",
+        ),
+    ] {
+        assert_eq!(parsed(line), parsed(&line.replace(old, new)));
+    }
+    for (limit, is_valid) in [
+        ("", false),
+        ("--budget 4", true),
+        ("--epsilon-max 2 --budget 4", true),
+    ] {
+        let line = format!("fieldmark challenge join c --dataset d --follow {limit}");
+        assert_eq!(parse(&line).is_ok(), is_valid, "{line}");
+    }
+}

@@ -1,4 +1,4 @@
-//! `campaign`: dispatches the subcommands, and implements `leave`, `stop` and `verify`.
+//! `campaign`: dispatches the subcommands, and implements `verify`.
 
 mod create;
 mod join;
@@ -9,17 +9,16 @@ mod show;
 mod size;
 
 use anyhow::Context as _;
-use fieldmark_api::campaigns::{
-    CampaignDetail, LeftCampaign, StopCampaign, StoppedCampaign, VerifiedCampaign,
-};
+use fieldmark_api::campaigns::{CampaignDetail, VerifiedCampaign};
 use fieldmark_api::datasets::{Dataset, Datasets};
 use fieldmark_protocol::campaign::Campaign as Signed;
 use fieldmark_protocol::manifest::{HEAD_FILE, MANIFEST_FILE};
 use serde_json::json;
 
 use super::releases;
+use super::series::{self, SeriesKind};
 use crate::args::Global;
-use crate::args::campaigns::{Campaign, CampaignAction, Stop};
+use crate::args::campaigns::{Campaign, CampaignAction};
 use crate::client::{Client, encoded};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -37,33 +36,10 @@ pub(crate) fn campaign(global: &Global, args: &Campaign, out: &Output) -> anyhow
         CampaignAction::Show(args) => show::show(global, args, out),
         CampaignAction::Join(args) => join::join(global, args, out),
         CampaignAction::Refit(args) => refit::refit(global, args, out),
-        CampaignAction::Leave(args) => leave(global, &args.reference, out),
-        CampaignAction::Stop(args) => stop(global, args, out),
+        CampaignAction::Leave(args) => series::leave(global, SeriesKind::Campaign, &args.reference, out),
+        CampaignAction::Stop(args) => series::stop(global, SeriesKind::Campaign, args, out),
         CampaignAction::Verify(args) => verify(global, &args.reference, out),
     }
-}
-
-fn leave(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
-    let path = format!("campaigns/{}/leave", encoded(reference));
-    let left = Client::connect(global)?.post::<LeftCampaign>(&path, &json!({}))?;
-    out.result(&left, || {
-        "left the campaign: this node will send no more reports; rounds already released remain charged"
-            .to_owned()
-    })
-}
-
-fn stop(global: &Global, args: &Stop, out: &Output) -> anyhow::Result<()> {
-    let path = format!("campaigns/{}/stop", encoded(&args.campaign.reference));
-    let body = StopCampaign {
-        reason: args.reason.clone(),
-    };
-    let stopped = Client::connect(global)?.post::<StoppedCampaign>(&path, &body)?;
-    out.result(&stopped, || {
-        format!(
-            "stopped the campaign; the signed reason is in record {}",
-            stopped.stopped
-        )
-    })
 }
 
 fn verify(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! `challenge`: list, show, next, abort. `create`, `plan`, `join` and submissions have their own files.
+//! `challenge`: show, next, abort. `create`, `plan`, `join` and submissions have their own files.
 
 mod dataset;
 mod entering;
@@ -11,12 +11,15 @@ pub(super) mod run_time;
 pub(crate) mod sites;
 
 use fieldmark_api::challenges::{
-    AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeRow, ChallengeSeat, Challenges,
-    ModelFailures, NextWindow, OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow,
+    AbortChallenge, AbortedChallenge, ChallengeDetail, ChallengeSeat, ModelFailures, NextWindow,
+    OwnContribution, Recurring, RegisteredWindow, ShownReceipt, SubmissionRow,
 };
+use fieldmark_node::daemon::core_thread::now_ms;
 use fieldmark_protocol::PublicKey;
 
 use super::invite::{data_option, trust_line};
+use super::leaderboard::trend::{distinguished_trend, trend_text};
+use super::series::{self, SeriesKind};
 use crate::args::Global;
 use crate::args::challenges::{Challenge, ChallengeAction, Next};
 use crate::client::{Client, encoded};
@@ -29,10 +32,11 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::New(args) => new::new(global, args, out),
         ChallengeAction::Create(args) => pose::create(global, &args.spec, out),
         ChallengeAction::Plan(args) => plan::plan(global, args, out),
-        ChallengeAction::List => list(global, out),
-        ChallengeAction::Show(args) => show(global, &args.reference, out),
+        ChallengeAction::List => series::list(global, SeriesKind::Challenge, out),
+        ChallengeAction::Show(args) => show(global, SeriesKind::Challenge, &args.reference, out),
         ChallengeAction::Join(args) => join::join(global, args, out),
-        ChallengeAction::Leave(args) => leave(global, &args.reference, out),
+        ChallengeAction::Leave(args) => series::leave(global, SeriesKind::Challenge, &args.reference, out),
+        ChallengeAction::Stop(args) => series::stop(global, SeriesKind::Challenge, args, out),
         ChallengeAction::Receipt(args) => receipt(global, &args.reference, out),
         ChallengeAction::Next(args) => next(global, args, out),
         ChallengeAction::Submit(args) => entering::submit(global, args, out),
@@ -40,59 +44,26 @@ pub(crate) fn challenge(global: &Global, args: &Challenge, out: &Output) -> anyh
         ChallengeAction::Accept(args) => entering::decide(global, args, None, out),
         ChallengeAction::Refuse(args) => entering::decide(global, &args.entry, Some(&args.reason), out),
         ChallengeAction::Cosign(args) => super::verify::cosign(global, &args.reference, out),
-        ChallengeAction::Abort(args) => abort(global, &args.challenge.reference, &args.reason, out),
+        ChallengeAction::Abort(args) => abort(global, &args.series.reference, &args.reason, out),
     }
 }
 
-fn list(global: &Global, out: &Output) -> anyhow::Result<()> {
-    let is_empty = |found: &Challenges| found.challenges.is_empty();
+/// `challenge show` and `feedback show`: a window, or the latest window of a series with the results so far.
+pub(super) fn show(global: &Global, kind: SeriesKind, reference: &str, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
-    let found = client.get_patiently("challenges", is_empty)?;
-    out.result(&found, || {
-        if found.challenges.is_empty() {
-            return "no challenges found".to_owned();
+    let mut found = client.get::<ChallengeDetail>(&format!("challenges/{}", encoded(reference)))?;
+    let mut results = String::new();
+    // Programs rely on `challenge show --json` to return the window of exactly this name.
+    if !(out.is_json() && kind == SeriesKind::Challenge)
+        && let Some(trend) = series::named(&client, reference)
+        && let Some(latest) = trend.windows.iter().rfind(|one| one.opens_at_ms <= now_ms())
+    {
+        found = client.get(&format!("challenges/{}", latest.challenge))?;
+        if series::latest_result(&trend).is_some() {
+            results = format!("\n\n{}", trend_text(&distinguished_trend(&trend)));
         }
-        let row = |c: &ChallengeRow| {
-            vec![
-                c.name.clone(),
-                c.stage.name().to_owned(),
-                c.phase.clone(),
-                text::named(c.operator_name.as_deref(), &c.operator),
-                c.models.to_string(),
-                c.slices.to_string(),
-                text::decimal(c.epsilon),
-                match c.stage.goes_on() {
-                    true => text::when(c.closes_at_ms),
-                    false => "–".to_owned(),
-                },
-                c.id.short(),
-            ]
-        };
-        let rows: Vec<Vec<String>> = found.challenges.iter().map(row).collect();
-        text::table(
-            &[
-                "challenge",
-                "stage",
-                "aggregation phase",
-                "operator",
-                "models",
-                "slices",
-                "ε",
-                "closes",
-                "id",
-            ],
-            &rows,
-        )
-    })?;
-    super::publishers::note_namesakes(&client, found.challenges.iter().map(|row| row.operator), out);
-    Ok(())
-}
-
-fn show(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
-    let path = format!("challenges/{}", encoded(reference));
-    let client = Client::connect(global)?;
-    let found = client.get::<ChallengeDetail>(&path)?;
-    out.result(&found, || show_text(&found, &data_option(global)))?;
+    }
+    out.result(&found, || show_text(&found, &data_option(global)) + &results)?;
     let committee = found.committee.iter().map(|seat| seat.identity);
     super::publishers::note_namesakes(&client, committee.chain([found.row.operator]), out);
     Ok(())
@@ -178,6 +149,7 @@ fn summary(challenge: &ChallengeDetail) -> String {
         ("operator", format!("{} {operator}", row.operator)),
         ("scenario", row.scenario.clone()),
         ("stage", row.stage.name().to_owned()),
+        ("series stopped", challenge.stopped.clone().unwrap_or_default()),
         ("aggregation phase", row.phase.clone()),
         ("window", windows),
         ("label delay", series.and_then(label_delay).unwrap_or_default()),
@@ -282,12 +254,6 @@ fn seat(seat: &ChallengeSeat) -> Vec<String> {
     ]
 }
 
-fn leave(global: &Global, reference: &str, out: &Output) -> anyhow::Result<()> {
-    let path = format!("challenges/{}/leave", encoded(reference));
-    let left = Client::connect(global)?.post::<OwnContribution>(&path, &())?;
-    out.result(&left, || text::plain(&left.detail))
-}
-
 /// What the node has to say about a challenge, beside the result.
 fn tell(notes: &[String], out: &Output) {
     for note in notes {
@@ -334,7 +300,8 @@ fn receipt_text(found: &ShownReceipt) -> String {
     text::fields(&fields)
 }
 
-fn next(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
+/// `challenge next` and `feedback next`
+pub(super) fn next(global: &Global, args: &Next, out: &Output) -> anyhow::Result<()> {
     let path = format!("challenges/{}/next", encoded(&args.challenge.reference));
     let ask = NextWindow {
         add: args.add.clone(),
@@ -388,7 +355,7 @@ fn abort(global: &Global, reference: &str, reason: &str, out: &Output) -> anyhow
     let aborted = Client::connect(global)?.post::<AbortedChallenge>(&path, &body)?;
     out.result(&aborted, || {
         format!(
-            "aborted the challenge; the signed reason is in record {}",
+            "aborted the window; the signed reason is in record {}. `fieldmark challenge stop` ends a whole series",
             aborted.abort
         )
     })

@@ -21,6 +21,7 @@ use fieldmark_node_core::served::text::is_right;
 use fieldmark_protocol::ServedId;
 use serde_json::json;
 
+use super::series::{SeriesKind, leave, list, stop};
 use crate::args::feedback::{Forget, Give, Prune};
 use crate::args::{Feedback, FeedbackAction, Global, Label};
 use crate::client::{Client, data_dir, encoded};
@@ -63,9 +64,13 @@ pub(crate) fn feedback(global: &Global, args: &Feedback, out: &Output) -> anyhow
         FeedbackAction::Give(args) => give(global, args, out),
         FeedbackAction::Show(args) => show::show(global, args, out),
         FeedbackAction::Join(args) => series::join(global, args, out),
-        FeedbackAction::Leave { series } => series::leave(global, series, out),
+        FeedbackAction::Leave(args) => leave(global, SeriesKind::Feedback, &args.reference, out),
+        FeedbackAction::Stop(args) => stop(global, SeriesKind::Feedback, args, out),
+        FeedbackAction::List => list(global, SeriesKind::Feedback, out),
         FeedbackAction::Windows => series::windows(global, out),
-        FeedbackAction::Request(args) => series::request(global, args, out),
+        FeedbackAction::Plan(args) => series::create(global, args, true, out),
+        FeedbackAction::Create(args) => series::create(global, args, args.dry_run, out),
+        FeedbackAction::Next(args) => super::challenges::next(global, args, out),
         FeedbackAction::Forget(Forget { days: Some(days), .. }) | FeedbackAction::Prune(Prune { days }) => {
             prune(global, *days, out)
         }

@@ -263,7 +263,7 @@ fn next(global: &Global, invite: &Invite, client: Option<&Client>) -> Vec<String
             });
             if challenge.is_campaign {
                 next.push(format!(
-                    "fieldmark campaign join {id} --dataset {dataset} --epsilon-max EPSILON{data}"
+                    "fieldmark campaign join {id} --dataset {dataset} --budget EPSILON{data}"
                 ));
             }
         }

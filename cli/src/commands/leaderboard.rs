@@ -8,6 +8,7 @@ use fieldmark_api::challenges::ModelSpeeds;
 use fieldmark_node::home;
 use fieldmark_protocol::trust::TrustPolicy;
 
+use super::series;
 use crate::answer::Answer;
 use crate::args::Global;
 use crate::args::leaderboard::{BoardFormat, Leaderboard};
@@ -32,9 +33,13 @@ const FINAL: [&str; 4] = ["released", "aborted", "void", "disagreement"];
 pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> anyhow::Result<()> {
     let client = Client::connect(global)?;
     let mut challenge = format!("challenges/{}", encoded(&args.challenge.reference));
-    if args.latest {
+    // Programs and exports rely on a name to mean one window.
+    let is_export = out.is_json() || args.format.is_some() || args.html.is_some() || args.proof.is_some();
+    let is_latest = args.latest
+        || !is_export && args.wait.is_none() && series::named(&client, &args.challenge.reference).is_some();
+    if is_latest {
         let found = client.get::<Trend>(&format!("{challenge}/trend"))?;
-        let latest = found.windows.iter().rfind(|window| window.phase == "released");
+        let latest = series::latest_result(&found);
         challenge = format!(
             "challenges/{}",
             latest.map_or(found.challenge, |window| window.challenge)
@@ -82,7 +87,7 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
         }
         // The node's own bytes, which are the same on every node with the same records.
         None if out.is_json() => return out.raw(&board),
-        None => return show(&client, &challenge, policy.as_ref(), args, out),
+        None => return show(&client, (&challenge, is_latest), policy.as_ref(), args, out),
     };
     export(
         &client,
@@ -96,7 +101,7 @@ pub(crate) fn leaderboard(global: &Global, args: &Leaderboard, out: &Output) -> 
 /// Prints the leaderboard for people, with this node's timings and the disclosures.
 fn show(
     client: &Client,
-    challenge: &str,
+    (challenge, is_latest): (&str, bool),
     policy: Option<&TrustPolicy>,
     args: &Leaderboard,
     out: &Output,
@@ -107,8 +112,7 @@ fn show(
         query_of(args.weights.as_deref(), true)
     ))?)?;
     let disclosures = Answer::<Disclosures>::parse(&part("disclosures")?)?;
-    let trend = args
-        .latest
+    let trend = is_latest
         .then(|| Answer::<Trend>::parse(&part("trend")?))
         .transpose()?;
     out.result(&found, || {
@@ -120,7 +124,7 @@ fn show(
     let authors = board.models.iter().filter_map(|model| model.author);
     let committee = board.committee.iter().map(|seat| seat.identity);
     super::publishers::note_namesakes(client, authors.chain(committee), out);
-    if let Some(note) = trend::other_windows(&disclosures).filter(|_| !args.latest) {
+    if let Some(note) = trend::other_windows(&disclosures).filter(|_| !is_latest) {
         out.note(&note);
     }
     let strangers: Vec<_> = board

@@ -338,6 +338,9 @@ pub struct LeftCampaign {
     pub campaign: RecordId,
     /// Always true.
     pub left: bool,
+    /// The reports that leaving stopped.
+    #[serde(default)]
+    pub stopped_reports: Vec<crate::consents::StoppedReport>,
 }
 
 /// Request to stop a campaign.
@@ -355,6 +358,9 @@ pub struct StoppedCampaign {
     pub campaign: RecordId,
     /// ID of the record that stopped the campaign.
     pub stopped: RecordId,
+    /// IDs of the unfinished tasks that were aborted.
+    #[serde(default)]
+    pub aborted: Vec<RecordId>,
 }
 
 /// The result of independently recomputing a campaign.

@@ -34,6 +34,8 @@ pub use speed::{ModelSpeed, ModelSpeeds, Speed};
 pub struct Challenges {
     /// Challenges, newest first.
     pub challenges: Vec<ChallengeRow>,
+    /// One row for each series of these windows, newest first.
+    pub series: Vec<crate::series::SeriesRow>,
 }
 
 /// Summary of a challenge.
@@ -175,6 +177,9 @@ pub struct ChallengeDetail {
     pub protected: bool,
     /// Abort records, if the challenge was ended early.
     pub aborts: Vec<ChallengeAbort>,
+    /// The operator's reason, if the series was stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<String>,
     /// Status of this node's contribution, if it has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub contribution: Option<OwnContribution>,
@@ -343,7 +348,7 @@ pub struct JoinedChallenge {
     pub notes: Vec<String>,
 }
 
-/// Request to abort a challenge.
+/// Request to abort a window or to stop a series.
 #[derive(Debug, Clone, Serialize, Deserialize, ToSchema)]
 pub struct AbortChallenge {
     /// Public reason.

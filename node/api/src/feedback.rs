@@ -319,6 +319,9 @@ pub struct Windows {
     pub series: Vec<Enrolment>,
     /// The predictions included in each window.
     pub windows: Vec<FilledWindow>,
+    /// The reports that leaving stopped.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped_reports: Vec<crate::consents::StoppedReport>,
 }
 
 /// A release whose production results are reported to a series. This format is stored in data directories, so fields are only

@@ -25,5 +25,6 @@ pub mod network;
 pub mod node;
 pub mod releases;
 pub mod runs;
+pub mod series;
 pub mod subscriptions;
 pub mod traffic;

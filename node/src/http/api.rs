@@ -30,6 +30,7 @@ pub(super) mod report;
 pub(super) mod runs;
 pub mod scope;
 pub(super) mod search;
+mod series;
 pub(super) mod served;
 pub(super) mod site;
 pub(super) mod submissions;
@@ -142,6 +143,8 @@ fn about_challenges() -> OpenApiRouter<NodeHandle> {
         .routes(routes!(joining::run_time))
         .routes(routes!(joining::planned_run_time))
         .routes(routes!(challenges::abort))
+        .routes(routes!(challenges::stop))
+        .routes(routes!(series::consents))
         .routes(routes!(challenges::speed))
         .routes(routes!(preview::preview))
         .routes(routes!(preview::campaign))

@@ -165,7 +165,7 @@ impl Step {
             let (name, dataset) = (&self.name, &self.data.name);
             let message = format!(
                 "the cached features of dataset '{dataset}' are missing or damaged, or its files have changed; compute them again \
-                 with `fieldmark campaign join {name} --dataset {dataset} --epsilon-max {epsilon} --trust-models`"
+                 with `fieldmark campaign join {name} --dataset {dataset} --budget {epsilon} --trust-models`"
             );
             return Err(CommandError::new("not-found", message));
         }

@@ -39,3 +39,4 @@ mod sources;
 mod texts;
 mod torchscript_tokens;
 mod transformers;
+mod verbs;

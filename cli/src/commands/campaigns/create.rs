@@ -69,7 +69,7 @@ pub(super) fn create(global: &Global, args: &Create, out: &Output) -> anyhow::Re
         )
     })?;
     out.note(&format!(
-        "Companies join with `fieldmark campaign join {} --dataset NAME --epsilon-max {:.1}`.",
+        "Companies join with `fieldmark campaign join {} --dataset NAME --budget {:.1}`.",
         spec.name,
         (created.summary.epsilon_total * 10.0).ceil() / 10.0
     ));

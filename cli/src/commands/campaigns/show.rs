@@ -143,7 +143,7 @@ fn next_command(found: &CampaignDetail) -> Option<String> {
         ),
         ("finished", _) => format!("Recompute the result with `fieldmark campaign verify {name}`."),
         ("gathering", None) => format!(
-            "Join with `fieldmark campaign join {name} --dataset NAME --epsilon-max {:.2}`.",
+            "Join with `fieldmark campaign join {name} --dataset NAME --budget {:.2}`.",
             ceiling(campaign.epsilon_total)
         ),
         _ => format!("Follow its progress with `fieldmark campaign show {name} --wait`."),

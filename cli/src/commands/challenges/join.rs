@@ -50,7 +50,9 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let named = dataset::find(&joining.client, args, out)?;
     out.warn_unused();
     if args.dry_run && args.follow {
-        out.note("this previews one window; --follow would also join the later ones, up to a total ε of --epsilon-max");
+        out.note(
+            "this previews one window; --follow would also join the later ones, up to a total ε of --budget",
+        );
     }
     if args.dry_run {
         return preview::preview(&joining, &named);
@@ -84,7 +86,7 @@ pub(super) fn join(global: &Global, args: &Join, out: &Output) -> anyhow::Result
     let body = JoinChallenge {
         dataset: name.clone(),
         scored,
-        epsilon_max: args.epsilon_max,
+        epsilon_max: args.epsilon_max.or(args.budget).filter(|_| args.follow),
     };
     let path = format!("challenges/{}/join", encoded(&args.challenge.reference));
     let joined = joining.client.post::<JoinedChallenge>(&path, &body)?;
@@ -124,6 +126,14 @@ impl<'a> Joining<'a> {
             .ok()
             .and_then(|bytes| Task::decode(&bytes).ok());
         let task = task.context("the running node is older than this command; restart it")?;
+        let (cost, limit) = (task.privacy.epsilon(), args.budget.unwrap_or(f64::INFINITY));
+        if limit < cost && args.epsilon_max.is_none() {
+            let message = format!("the challenge costs ε = {cost}, more than --budget {limit}");
+            if !args.dry_run {
+                return Err(Failure::new(Exit::Budget, "budget", message).into());
+            }
+            out.warning(&message);
+        }
         let is_chosen = args.trust_models || !args.scores.is_empty();
         let mode = match (args.follow, is_chosen) {
             (true, _) => Mode::Isolated,

@@ -1,4 +1,4 @@
-//! `feedback join`, `feedback windows` and `feedback request`, and a series' forecast in words.
+//! `feedback join`, `feedback windows` and `feedback create`, and a series' forecast in words.
 
 use anyhow::Context as _;
 use fieldmark_api::challenges::{
@@ -30,7 +30,7 @@ pub(super) fn epsilon(forecast: &Forecast) -> f64 {
 pub(in crate::commands) fn join_command(name: &str, forecast: &Forecast, has_ratings: bool) -> String {
     // The noise is calibrated to at most the series' ε, also for new releases, so a budget of that ε is enough.
     let needed = (forecast.epsilon * 100.0 - 1e-9).ceil() / 100.0;
-    let budget = (needed > EPSILON_DEFAULT).then(|| format!(" --epsilon {needed}"));
+    let budget = (needed > EPSILON_DEFAULT).then(|| format!(" --budget {needed}"));
     let delta = (forecast.delta > DELTA_DEFAULT).then(|| format!(" --delta {:e}", forecast.delta));
     let mode = if has_ratings { " --trust-models" } else { "" };
     format!(
@@ -207,18 +207,6 @@ pub(super) fn windows(global: &Global, out: &Output) -> anyhow::Result<()> {
     out.result(&answer, || windows_text(&answer))
 }
 
-/// `feedback leave`
-pub(super) fn leave(global: &Global, series: &str, out: &Output) -> anyhow::Result<()> {
-    let answer =
-        Client::connect(global)?.delete::<Windows>(&format!("challenges/{}/enrol", encoded(series)))?;
-    out.result(&answer, || {
-        format!(
-            "left '{}'; this node sends it no further reports",
-            text::plain(series)
-        )
-    })
-}
-
 fn windows_text(answer: &Windows) -> String {
     if answer.series.is_empty() && answer.windows.is_empty() {
         return "this node reports to no series; join one with `fieldmark feedback join`".to_owned();
@@ -246,8 +234,13 @@ fn windows_text(answer: &Windows) -> String {
     parts.join("\n\n")
 }
 
-/// `feedback request`
-pub(super) fn request(global: &Global, args: &RequestSeries, out: &Output) -> anyhow::Result<()> {
+/// `feedback create`, and `feedback plan`, which signs nothing.
+pub(super) fn create(
+    global: &Global,
+    args: &RequestSeries,
+    is_plan: bool,
+    out: &Output,
+) -> anyhow::Result<()> {
     let request = SeriesRequest {
         name: args.name.clone(),
         models: args.models.clone(),
@@ -276,7 +269,7 @@ pub(super) fn request(global: &Global, args: &RequestSeries, out: &Output) -> an
         .map_err(|mistakes| Failure::usage(format!("cannot create the series: {}", mistakes.join("; "))))?
         .spec;
     refuse(&Draft(&spec).mistakes())?;
-    if args.dry_run {
+    if is_plan {
         let forecast = offers::planned(&spec)?;
         let run_time = Client::connect(global)
             .ok()
@@ -331,8 +324,8 @@ mod tests {
     fn the_suggested_budget_is_no_larger_than_the_cost() {
         for (epsilon, delta, options) in [
             (4.0, 1e-6, ""),
-            (4.4, 1e-6, " --epsilon 4.4"),
-            (5.101, 1e-5, " --epsilon 5.11 --delta 1e-5"),
+            (4.4, 1e-6, " --budget 4.4"),
+            (5.101, 1e-5, " --budget 5.11 --delta 1e-5"),
         ] {
             let forecast = Forecast {
                 reports: 2,

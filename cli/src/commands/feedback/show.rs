@@ -10,6 +10,8 @@ use fieldmark_results::MetricSummary;
 use crate::args::Global;
 use crate::args::feedback::Show;
 use crate::client::{Client, encoded};
+use crate::commands::{challenges, series::SeriesKind};
+use crate::failure::{Exit, classify};
 use crate::output::Output;
 use crate::text;
 
@@ -34,8 +36,19 @@ pub(super) fn show(global: &Global, args: &Show, out: &Output) -> anyhow::Result
         Client::connect(global)?,
         out.spinner("reading the stored requests"),
     );
-    let report = client.get::<TrafficReport>(&format!("served/report?{query}"))?;
+    let report = client.get::<TrafficReport>(&format!("served/report?{query}"));
     spinner.finish_and_clear();
+    let is_unknown = |error: &anyhow::Error| classify(error).0 == Exit::NotFound;
+    // The options apply to served models only, so with any of them the name is not that of a series.
+    if let Some(name) = args.model.as_ref().filter(|_| !query.contains('&'))
+        && report.as_ref().is_err_and(is_unknown)
+    {
+        let shown = challenges::show(global, SeriesKind::Feedback, name, out);
+        if !shown.as_ref().is_err_and(is_unknown) {
+            return shown;
+        }
+    }
+    let report = report?;
     if let Some(path) = &args.html {
         let written = std::fs::write(path, fieldmark_pages::traffic(&report));
         written.with_context(|| format!("{}: cannot write the file", path.display()))?;

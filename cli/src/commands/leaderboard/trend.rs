@@ -44,8 +44,10 @@ pub(super) fn other_windows(disclosures: &Disclosures) -> Option<String> {
 pub(in crate::commands) fn trend_text(trend: &Trend) -> String {
     let windows = &trend.windows;
     let first = windows.len().saturating_sub(SHOWN_MAX);
+    let is_pooled = trend.models.iter().any(|model| model.pooled.is_some());
     let header: Vec<&str> = std::iter::once("model")
         .chain(windows.iter().skip(first).map(|window| window.name.as_str()))
+        .chain(is_pooled.then_some("pooled"))
         .collect();
     let rows: Vec<Vec<String>> = trend
         .models
@@ -103,7 +105,15 @@ fn rows(model: &ModelTrend, windows: Range<usize>) -> Vec<Vec<String>> {
     let row = |name: String, cell: &dyn Fn(usize) -> String| {
         std::iter::once(name).chain(windows.clone().map(cell)).collect()
     };
-    let mut rows = vec![row(model.name.clone(), &|window| cell(model, window))];
+    let mut field: Vec<String> = row(model.name.clone(), &|window| cell(model, window));
+    if let Some(pooled) = &model.pooled {
+        field.push(
+            pooled
+                .estimate()
+                .map_or_else(|| "hidden".to_owned(), |score| score.to_string()),
+        );
+    }
+    let mut rows = vec![field];
     let slices: BTreeSet<&String> = model
         .points
         .iter()
@@ -181,7 +191,7 @@ mod tests {
             "windows": [window("w0"), window("w1")],
             "models": [
                 { "release": id, "name": "a@1", "points": [point(0, Some(0.9)), point(1, Some(0.8))], "changes": [fall],
-                  "pooled": null },
+                  "pooled": field(Some(0.85)) },
                 { "release": id, "name": "b@1", "points": [point(1, None)], "changes": [], "pooled": null },
                 { "release": id, "name": "c@1", "points": [sliced(0), sliced(1)], "changes": [others], "pooled": null },
             ],
@@ -198,6 +208,10 @@ mod tests {
         let told = "≠ from w0 to w1: 12 → 11 contributors, about 2,000 fewer records";
         assert!(
             text.contains(told) && text.contains("0.700 [0.690, 0.710] ≠"),
+            "{text}"
+        );
+        assert!(
+            text.to_lowercase().contains("pooled") && text.contains("0.850 [0.840, 0.860]"),
             "{text}"
         );
         assert!(text.contains("  low-light  0.650"), "{text}");

@@ -209,10 +209,11 @@ pub(crate) async fn leave(
     Path(reference): Path<String>,
 ) -> Result<Json<LeftCampaign>, Failure> {
     let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
-    handle
-        .command(Command::Campaign(Request::Leave { campaign }))
-        .await?;
-    Ok(Json(LeftCampaign { campaign, left: true }))
+    Ok(Json(LeftCampaign {
+        campaign,
+        left: true,
+        stopped_reports: super::series::leave(&handle, campaign).await?,
+    }))
 }
 
 /// Stops a campaign.
@@ -225,14 +226,11 @@ pub(crate) async fn stop(
     Json(stop): Json<StopCampaign>,
 ) -> Result<Json<StoppedCampaign>, Failure> {
     let campaign = super::read(&handle, move |store| Ok(find(store, &reference)?.id)).await?;
-    let command = Command::Stop {
-        series: campaign,
-        reason: stop.reason,
-    };
-    let record = super::models::recorded(handle.command(command).await?)?;
+    let series = super::series::stop(&handle, campaign, stop.reason).await?;
     Ok(Json(StoppedCampaign {
         campaign,
-        stopped: record,
+        stopped: series.stopped,
+        aborted: series.aborted,
     }))
 }
 

@@ -8,7 +8,9 @@ use fieldmark_api::challenges::{
     ChallengeRow, ChallengeSeat, ChallengeSpec, Challenges, CreatedChallenge, Mode, ModelSpeed, ModelSpeeds,
     Recurring, ShowWindow, SliceText,
 };
+use fieldmark_api::series::{SeriesRow, StoppedSeries};
 use fieldmark_ledger::batch::{self, BatchView};
+use fieldmark_ledger::series::{self, Series, SeriesKind};
 use fieldmark_ledger::tasks::{self, ChallengeView, TaskView};
 use fieldmark_ledger::{catalogue, identity};
 use fieldmark_node_core::aggregation::committee::key_error;
@@ -45,9 +47,33 @@ pub(crate) struct Found {
 pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Challenges>, Failure> {
     super::read(&handle, |store| {
         let rows: Vec<ChallengeRow> = all(store)?.iter().map(row).collect();
-        Ok(Json(Challenges { challenges: rows }))
+        Ok(Json(Challenges {
+            challenges: rows,
+            series: series_rows(store)?,
+        }))
     })
     .await
+}
+
+fn series_rows(store: &dyn Read) -> Result<Vec<SeriesRow>, Failure> {
+    let (mut rows, now_ms) = (Vec::new(), now_ms());
+    for windows in series::all(store)? {
+        let opened = windows.iter().rfind(|one| one.task.task.opens_at_ms <= now_ms);
+        if let Some(latest) = opened.or(windows.first())
+            && let Some(series) = Series::of(store, &latest.challenge.id)?
+        {
+            rows.push(SeriesRow {
+                id: series.id,
+                name: series.name,
+                is_feedback: series.kind == SeriesKind::Feedback,
+                windows: windows.len(),
+                stopped: series.stopped.map(|stopped| stopped.reason),
+                latest: row(&held(store, latest.challenge.id)?),
+            });
+        }
+    }
+    rows.sort_by_key(|row| std::cmp::Reverse(row.latest.opens_at_ms));
+    Ok(rows)
 }
 
 /// Returns a challenge and its task.
@@ -147,7 +173,18 @@ pub(crate) async fn create(
     }))
 }
 
-/// Aborts a challenge.
+/// Stops a challenge or feedback series: its unfinished windows are aborted, and no more are opened.
+#[utoipa::path(post, path = "/challenges/{reference}/stop", responses((status = OK, body = StoppedSeries), Failure))]
+pub(super) async fn stop(
+    State(handle): State<NodeHandle>,
+    Path(reference): Path<String>,
+    Json(AbortChallenge { reason }): Json<AbortChallenge>,
+) -> Result<Json<StoppedSeries>, Failure> {
+    let id = super::read(&handle, move |store| Ok(find(store, &reference)?.challenge.id)).await?;
+    Ok(Json(super::series::stop(&handle, id, reason).await?))
+}
+
+/// Aborts one window of a challenge.
 #[utoipa::path(
     post, path = "/challenges/{reference}/abort", responses((status = OK, body = AbortedChallenge), Failure)
 )]
@@ -364,6 +401,7 @@ pub(crate) fn detail(
         }),
         protected: trust.protects(task),
         aborts: aborts(&found.batch),
+        stopped: Series::of(store, &found.challenge.id)?.and_then(|series| Some(series.stopped?.reason)),
         contribution: None,
         consent: None,
     })

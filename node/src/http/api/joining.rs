@@ -4,6 +4,7 @@ use axum::extract::State;
 use fieldmark_api::challenges::{
     ChallengeSpec, JoinChallenge, JoinedChallenge, Mode, OwnContribution, RunTime, RunTimeWith, ScoredSums,
 };
+use fieldmark_api::series::LeftChallenge;
 use fieldmark_ledger::tasks::{self, TaskView};
 use fieldmark_node_core::io::{Command, CommandError, Dataset, Reply};
 use fieldmark_node_core::series::contributor::{self, State as Step};
@@ -115,31 +116,23 @@ fn command(
 
 /// Ends this node's contribution to a challenge before its report is sent, at no cost. Also ends a standing consent to its series.
 #[utoipa::path(
-    post, path = "/challenges/{reference}/leave", responses((status = OK, body = OwnContribution), Failure)
+    post, path = "/challenges/{reference}/leave", responses((status = OK, body = LeftChallenge), Failure)
 )]
 pub(crate) async fn leave(
     State(handle): State<NodeHandle>,
     Path(reference): Path<String>,
-) -> Result<Json<OwnContribution>, Failure> {
-    let (view, challenge, follows) = super::read(&handle, move |store| {
-        let found = find_to_join(store, &reference)?;
-        let follows = consent::standing(store, &found.challenge.id)?.is_some();
-        Ok((found.task, found.challenge.id, follows))
-    })
-    .await?;
-    if !follows {
-        handle.command(Command::Leave { task: view.id }).await?;
-        return Ok(Json(own(&handle, &view)?.ok_or_else(super::models::unexpected)?));
-    }
-    handle
-        .command(Command::Consent(consent::Request::End { challenge }))
-        .await?;
-    let mut left = own(&handle, &view)?.unwrap_or_else(|| OwnContribution {
+) -> Result<Json<LeftChallenge>, Failure> {
+    let view = super::read(&handle, move |store| Ok(find_to_join(store, &reference)?.task)).await?;
+    let stopped_reports = super::series::leave(&handle, view.id).await?;
+    let contribution = own(&handle, &view)?.unwrap_or_else(|| OwnContribution {
         state: "left".to_owned(),
+        detail: "the consent has ended".to_owned(),
         ..OwnContribution::default()
     });
-    "the standing consent has ended; any unsent report was withdrawn at no cost".clone_into(&mut left.detail);
-    Ok(Json(left))
+    Ok(Json(LeftChallenge {
+        contribution,
+        stopped_reports,
+    }))
 }
 
 /// The registered dataset of this name, if the task reads a file.

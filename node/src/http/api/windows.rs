@@ -101,8 +101,10 @@ pub(crate) async fn leave(
     Path(reference): Path<String>,
 ) -> Result<Json<Windows>, Failure> {
     let found = super::read(&handle, move |store| challenges::find(store, &reference)).await?;
-    handle.command(Command::LeaveSeries(found.task.id)).await?;
-    list(State(handle)).await
+    let stopped_reports = super::series::leave(&handle, found.task.id).await?;
+    let Json(mut remaining) = list(State(handle)).await?;
+    remaining.stopped_reports = stopped_reports;
+    Ok(Json(remaining))
 }
 
 /// Why no window would show a score from this node, whatever its traffic is.
@@ -210,6 +212,7 @@ pub(crate) async fn list(State(handle): State<NodeHandle>) -> Result<Json<Window
         Ok(Json(Windows {
             series: feedback::enrolments(store)?,
             windows,
+            stopped_reports: Vec::new(),
         }))
     })
     .await

@@ -1,0 +1,169 @@
+//! `consents`, and the verbs that `challenge`, `feedback` and `campaign` share.
+
+use fieldmark_api::boards::{Trend, TrendWindow};
+use fieldmark_api::budgets::format_epsilon;
+use fieldmark_api::challenges::Challenges;
+use fieldmark_api::consents::{ConsentRow, StoppedReport};
+use fieldmark_api::series::{Consents, SeriesRow, StoppedSeries};
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::args::Global;
+use crate::args::series::Stop;
+use crate::client::{Client, encoded};
+use crate::output::Output;
+use crate::text;
+
+pub(super) use fieldmark_ledger::series::SeriesKind;
+
+/// The part of the response to `leave` that all kinds share.
+#[derive(Deserialize)]
+struct Left {
+    #[serde(default)]
+    stopped_reports: Vec<StoppedReport>,
+}
+
+/// `consents`
+pub(crate) fn consents(global: &Global, out: &Output) -> anyhow::Result<()> {
+    let found = Client::connect(global)?.get::<Consents>("consents")?;
+    let row = |consent: &ConsentRow| {
+        vec![
+            consent.name.clone(),
+            consent.kind.clone(),
+            consent.dataset.clone(),
+            consent.mode.name().to_owned(),
+            text::yes(consent.follows).to_owned(),
+            format_epsilon(consent.epsilon_spent),
+            consent
+                .budget
+                .map_or_else(|| "dataset's".to_owned(), text::decimal),
+            consent.series.short(),
+        ]
+    };
+    out.result(&found, || {
+        if found.consents.is_empty() {
+            return "this node has no consents".to_owned();
+        }
+        let header = [
+            "name", "kind", "dataset", "mode", "recurs", "ε spent", "budget", "id",
+        ];
+        let mut lines = vec![text::table(
+            &header,
+            &Vec::from_iter(found.consents.iter().map(row)),
+        )];
+        for window in found.consents.iter().filter_map(|consent| consent.skipped.last()) {
+            lines.push(text::plain(&format!(
+                "skipped {}: {}",
+                window.name, window.reason
+            )));
+        }
+        lines.join("\n")
+    })
+}
+
+/// `challenge list`, which includes feedback series, and `feedback list`.
+pub(super) fn list(global: &Global, kind: SeriesKind, out: &Output) -> anyhow::Result<()> {
+    let is_listed = |series: &SeriesRow| series.is_feedback || kind != SeriesKind::Feedback;
+    let client = Client::connect(global)?;
+    let found = client.get_patiently("challenges", |found: &Challenges| found.challenges.is_empty())?;
+    let listed = Vec::from_iter(found.series.iter().filter(|series| is_listed(series)));
+    let (value, plural) = match kind {
+        SeriesKind::Feedback => (json!({ "series": listed }), "feedback series"),
+        _ => (json!(found), "challenges"),
+    };
+    let header = [
+        kind.noun(),
+        "windows",
+        "stage",
+        "aggregation phase",
+        "operator",
+        "models",
+        "slices",
+        "ε",
+        "closes",
+        "id",
+    ];
+    out.result(&value, || match listed.is_empty() {
+        true => format!("no {plural} found"),
+        false => text::table(&header, &Vec::from_iter(listed.iter().copied().map(row))),
+    })?;
+    super::publishers::note_namesakes(&client, listed.iter().map(|row| row.latest.operator), out);
+    Ok(())
+}
+
+fn row(series: &SeriesRow) -> Vec<String> {
+    let window = &series.latest;
+    let stage = series.stopped.as_ref().map_or(window.stage.name(), |_| "stopped");
+    vec![
+        series.name.clone(),
+        series.windows.to_string(),
+        stage.to_owned(),
+        window.phase.clone(),
+        text::named(window.operator_name.as_deref(), &window.operator),
+        window.models.to_string(),
+        window.slices.to_string(),
+        text::decimal(window.epsilon),
+        match window.stage.goes_on() {
+            true => text::when(window.closes_at_ms),
+            false => "–".to_owned(),
+        },
+        series.id.short(),
+    ]
+}
+
+/// `leave`
+pub(super) fn leave(global: &Global, kind: SeriesKind, name: &str, out: &Output) -> anyhow::Result<()> {
+    let (client, path) = (Client::connect(global)?, path(kind, name));
+    let left = match kind {
+        SeriesKind::Feedback => client.delete::<Left>(&format!("{path}/enrol"))?,
+        _ => client.post::<Left>(&format!("{path}/leave"), &json!({}))?,
+    };
+    let mut lines = vec![format!("left '{name}'; this node sends it no further reports")];
+    for report in &left.stopped_reports {
+        lines.push(text::plain(&report.to_string()));
+    }
+    if left.stopped_reports.is_empty() {
+        lines.push("no report was pending; reports already sent remain charged".to_owned());
+    }
+    out.result(&left, || lines.join("\n"))
+}
+
+/// `stop`
+pub(super) fn stop(global: &Global, kind: SeriesKind, args: &Stop, out: &Output) -> anyhow::Result<()> {
+    let name = &args.series.reference;
+    let (path, body) = (path(kind, name) + "/stop", json!({ "reason": args.reason }));
+    let stopped = Client::connect(global)?.post::<StoppedSeries>(&path, &body)?;
+    let unit = match kind {
+        SeriesKind::Campaign => "round",
+        _ => "window",
+    };
+    out.result(&stopped, || {
+        format!(
+            "stopped '{name}': aborted {}, and no further {unit} will open; the signed reason is in record {}",
+            text::plural(stopped.aborted.len(), &format!("unfinished {unit}")),
+            stopped.stopped
+        )
+    })
+}
+
+/// All windows of a series, if `reference` is its name. An ID or the name of a later window means that window alone.
+pub(super) fn named(client: &Client, reference: &str) -> Option<Trend> {
+    let path = path(SeriesKind::Challenge, reference) + "/trend";
+    // One unreadable window must not hide the others. The caller's own request reports any other error.
+    let trend = client.get::<Trend>(&path).ok()?;
+    let name = reference.rsplit('/').next();
+    let is_series = matches!(trend.windows.as_slice(), [first, _, ..] if Some(first.name.as_str()) == name);
+    is_series.then(|| trend.into_read())
+}
+
+/// The latest window that has a result.
+pub(super) fn latest_result(trend: &Trend) -> Option<&TrendWindow> {
+    trend.windows.iter().rfind(|window| window.phase == "released")
+}
+
+fn path(kind: SeriesKind, reference: &str) -> String {
+    match kind {
+        SeriesKind::Campaign => format!("campaigns/{}", encoded(reference)),
+        _ => format!("challenges/{}", encoded(reference)),
+    }
+}

@@ -1,0 +1,52 @@
+//! What challenges, feedback series and campaigns share: lists, leaving and stopping.
+
+use fieldmark_protocol::RecordId;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::challenges::{ChallengeRow, OwnContribution};
+use crate::consents::{ConsentRow, StoppedReport};
+
+/// Summary of all windows of a challenge or feedback series.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct SeriesRow {
+    /// ID of the first Challenge record.
+    pub id: RecordId,
+    /// Name of the series.
+    pub name: String,
+    /// Whether it measures production traffic.
+    pub is_feedback: bool,
+    /// Number of windows signed so far.
+    pub windows: usize,
+    /// The operator's reason, if the series was stopped.
+    pub stopped: Option<String>,
+    /// The window that opened last, or else the first.
+    pub latest: ChallengeRow,
+}
+
+/// Everything that a node has agreed to report to.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+pub struct Consents {
+    /// One for each series.
+    pub consents: Vec<ConsentRow>,
+}
+
+/// A challenge that this node has left.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LeftChallenge {
+    /// Status of the contribution to the current window.
+    #[serde(flatten)]
+    pub contribution: OwnContribution,
+    /// The reports that leaving stopped.
+    pub stopped_reports: Vec<StoppedReport>,
+}
+
+/// A series that was stopped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StoppedSeries {
+    /// ID of the record that stopped the series.
+    pub stopped: RecordId,
+    /// IDs of the unfinished tasks that were aborted.
+    #[serde(default)]
+    pub aborted: Vec<RecordId>,
+}

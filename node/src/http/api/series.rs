@@ -1,0 +1,42 @@
+//! What all kinds of series share: consents, leaving and stopping.
+
+use axum::extract::State;
+use fieldmark_api::consents::StoppedReport;
+use fieldmark_api::series::{Consents, StoppedSeries};
+use fieldmark_node_core::io::{Command, Reply};
+use fieldmark_node_core::series::consent;
+use fieldmark_protocol::RecordId;
+
+use super::extract::Json;
+use super::models::unexpected;
+use crate::services::failure::Failure;
+use crate::services::handle::NodeHandle;
+
+/// Lists the challenges, feedback series and campaigns that this node has agreed to report to.
+#[utoipa::path(get, path = "/consents", responses((status = OK, body = Consents), Failure))]
+pub(super) async fn consents(State(handle): State<NodeHandle>) -> Result<Json<Consents>, Failure> {
+    let rows = super::read(&handle, |store| Ok(consent::list(store)?)).await?;
+    Ok(Json(Consents { consents: rows }))
+}
+
+/// Ends the consent to the series of a Task or Campaign record.
+pub(super) async fn leave(handle: &NodeHandle, task: RecordId) -> Result<Vec<StoppedReport>, Failure> {
+    match handle.command(Command::Leave { task }).await? {
+        Reply::Stopped(reports) => Ok(reports),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Stops the series that a record belongs to.
+pub(super) async fn stop(
+    handle: &NodeHandle,
+    series: RecordId,
+    reason: String,
+) -> Result<StoppedSeries, Failure> {
+    let Reply::Recorded(records) = handle.command(Command::Stop { series, reason }).await? else {
+        return Err(unexpected());
+    };
+    let (&stopped, aborted) = records.split_first().ok_or_else(unexpected)?;
+    let aborted = aborted.to_vec();
+    Ok(StoppedSeries { stopped, aborted })
+}
